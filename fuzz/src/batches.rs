@@ -12,8 +12,8 @@ use crate::wire::{Encoded, Source};
 
 /// Maximum size of a decompressed batch in bytes.
 const DECOMPRESSED_MAX: usize = 128 << 10;
-/// Maximum memory for an input in bytes: the buffers of LZ4, and a record that consists of headers with two bytes each, which need 64 bytes
-/// in memory.
+/// Maximum memory for an input in bytes: the buffers of LZ4, and a record that consists of headers with two bytes each,
+/// which need 64 bytes in memory.
 pub const MEMORY_MAX: usize = 32 << 20;
 
 /// The positions of the length and the checksum, which would otherwise reject every mutated batch.
@@ -91,7 +91,8 @@ fn walk(batch: &Bytes) -> String {
     for record in iter {
         match record {
             Ok(record) => {
-                let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+                let key = record.key.unwrap_or_default();
+                let value = record.value.unwrap_or_default();
                 let _ = ControlRecord::decode(&key, &value);
             }
             Err(error) => outcome = error.to_string(),

@@ -54,7 +54,8 @@ impl Credentials for Accounts {
 pub fn seed(source: &mut Source) -> Encoded {
     let mut frames = vec![request(18, 0, &[])];
     for _ in 0..2 {
-        let ((mechanism, tokens), version) = (EXCHANGES[source.below(EXCHANGES.len())], source.below(2) as u8);
+        let (mechanism, tokens) = EXCHANGES[source.below(EXCHANGES.len())];
+        let version = source.below(2) as u8;
         frames.push(request(17, version, &sized(mechanism.as_bytes())[2..]));
         let wrap = |token: &[u8]| if version == 0 { token.to_vec() } else { request(36, 1, &sized(token)) };
         frames.extend(tokens.iter().map(|token| wrap(token.as_bytes())));
@@ -84,7 +85,9 @@ pub fn run(input: &[u8]) -> Result<String, String> {
         passwords: [("ann".to_owned(), "pencil".into())].into(),
         ..Rules::default()
     };
-    let (mut input, mut session, mut outcome) = (Bytes::copy_from_slice(input), Session::default(), String::new());
+    let mut input = Bytes::copy_from_slice(input);
+    let mut session = Session::default();
+    let mut outcome = String::new();
     while let Ok(size) = input.try_get_u32() {
         let frame = input.split_to(input.len().min(size as usize));
         let receive =

@@ -127,7 +127,8 @@ impl Run {
             let copy = Encoded { bytes: kept.input.bytes.clone(), lengths: kept.input.lengths.clone() };
             return (kept.target, kept.version, copy);
         }
-        // Schemas, logins and batches are the last of hundreds of targets, but contain more code than most, so they are chosen more often.
+        // Schemas, logins and batches are the last of hundreds of targets, but contain more code than most, so they are
+        // chosen more often.
         let last = self.targets.len() - 1 - self.source.below(3);
         let target = if self.source.one_in(8) { last } else { self.source.below(self.targets.len()) };
         let version = self.targets[target].random_version(&mut self.source);
@@ -165,7 +166,8 @@ impl Run {
 /// Tries one input. Returns its outcome and its memory usage, or an error with a command that repeats the case.
 fn attempt(target: &Target, version: i16, input: &[u8]) -> Result<(String, usize), String> {
     ALLOCATOR.reset_peak_usage();
-    let (before, started) = (ALLOCATOR.current_usage(), Instant::now());
+    let before = ALLOCATOR.current_usage();
+    let started = Instant::now();
     let result = catch_unwind(AssertUnwindSafe(|| target.run(version, input)));
     let took = started.elapsed();
     let memory = ALLOCATOR.peak_usage().saturating_sub(before);

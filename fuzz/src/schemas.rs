@@ -1,4 +1,5 @@
-//! Schemas of a registry, and their values. The version of the target selects a sample, and the part that the input replaces.
+//! Schemas of a registry, and their values. The version of the target selects a sample, and the part that the input
+//! replaces.
 
 use std::sync::LazyLock;
 
@@ -44,7 +45,8 @@ fn parse(format: Format, text: &str) -> Result<Schema, String> {
 }
 
 pub fn seed(version: usize) -> Encoded {
-    let ((_, text, value), schema) = (SAMPLES[version % 3], &SCHEMAS[version % 3]);
+    let (_, text, value) = SAMPLES[version % 3];
+    let schema = &SCHEMAS[version % 3];
     let bytes = match version / 3 {
         0 => Some(text.into()),
         1 => Some(value.into()),
@@ -56,7 +58,8 @@ pub fn seed(version: usize) -> Encoded {
 
 /// The error is a schema that changes when the registry stores it.
 pub fn run(version: usize, input: &[u8]) -> Result<String, String> {
-    let (sample, text) = (&SCHEMAS[version % 3], String::from_utf8_lossy(input));
+    let sample = &SCHEMAS[version % 3];
+    let text = String::from_utf8_lossy(input);
     let refusal = match version / 3 {
         0 => try_schema(version % 3, &text)?,
         1 => sample.encode(&text).and_then(|bytes| sample.to_json(&bytes)).err(),

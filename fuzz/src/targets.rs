@@ -66,7 +66,8 @@ impl Target {
             Target::Batches => batches::seed(source),
             Target::Message(_, message) => wire::random(message, version, source),
             Target::Compression(compression) => {
-                let (len, period) = (source.below(5000), 1 + source.below(300));
+                let len = source.below(5000);
+                let period = 1 + source.below(300);
                 let data: Vec<u8> = (0..len).map(|index| (index % period) as u8).collect();
                 Encoded { bytes: compress(*compression, &data).unwrap_or_default(), lengths: vec![0, 4, 6, 7, 16, 20] }
             }

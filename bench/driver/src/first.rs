@@ -10,9 +10,11 @@ use crate::wire::{Fields, METADATA, ask, batch_of, connect, produce, produce_err
 const PAUSE: Duration = Duration::from_millis(1);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Retries until a record is acknowledged. Prints `ready` first, so that the caller can start the broker and measure the time.
+/// Retries until a record is acknowledged. Prints `ready` first, so that the caller can start the broker and measure
+/// the time.
 pub fn first(arguments: &Arguments) -> Result<String, Failure> {
-    let (bootstrap, topic) = (arguments.text("bootstrap")?, arguments.text("topic")?);
+    let bootstrap = arguments.text("bootstrap")?;
+    let topic = arguments.text("topic")?;
     println!("ready");
     let begin = Instant::now();
     while !acknowledged(bootstrap, topic).unwrap_or(false) {

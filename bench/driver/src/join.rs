@@ -32,17 +32,20 @@ struct Generation {
     members: Vec<String>,
 }
 
-/// Lets `members` join, and rejoin `rounds` times. They stay in the group. Subtracts `delay`, the broker's initial delay in milliseconds,
-/// from the time to join.
+/// Lets `members` join, and rejoin `rounds` times. They stay in the group. Subtracts `delay`, the broker's initial
+/// delay in milliseconds, from the time to join.
 pub fn join(arguments: &Arguments) -> Result<String, Failure> {
-    let (count, rounds): (usize, u32) = (arguments.number("members")?, arguments.number("rounds")?);
+    let count: usize = arguments.number("members")?;
+    let rounds: u32 = arguments.number("rounds")?;
     let delay_ms: i32 = arguments.number("delay")?;
     let bootstrap = arguments.text("bootstrap")?;
     wait_for_coordinator(bootstrap)?;
     let streams = (0..count).map(|_| connect(bootstrap)).collect::<Result<Vec<TcpStream>, Failure>>()?;
     let mut members: Vec<Member> = streams.into_iter().map(|stream| Member { stream, id: String::new() }).collect();
     let begin = Instant::now();
-    members.iter_mut().try_for_each(|member| member.get_id(delay_ms))?;
+    for member in members.iter_mut() {
+        member.get_id(delay_ms)?;
+    }
     rebalance(&mut members, delay_ms, 0)?;
     let joined = begin.elapsed().saturating_sub(Duration::from_millis(delay_ms.unsigned_abs().into()));
     let mut again = Vec::new();
@@ -75,7 +78,8 @@ fn wait_for_coordinator(bootstrap: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates a JoinGroup request, version 5. The metadata is different in each round, which makes the coordinator rebalance.
+/// Creates a JoinGroup request, version 5. The metadata is different in each round, which makes the coordinator
+/// rebalance.
 fn join_request(member_id: &str, session_ms: i32, rebalance_ms: i32, round: u32) -> Vec<u8> {
     let member = Fields::default().string(GROUP).i32(session_ms).i32(rebalance_ms).string(member_id).i16(-1);
     let protocol = member.string("bench").i32(1).string("only").bytes(&round.to_be_bytes());

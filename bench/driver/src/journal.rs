@@ -1,4 +1,5 @@
-//! The file of the minimal server. Like Yeoul's journal, it takes direct and synchronous writes to blocks that already exist.
+//! The file of the minimal server. Like Yeoul's journal, it takes direct and synchronous writes to blocks that already
+//! exist.
 
 use std::fs::File;
 use std::io::{self, Write};

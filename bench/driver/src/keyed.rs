@@ -11,8 +11,10 @@ use crate::values::Values;
 
 /// Sends records to the first partition, with `keys` different keys, and waits for all acknowledgements.
 pub fn keyed(arguments: &Arguments) -> Result<String, Failure> {
-    let (records, bytes): (u64, usize) = (arguments.number("records")?, arguments.number("bytes")?);
-    let (topic, keys): (&str, u64) = (arguments.text("topic")?, arguments.number("keys")?);
+    let records: u64 = arguments.number("records")?;
+    let bytes: usize = arguments.number("bytes")?;
+    let topic: &str = arguments.text("topic")?;
+    let keys: u64 = arguments.number("keys")?;
     let (producer, refused) = producer(arguments.text("bootstrap")?, "5")?;
     let values = Values::noise(bytes);
     let begin = Instant::now();

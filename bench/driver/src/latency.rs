@@ -40,7 +40,9 @@ mod tests {
     #[test]
     fn a_percentile_is_the_smallest_latency_that_covers_the_share() {
         let mut latencies = Latencies::default();
-        (1..=1000).rev().for_each(|ms| latencies.add(Duration::from_millis(ms)));
+        for ms in (1..=1000).rev() {
+            latencies.add(Duration::from_millis(ms));
+        }
         let fields = latencies.fields();
         assert!(fields.contains("\"p50_ms\": 500.000"), "{fields}");
         assert!(fields.contains("\"p999_ms\": 999.000"), "{fields}");

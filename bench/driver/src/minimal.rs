@@ -1,8 +1,9 @@
 //! A server that does the least for a record. It shows what the machine allows with the same client.
 //!
-//! The thread of a connection forwards each Produce request to the followers, writes it to the journal, waits for the followers, and responds.
-//! A follower is another such server. With segments, a connection has a thread for each request in flight, so that the flushes overlap.
-//! Without a journal or segments, the server discards the records. It never checks them.
+//! The thread of a connection forwards each Produce request to the followers, writes it to the journal, waits for the
+//! followers, and responds. A follower is another such server. With segments, a connection has a thread for each
+//! request in flight, so that the flushes overlap. Without a journal or segments, the server discards the records.
+//! It never checks them.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -46,7 +47,8 @@ struct Replicas {
 /// Listens on the bootstrap address until the end of the input. Prints a line when clients can connect.
 pub fn minimal(arguments: &Arguments) -> Result<String, Failure> {
     let listener = TcpListener::bind(arguments.text("bootstrap")?)?;
-    let (topic, partitions) = (arguments.text("topic")?.to_owned(), arguments.number("partitions")?);
+    let topic = arguments.text("topic")?.to_owned();
+    let partitions = arguments.number("partitions")?;
     let replicas = Arc::new(Mutex::new(Replicas::open(arguments)?));
     let segments = arguments.text("segments").ok().map(|directory| Segments::create(directory, partitions));
     let segments = segments.transpose()?.map(Arc::new);
@@ -89,7 +91,8 @@ impl Cluster {
             self.serve_concurrently(&stream);
             return Ok(());
         }
-        let (mut stream, mut request) = (BufReader::new(stream), Vec::new());
+        let mut stream = BufReader::new(stream);
+        let mut request = Vec::new();
         while receive(&mut stream, &mut request).is_ok() {
             send(stream.get_ref(), self.respond(&request)?)?;
         }
@@ -125,7 +128,9 @@ impl Cluster {
 
     fn respond(&self, request: &[u8]) -> Result<Fields, Failure> {
         let mut fields = Reading::of(request, 0);
-        let (api_key, _version, correlation_id) = (fields.i16()?, fields.i16()?, fields.i32()?);
+        let api_key = fields.i16()?;
+        let _version = fields.i16()?;
+        let correlation_id = fields.i32()?;
         let _client_id = fields.string()?;
         let header = Fields::default().i32(correlation_id);
         match api_key {
@@ -143,7 +148,9 @@ impl Cluster {
     /// Answers a Produce request of version 7 that contains a single partition.
     fn produce(&self, mut request: Reading<'_>, header: Fields) -> Result<Fields, Failure> {
         request.skip(2 + 2 + 4 + 4)?; // null transactional id, acks, timeout, number of topics
-        let (topic, _partitions, index) = (request.string()?, request.i32()?, request.i32()?);
+        let topic = request.string()?;
+        let _partitions = request.i32()?;
+        let index = request.i32()?;
         if let Some(segments) = &self.segments {
             segments.append(index, request.bytes()?)?;
         }
@@ -151,7 +158,8 @@ impl Cluster {
     }
 
     fn metadata(&self, header: Fields) -> Fields {
-        let (host, port) = (self.address.ip().to_string(), self.address.port().into());
+        let host = self.address.ip().to_string();
+        let port = self.address.port().into();
         let brokers = header.i32(1).i32(NODE_ID).string(&host).i32(port).i16(-1);
         let topic = brokers.i32(NODE_ID).i32(1).i16(0).string(&self.topic).i8(0).i32(self.partitions);
         let nodes = Fields::default().i32(1).i32(NODE_ID).done();

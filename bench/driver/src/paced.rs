@@ -1,4 +1,5 @@
-//! Produces records at a constant rate and measures the time from the scheduled send of each record until it is consumed.
+//! Produces records at a constant rate and measures the time from the scheduled send of each record until it is
+//! consumed.
 
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,8 @@ fn wait_for_the_end(
     consumer: &BaseConsumer,
     arguments: &Arguments,
 ) -> Result<(), Failure> {
-    let (topic, partitions): (&str, i32) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let topic: &str = arguments.text("topic")?;
+    let partitions: i32 = arguments.number("partitions")?;
     let mut seen = vec![false; partitions as usize];
     let begin = Instant::now();
     while seen.contains(&false) {
@@ -76,7 +78,8 @@ fn wait_for_the_end(
 
 /// Sends the records. Each value starts with the number of the record.
 fn write(producer: &ThreadedProducer<Refused>, arguments: &Arguments, pace: Pace) -> Result<(), Failure> {
-    let (topic, partitions): (&str, u64) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let topic: &str = arguments.text("topic")?;
+    let partitions: u64 = arguments.number("partitions")?;
     let mut value = noise(arguments.number("bytes")?);
     for index in 0..pace.records {
         std::thread::sleep(pace.due(index).saturating_duration_since(Instant::now()));

@@ -18,12 +18,15 @@ pub const IN_FLIGHT_MAX: usize = 5;
 
 /// Sends at least this many records on a single connection, round-robin to all partitions.
 pub fn prepared(arguments: &Arguments) -> Result<String, Failure> {
-    let (records, bytes): (usize, usize) = (arguments.number("records")?, arguments.number("bytes")?);
-    let (topic, batch_records) = (arguments.text("topic")?, (VALUES_BYTES / bytes).max(1));
+    let records: usize = arguments.number("records")?;
+    let bytes: usize = arguments.number("bytes")?;
+    let topic = arguments.text("topic")?;
+    let batch_records = (VALUES_BYTES / bytes).max(1);
     let batch = batch_of(&vec![&noise(bytes)[..]; batch_records], now_ms());
     let partitions = 0..arguments.number("partitions")?;
     let requests: Vec<_> = partitions.map(|partition| produce(topic, partition, ACKS_ALL, &batch)).collect();
-    let (mut stream, count) = (connect(arguments.text("bootstrap")?)?, records.div_ceil(batch_records));
+    let mut stream = connect(arguments.text("bootstrap")?)?;
+    let count = records.div_ceil(batch_records);
     let begin = Instant::now();
     send_all(&mut stream, &requests, count)?;
     let sent = (count * batch_records) as u64;

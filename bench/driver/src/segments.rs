@@ -1,4 +1,5 @@
-//! The least that stores large batches durably through the page cache: a file for each partition, and a flush after each write.
+//! The least that stores large batches durably through the page cache: a file for each partition, and a flush after
+//! each write.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

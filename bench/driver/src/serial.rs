@@ -12,16 +12,20 @@ use crate::wire::{ACKS_ALL, await_acknowledgement, batch_of, connect, produce};
 
 /// Writes to all partitions in turn. The bootstrap addresses must lead the partitions in turn.
 pub fn serial(arguments: &Arguments) -> Result<String, Failure> {
-    let (topic, partitions) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let topic = arguments.text("topic")?;
+    let partitions = arguments.number("partitions")?;
     let batch = batch_of(&[&noise(arguments.number("bytes")?)], now_ms());
     let requests: Vec<_> = (0..partitions).map(|partition| produce(topic, partition, ACKS_ALL, &batch)).collect();
     let leaders = arguments.text("bootstrap")?.split(',').map(|address| connect(address).map(BufReader::new));
     let mut leaders = leaders.collect::<Result<Vec<_>, _>>()?;
-    let (mut latencies, mut records) = (Latencies::with_capacity(1_000_000), 0);
-    let (begin, duration) = (Instant::now(), Duration::from_secs_f64(arguments.number("seconds")?));
+    let mut latencies = Latencies::with_capacity(1_000_000);
+    let mut records = 0;
+    let begin = Instant::now();
+    let duration = Duration::from_secs_f64(arguments.number("seconds")?);
     while begin.elapsed() < duration {
         let partition = records % requests.len();
-        let (leader, sent) = (partition % leaders.len(), Instant::now());
+        let leader = partition % leaders.len();
+        let sent = Instant::now();
         leaders[leader].get_mut().write_all(&requests[partition])?;
         await_acknowledgement(&mut leaders[leader])?;
         latencies.add(sent.elapsed());

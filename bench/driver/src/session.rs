@@ -1,4 +1,5 @@
-//! A consumer with a fetch session (KIP-227), like Kafka's Java consumer. librdkafka has none, and names all partitions in each fetch.
+//! A consumer with a fetch session (KIP-227), like Kafka's Java consumer.
+//! librdkafka has none, and names all partitions in each fetch.
 
 use crate::Failure;
 use crate::arguments::Arguments;
@@ -18,9 +19,11 @@ struct Session {
 
 /// Reads a topic from its beginning until the end of the input. Prints a line when it has caught up.
 pub fn session(arguments: &Arguments) -> Result<String, Failure> {
-    let (topic, mut stream) = (arguments.text("topic")?, connect(arguments.text("bootstrap")?)?);
+    let topic = arguments.text("topic")?;
+    let mut stream = connect(arguments.text("bootstrap")?)?;
     let changed = (0..arguments.number("partitions")?).map(|partition| (partition, 0)).collect();
-    let (mut session, mut records) = (Session { id: 0, epoch: 0, changed }, 0);
+    let mut session = Session { id: 0, epoch: 0, changed };
+    let mut records = 0;
     while session.advance(&ask(&mut stream, &session.request(topic))?)? > 0 {}
     println!("ready");
     let input = std::thread::spawn(|| std::io::stdin().lines().count());
@@ -44,7 +47,8 @@ impl Session {
     /// Applies a response, and returns the number of its records.
     fn advance(&mut self, response: &[u8]) -> Result<i64, Failure> {
         let mut fields = Reading::of(response, 4 + 4); // correlation id, throttle time
-        let (error, id) = (fields.i16()?, fields.i32()?);
+        let error = fields.i16()?;
+        let id = fields.i32()?;
         if error != 0 || id == 0 {
             return Err(format!("the broker keeps no fetch session: error {error}").into());
         }
@@ -60,15 +64,19 @@ impl Session {
     }
 
     fn advance_partition(&mut self, fields: &mut Reading<'_>) -> Result<i64, Failure> {
-        let (partition, error) = (fields.i32()?, fields.i16()?);
+        let partition = fields.i32()?;
+        let error = fields.i16()?;
         if error != 0 {
             return Err(format!("the fetch of partition {partition} failed with error {error}").into());
         }
         fields.skip(3 * 8 + 4)?; // high watermark, last stable offset, log start offset, no aborted transactions
-        let (mut batches, mut records, mut next) = (Reading::of(fields.bytes()?, 0), 0, None);
+        let mut batches = Reading::of(fields.bytes()?, 0);
+        let mut records = 0;
+        let mut next = None;
         while let (Ok(base_offset), Ok(batch)) = (batches.i64(), batches.bytes()) {
             let count = i64::from(Reading::of(batch, 4 + 1 + 4 + 2).i32()?) + 1; // the last offset delta
-            (records, next) = (records + count, Some((partition, base_offset + count)));
+            records += count;
+            next = Some((partition, base_offset + count));
         }
         self.changed.extend(next);
         Ok(records)

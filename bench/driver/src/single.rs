@@ -47,7 +47,8 @@ pub fn single(arguments: &Arguments) -> Result<String, Failure> {
 }
 
 fn connect_all(arguments: &Arguments, poll: &Poll) -> Result<Vec<Connection>, Failure> {
-    let (topic, partitions): (&str, usize) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let topic: &str = arguments.text("topic")?;
+    let partitions: usize = arguments.number("partitions")?;
     let batch = batch_of(&[&noise(arguments.number("bytes")?)], now_ms());
     let acks = arguments.number("acks")?;
     let mut connections = Vec::new();

@@ -1,4 +1,5 @@
-//! Produces records at a constant rate until the end of the input. Measures the time from each scheduled send until its acknowledgement.
+//! Produces records at a constant rate until the end of the input.
+//! Measures the time from each scheduled send until its acknowledgement.
 
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
@@ -32,13 +33,15 @@ impl ProducerContext for Deliveries {
 
 /// Writes to all partitions of the topics in turn. Prints a line when the measurement begins.
 pub fn steady(arguments: &Arguments) -> Result<String, Failure> {
-    let (rate, partitions): (u64, i32) = (arguments.number("rate")?, arguments.number("partitions")?);
+    let rate: u64 = arguments.number("rate")?;
+    let partitions: i32 = arguments.number("partitions")?;
     let of_topic = |topic| (0..partitions).map(move |partition| (topic, partition));
     let targets = arguments.text("topics")?.split(',').flat_map(of_topic).cycle();
     let (sender, deliveries) = channel();
     let config = producer_config(arguments.text("bootstrap")?, arguments.text("linger")?);
     let producer: ThreadedProducer<_> = config.create_with_context(Deliveries(sender))?;
-    let (value, begin) = (noise(arguments.number("bytes")?), Instant::now());
+    let value = noise(arguments.number("bytes")?);
+    let begin = Instant::now();
     let input = std::thread::spawn(|| std::io::stdin().lines().count());
     for (index, (topic, partition)) in (0..).zip(targets).take_while(|_| !input.is_finished()) {
         let due = begin + Duration::from_millis(index * 1_000 / rate);

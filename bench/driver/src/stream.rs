@@ -108,8 +108,10 @@ pub fn send_record(
 
 /// Sends records round-robin to all partitions and waits for all acknowledgements.
 pub fn produce(arguments: &Arguments) -> Result<String, Failure> {
-    let (records, bytes): (u64, usize) = (arguments.number("records")?, arguments.number("bytes")?);
-    let (topic, partitions): (&str, u64) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let records: u64 = arguments.number("records")?;
+    let bytes: usize = arguments.number("bytes")?;
+    let topic: &str = arguments.text("topic")?;
+    let partitions: u64 = arguments.number("partitions")?;
     let codec = arguments.text("codec").unwrap_or("none");
     let (producer, refused) = compressing_producer(arguments.text("bootstrap")?, "5", codec)?;
     let values = if codec == "none" { Values::noise(bytes) } else { Values::half_blank(bytes) };
@@ -127,7 +129,8 @@ pub fn consume(arguments: &Arguments) -> Result<String, Failure> {
     let wanted: u64 = arguments.number("records")?;
     let consumer = consumer(arguments, Offset::Beginning)?;
     let begin = Instant::now();
-    let (mut records, mut bytes) = (0, 0);
+    let mut records = 0;
+    let mut bytes = 0;
     while records < wanted {
         let message = consumer.poll(POLL).ok_or_else(|| format!("no more records after {records}"))??;
         bytes += message.payload_len() as u64;

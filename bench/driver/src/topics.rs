@@ -16,7 +16,8 @@ const PARTITION_BYTES: usize = 4 + 2 + 8 + 8;
 
 /// Creates the topic, then requests the end offsets of all partitions until none has an error.
 pub fn create(arguments: &Arguments) -> Result<String, Failure> {
-    let (topic, partitions) = (arguments.text("topic")?, arguments.number("partitions")?);
+    let topic = arguments.text("topic")?;
+    let partitions = arguments.number("partitions")?;
     let mut stream = connect(arguments.text("bootstrap")?)?;
     let begin = Instant::now();
     let error = create_error(&ask(&mut stream, &create_request(topic, partitions))?)?;

@@ -5,7 +5,8 @@ const TEXT_BYTES: usize = 4 << 20;
 /// One half of each block is noise, the other half is blank.
 const TEXT_BLOCK_BYTES: usize = 64;
 
-/// Values of one size. Each is a slice of a pool of bytes that is created once, so that the client has little work for a value.
+/// Values of one size. Each is a slice of a pool of bytes that is created once, so that the client has little work for
+/// a value.
 pub struct Values {
     pool: Vec<u8>,
     bytes: usize,
@@ -18,10 +19,13 @@ impl Values {
         Self { pool: noise(bytes + NOISE_BYTES), bytes, step: 61 }
     }
 
-    /// Returns values that a codec compresses to a little more than half. The pool is so large that a codec finds no repeated values.
+    /// Returns values that a codec compresses to a little more than half.
+    /// The pool is so large that a codec finds no repeated values.
     pub fn half_blank(bytes: usize) -> Self {
         let mut pool = noise(bytes + TEXT_BYTES);
-        pool.chunks_exact_mut(TEXT_BLOCK_BYTES).for_each(|block| block[TEXT_BLOCK_BYTES / 2..].fill(b' '));
+        for block in pool.chunks_exact_mut(TEXT_BLOCK_BYTES) {
+            block[TEXT_BLOCK_BYTES / 2..].fill(b' ');
+        }
         Self { pool, bytes, step: bytes as u64 }
     }
 

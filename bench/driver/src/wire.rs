@@ -120,8 +120,11 @@ fn push_record(records: &mut Vec<u8>, offset_delta: i64, value: &[u8]) {
 
 /// Creates a batch with a record for each value. The producer is not idempotent.
 pub fn batch_of(values: &[&[u8]], now_ms: i64) -> Vec<u8> {
-    let (mut records, count) = (Vec::new(), values.len() as i32);
-    (0..).zip(values).for_each(|(offset_delta, value)| push_record(&mut records, offset_delta, value));
+    let mut records = Vec::new();
+    let count = values.len() as i32;
+    for (offset_delta, value) in (0..).zip(values) {
+        push_record(&mut records, offset_delta, value);
+    }
     let after_crc = Fields::default().i16(0).i32(count - 1).i64(now_ms).i64(now_ms).i64(-1).i16(-1).i32(-1);
     let after_crc = after_crc.i32(count).raw(&records).done();
     let head = Fields::default().i64(0).i32((after_crc.len() + 9) as i32).i32(-1).i8(2);

@@ -1,8 +1,9 @@
 //! Generates `static` rows and typed keys from the settings tables in `schemas/`.
 //!
-//! `settings.tsv` and `settings-yeoul.tsv`: scope, name, type, default, valid values, importance, update mode (broker settings) or the
-//! broker settings from which the default comes (topic settings), and `internal`. `settings-docs.tsv`: scope, name, `supported` if Yeoul
-//! supports the setting, and its description. `settings-client.tsv` has only keys: name, type, and `supported`, `ignored` or `unsupported`.
+//! `settings.tsv` and `settings-yeoul.tsv`: scope, name, type, default, valid values, importance, update mode (broker
+//! settings) or the broker settings from which the default comes (topic settings), and `internal`. `settings-docs.tsv`:
+//! scope, name, `supported` if Yeoul supports the setting, and its description. `settings-client.tsv` has only keys:
+//! name, type, and `supported`, `ignored` or `unsupported`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -98,7 +99,8 @@ fn keys(all: &[Vec<String>], client: &[Vec<String>]) -> String {
 }
 
 fn module(scope: &str, variant: &str, items: impl Iterator<Item = String>) -> String {
-    let (name, items) = (scope.replace('-', "_"), items.collect::<String>());
+    let name = scope.replace('-', "_");
+    let items = items.collect::<String>();
     format!("/// The keys of the {scope} settings.\npub mod {name} {{\nuse super::{{Key, Of{variant}}};\n{items}}}\n")
 }
 

@@ -29,7 +29,8 @@ fn main() {
     write(&out, "messages.rs", generate(schemas));
 }
 
-/// The generated enums over messages with keys: file, kind, name, documentation, and the suffix that the variant names omit.
+/// The generated enums over messages with keys: file, kind, name, documentation, and the suffix that the variant names
+/// omit.
 const ENUMS: &[(&str, Kind, &str, &str, &str)] = &[
     ("messages", Kind::Request, "RequestKind", "A request of any API.", "Request"),
     ("messages", Kind::Response, "ResponseKind", "A response of any API.", "Response"),

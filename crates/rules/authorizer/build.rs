@@ -43,7 +43,8 @@ fn parse(line: &str) -> Line<'_> {
 }
 
 fn module(lines: &[Line<'_>]) -> String {
-    let (api, constants) = (lines[0].api, lines.iter().filter_map(constant).collect::<String>());
+    let api = lines[0].api;
+    let constants = lines.iter().filter_map(constant).collect::<String>();
     if constants.is_empty() {
         return constants;
     }
@@ -51,13 +52,15 @@ fn module(lines: &[Line<'_>]) -> String {
 }
 
 fn constant(line: &Line<'_>) -> Option<String> {
-    let (name, documentation) = (line.check?, format!("{}. {}", permission(line), line.note.unwrap_or_default()));
+    let name = line.check?;
+    let documentation = format!("{}. {}", permission(line), line.note.unwrap_or_default());
     let (resource, is_on_any) = line.resource.strip_prefix("ANY_").map_or((line.resource, false), |kind| (kind, true));
     let or_on_cluster = line.or_on_cluster.map_or("None".to_owned(), |or| format!("Some(Operation::{})", camel(or)));
     // Checks that only hide something still have a code, for the responses that name the reason.
     let of_resource = if resource == "USER" { "DELEGATION_TOKEN" } else { resource };
     let error = camel(line.error.unwrap_or(&format!("{of_resource}_AUTHORIZATION_FAILED")));
-    let (resource, operation) = (camel(resource), camel(line.operation));
+    let resource = camel(resource);
+    let operation = camel(line.operation);
     Some(format!(
         "#[doc = {documentation:?}]\npub const {name}: Check = Check {{ resource: ResourceType::{resource}, \
          is_on_any: {is_on_any}, operation: Operation::{operation}, or_on_cluster: {or_on_cluster}, \

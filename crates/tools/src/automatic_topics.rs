@@ -1,4 +1,5 @@
-//! Topics that the broker creates when a client uses them. `yeoul produce` and `yeoul consume` report them, because the name may be mistyped.
+//! Topics that the broker creates when a client uses them.
+//! `yeoul produce` and `yeoul consume` report them, because the name may be mistyped.
 
 use std::time::Duration;
 

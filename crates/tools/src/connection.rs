@@ -349,8 +349,8 @@ pub(crate) fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Runs an asynchronous command on a multi-threaded runtime. While the command is blocked on writing its output, other threads send
-/// heartbeats, so that it stays in its group.
+/// Runs an asynchronous command on a multi-threaded runtime. While the command is blocked on writing its output, other
+/// threads send heartbeats, so that it stays in its group.
 pub fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::failed)?;
     let result = runtime.block_on(work);
@@ -376,8 +376,8 @@ pub async fn connect(servers: &[String], options: ClientOptions) -> Result<Clust
     })
 }
 
-/// How long a command tries to reach a first broker if no setting says it. Scripts may start a broker and a tool of Kafka's together, and
-/// rely on the time that Kafka's tool waits.
+/// How long a command tries to reach a first broker if no setting says it. Scripts may start a broker and a tool of
+/// Kafka's together, and rely on the time that Kafka's tool waits.
 fn connect_for(retry_for: Duration) -> Duration {
     if is_called_as_script() { retry_for } else { retry_for.min(CONNECT_FOR) }
 }

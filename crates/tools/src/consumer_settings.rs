@@ -164,7 +164,8 @@ mod tests {
     fn assignors_have_names_and_class_names() {
         let chosen =
             |list: &str| options(&[&format!("partition.assignment.strategy={list}")]).map(|options| options.assignors);
-        let (sticky, cooperative) = (Assignor::Sticky, Assignor::CooperativeSticky);
+        let sticky = Assignor::Sticky;
+        let cooperative = Assignor::CooperativeSticky;
         assert_eq!(chosen(&format!("{}, range", sticky.class())), Ok(vec![sticky, Assignor::Range]));
         assert_eq!(chosen(cooperative.class()), Ok(vec![cooperative]));
         assert_eq!(chosen("cooperative-sticky"), Ok(vec![cooperative]));

@@ -53,7 +53,9 @@ pub fn version_mapping(release: Option<&str>, output: Output) -> Result<String, 
     Ok(match output {
         Output::Text => levels.map(line).collect(),
         Output::Json => {
-            levels.for_each(|(name, level, label)| table.add([json!(name), json!(level), json!(label)]));
+            for (name, level, label) in levels {
+                table.add([json!(name), json!(level), json!(label)]);
+            }
             table.show(output)
         }
     })

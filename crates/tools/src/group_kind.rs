@@ -127,7 +127,8 @@ fn state_lines(groups: &[ListedGroup]) -> Vec<String> {
     [("GROUP", "STATE")].into_iter().chain(rows).map(|(id, state)| line(&[(id, id_width), (state, 0)])).collect()
 }
 
-/// Prints the cause of a group's last rebalance on standard error, so that standard output stays equal to that of Kafka's tool.
+/// Prints the cause of a group's last rebalance on standard error, so that standard output stays equal to that of
+/// Kafka's tool.
 pub async fn print_last_rebalance(cluster: &mut Cluster, id: &str) -> Result<(), Failure> {
     if let Some(rebalance) = cluster.last_rebalance(id).await.map_err(failure)? {
         say(format_args!("\n{}", describe::rebalance_message(&rebalance)));

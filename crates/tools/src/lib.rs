@@ -1,7 +1,8 @@
-//! The commands that replace the tools of Apache Kafka. They accept the same flags, print the same text and return the same exit codes.
+//! The commands that replace the tools of Apache Kafka.
+//! They accept the same flags, print the same text and return the same exit codes.
 //!
-//! [`Command`] parses and runs them. They use a cluster as any client does, or read its files. The public modules contain what the own
-//! commands of the program `yeoul` share with them.
+//! [`Command`] parses and runs them. They use a cluster as any client does, or read its files. The public modules
+//! contain what the own commands of the program `yeoul` share with them.
 //!
 //! The name of this library starts with `yeoul`, so the logger `yeoul` and the filter `yeoul=debug` apply to it.
 

@@ -38,7 +38,8 @@ impl RangeReader {
         if self.consumer.offsets().into_iter().any(|(_, offset)| offset >= self.end) {
             return Ok(None);
         }
-        let (before, deadline) = (self.consumer.offsets(), Instant::now() + self.timeout);
+        let before = self.consumer.offsets();
+        let deadline = Instant::now() + self.timeout;
         while Instant::now() < deadline {
             let polled = self.consumer.poll().await;
             let mut records = polled.map_err(|error| Failure::Failed(format!("Cannot read the records: {error}")))?;

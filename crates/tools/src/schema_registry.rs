@@ -15,7 +15,8 @@ const RETRY_FOR: Duration = Duration::from_secs(3);
 /// The flag of the commands that decode or encode records.
 #[derive(Args, Clone, Debug, Default)]
 pub struct RegistryFlag {
-    /// Registry for Avro, Protobuf and JSON Schema; USER:PASSWORD@ can precede the host, and `none` keeps the bytes [default: the cluster's]
+    /// Registry for Avro, Protobuf and JSON Schema; USER:PASSWORD@ can precede the host, and `none` keeps the bytes
+    /// [default: the cluster's]
     #[arg(long, value_name = "URL")]
     pub schema_registry: Option<String>,
 }

@@ -49,7 +49,8 @@ pub fn script(arguments: &[OsString]) -> Option<&str> {
     is_script(name).then_some(name)
 }
 
-/// Whether this process was called by the name of a script of Kafka's, and so does what Kafka's script does in every detail.
+/// Whether this process was called by the name of a script of Kafka's, and so does what Kafka's script does in every
+/// detail.
 pub fn is_called_as_script() -> bool {
     script(&std::env::args_os().take(1).collect::<Vec<_>>()).is_some()
 }

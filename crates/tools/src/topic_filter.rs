@@ -21,7 +21,8 @@ impl fmt::Debug for TopicFilter {
 }
 
 impl TopicFilter {
-    /// Creates a filter from a pattern of Kafka's tools: a comma means "or", and enclosing quotes, which often occur in files, are ignored.
+    /// Creates a filter from a pattern of Kafka's tools: a comma means "or", and enclosing quotes, which often occur in
+    /// files, are ignored.
     ///
     /// # Errors
     /// Kafka's message for an invalid regular expression.
@@ -48,7 +49,8 @@ impl TopicFilter {
     }
 }
 
-/// Returns the topics that match a pattern, without internal topics. Without a pattern, returns the topic with this name.
+/// Returns the topics that match a pattern, without internal topics.
+/// Without a pattern, returns the topic with this name.
 ///
 /// # Errors
 /// Kafka's message for an invalid regular expression.

@@ -87,7 +87,8 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn help_starts_with_a_description_and_examples() {
     for leaf in leaves() {
-        let (name, examples) = (leaf.name(), leaf.examples());
+        let name = leaf.name();
+        let examples = leaf.examples();
         let about = leaf.command.get_about().map(ToString::to_string).unwrap_or_default();
         assert!(!about.is_empty() && !about.ends_with('.'), "{name}: {about}");
         assert!(examples.contains(&format!("yeoul {}", leaf.path[0])), "{name} has no example");

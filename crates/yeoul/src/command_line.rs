@@ -1,4 +1,5 @@
-//! The command line before clap parses it: names of Kafka's scripts, short forms of commands, and the default address of the broker.
+//! The command line before clap parses it: names of Kafka's scripts, short forms of commands, and the default address
+//! of the broker.
 
 use std::ffi::{OsStr, OsString};
 
@@ -55,7 +56,9 @@ fn with_flags(mut line: Vec<OsString>) -> Vec<OsString> {
 /// Kafka's `-daemon` as clap reads it.
 fn with_two_hyphens(mut line: Vec<OsString>) -> Vec<OsString> {
     if let Some(at) = command_at(&line).filter(|at| line[*at] == "server") {
-        line[at..].iter_mut().filter(|word| *word == "-daemon").for_each(|word| *word = "--daemon".into());
+        for word in line[at..].iter_mut().filter(|word| *word == "-daemon") {
+            *word = "--daemon".into();
+        }
     }
     line
 }

@@ -29,13 +29,15 @@ const SECTIONS: [(&str, &str); 7] = [
 
 /// Gives the program a help that lists its commands in sections.
 pub fn with_sections(program: Command) -> Command {
-    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let header = program.get_styles().get_header();
+    let literal = program.get_styles().get_literal();
     let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
     let mut list = String::new();
     for (heading, names) in SECTIONS {
         let _ = writeln!(list, "{header}{heading}:{header:#}");
         for command in names.split(' ').filter_map(|name| program.find_subcommand(name)) {
-            let (name, about) = (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let name = command.get_name();
+            let about = command.get_about().cloned().unwrap_or_default();
             let alias: String = command.get_visible_aliases().map(|alias| format!(" [short: {alias}]")).collect();
             let _ = writeln!(list, "  {literal}{name:width$}{literal:#}  {about}{alias}");
         }

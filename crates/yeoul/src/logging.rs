@@ -92,15 +92,20 @@ pub fn start(args: &LogArgs, is_server: bool) -> Result<Loggers, String> {
 
 /// Prints text between the lines of a server's log. Never blocks the server.
 pub fn print(text: &str) {
-    OUTPUT.get().iter().for_each(|output| output.push(format!("{text}\n").as_bytes()));
+    if let Some(output) = OUTPUT.get() {
+        output.push(format!("{text}\n").as_bytes());
+    }
 }
 
 /// Waits until the last lines of a server's log are written, up to a time limit.
 pub fn finish() {
-    OUTPUT.get().iter().for_each(|output| output.flush(FLUSH_TIMEOUT));
+    if let Some(output) = OUTPUT.get() {
+        output.flush(FLUSH_TIMEOUT);
+    }
 }
 
-/// Prints a line for a server that is about to exit. It does not wait longer than some seconds for the reader of standard error.
+/// Prints a line for a server that is about to exit.
+/// It does not wait longer than some seconds for the reader of standard error.
 pub fn say_within_timeout(line: String) {
     let (done, written) = mpsc::channel();
     let write = move || {
@@ -125,7 +130,8 @@ fn stderr_without_progress() -> io::Stderr {
     io::stderr()
 }
 
-/// Returns the filter directives. A default directive does not apply if there is any other, so the default level is added explicitly.
+/// Returns the filter directives. A default directive does not apply if there is any other, so the default level is
+/// added explicitly.
 fn directives(levels: Option<&str>, default: LevelFilter) -> String {
     levels.map_or_else(|| default.to_string(), str::to_owned)
 }
@@ -140,7 +146,8 @@ fn filter(directives: &str, default: LevelFilter) -> Result<EnvFilter, String> {
     })
 }
 
-/// Returns whether a directive contains a level. `EnvFilter` would read another single word as a module, and turn off all other lines.
+/// Returns whether a directive contains a level. `EnvFilter` would read another single word as a module, and turn off
+/// all other lines.
 fn has_level(directive: &str) -> bool {
     directive.contains(['=', '[']) || directive.trim().parse::<LevelFilter>().is_ok()
 }
@@ -149,7 +156,9 @@ fn has_level(directive: &str) -> bool {
 fn levels(directives: &str, default: LevelFilter) -> LogLevels {
     let targets: Targets = directives.parse().unwrap_or_default();
     let mut levels = LogLevels::new(level_of(targets.default_level().unwrap_or(default)));
-    targets.iter().for_each(|(target, level)| levels.set(target, Some(level_of(level))));
+    for (target, level) in targets.iter() {
+        levels.set(target, Some(level_of(level)));
+    }
     levels
 }
 

@@ -1,4 +1,5 @@
-//! The `yeoul` program: the server and its own commands. The crate `yeoul_tools` has the commands that replace Kafka's tools.
+//! The `yeoul` program: the server and its own commands.
+//! The crate `yeoul_tools` has the commands that replace Kafka's tools.
 
 #[cfg(test)]
 mod command_conventions;
@@ -104,7 +105,9 @@ fn warn_of_deprecated_flags(line: &[OsString]) -> Result<(), Failure> {
     let warnings = deprecated_flags::warnings(line).map_err(Failure::Usage)?;
     // Scripts parse the standard output of `--output json`, so the warnings are printed on standard error.
     if line.iter().any(|word| word == "json" || word == "--output=json") {
-        warnings.iter().for_each(|warning| failure::say(format_args!("{warning}")));
+        for warning in warnings.iter() {
+            failure::say(format_args!("{warning}"));
+        }
         return Ok(());
     }
     Ok(warnings.iter().try_for_each(|warning| writeln!(io::stdout(), "{warning}"))?)

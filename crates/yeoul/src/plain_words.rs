@@ -1,6 +1,7 @@
 //! Words in the place of flags, as in `yeoul produce greetings` and `yeoul topics describe greetings`. Pure.
 //!
-//! Kafka's tools ignore such words. This module changes only lines that they reject, because the action or the topic is missing.
+//! Kafka's tools ignore such words. This module changes only lines that they reject, because the action or the topic is
+//! missing.
 
 use std::ffi::OsString;
 
@@ -22,7 +23,8 @@ const NAME_FLAGS: [(&str, &str); 8] = [
 /// Flags that say nothing about the action that the user means.
 const NEUTRAL_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "output", "log-level", "log-format"];
 
-/// Returns the words after the name of `tool` with flags in the place of plain words. `None` if the words stay as they are.
+/// Returns the words after the name of `tool` with flags in the place of plain words.
+/// `None` if the words stay as they are.
 pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
     let (_, name_flag) = NAME_FLAGS.iter().find(|(name, _)| *name == tool.get_name())?;
     let SortedWords { mut flags, given, has_unknown_flag, mut plain } = sort_words(program, tool, words);

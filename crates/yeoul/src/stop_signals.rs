@@ -5,7 +5,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// A signal and its name.
 type Named = (&'static str, SignalKind);
 
-/// Signals that would end a server without a clean shutdown. The server ignores them. Java prints its threads at SIGQUIT.
+/// Signals that would end a server without a clean shutdown. The server ignores them.
+/// Java prints its threads at SIGQUIT.
 const WITHOUT_EFFECT: [Named; 4] = [
     ("SIGQUIT", SignalKind::quit()),
     ("SIGUSR1", SignalKind::user_defined1()),
@@ -31,7 +32,8 @@ impl StopSignals {
     pub fn listen() -> std::io::Result<StopSignals> {
         let kind = SignalKind::hangup();
         let hangup = if host::ignores_signal(kind.as_raw_value()) { None } else { Some(signal(kind)?) };
-        let (int, term) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let int = signal(SignalKind::interrupt())?;
+        let term = signal(SignalKind::terminate())?;
         drop(signal(SignalKind::from_raw(SIGXFSZ))?);
         for (name, kind) in WITHOUT_EFFECT {
             tokio::spawn(ignore(name, signal(kind)?));
@@ -54,7 +56,8 @@ impl StopSignals {
         }
     }
 
-    /// Logs further signals while the server stops. They need no other action: every step of the shutdown has a time limit.
+    /// Logs further signals while the server stops.
+    /// They need no other action: every step of the shutdown has a time limit.
     pub async fn explain(mut self) {
         loop {
             let signal = self.next().await;

@@ -25,8 +25,8 @@ const SERVER_FLAGS: [(&[&str], &str); 3] = [
     (&["-X", "-D"], "omit the options of the Java virtual machine, because Yeoul does not run on Java"),
 ];
 
-/// Replaces the suggestion of clap to write `--` before an unknown flag of `yeoul server`. The flag would become the name of the
-/// properties file.
+/// Replaces the suggestion of clap to write `--` before an unknown flag of `yeoul server`. The flag would become the
+/// name of the properties file.
 pub fn add_for_server(error: &mut clap::Error) {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return };
     if error.kind() != ErrorKind::UnknownArgument {
@@ -49,7 +49,8 @@ pub fn add_for_cluster(error: &mut clap::Error) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
 }
 
-/// Adds a tip to clap's error if this is a known word. It replaces the suggestions of clap, which compare only the spelling.
+/// Adds a tip to clap's error if this is a known word.
+/// It replaces the suggestions of clap, which compare only the spelling.
 pub fn add(error: &mut clap::Error) {
     let Some(tip) = tip(error) else { return };
     error.remove(ContextKind::SuggestedSubcommand);

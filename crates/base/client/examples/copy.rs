@@ -1,8 +1,9 @@
-//! Copies a partition to another topic exactly once, even if it is killed and restarted. Each transaction contains the copied records and
-//! the offset of the next record to read.
+//! Copies a partition to another topic exactly once, even if it is killed and restarted. Each transaction contains the
+//! copied records and the offset of the next record to read.
 //!
-//! `cargo run -p yeoul-client --example copy -- 127.0.0.1:9092 FROM TO NAME 20`: NAME is used as group id and as transactional id, and 20
-//! is the maximum number of records in a transaction. It stops at the offset where the topic ended when it started.
+//! `cargo run -p yeoul-client --example copy -- 127.0.0.1:9092 FROM TO NAME 20`: NAME is used as group id and as
+//! transactional id, and 20 is the maximum number of records in a transaction.
+//! It stops at the offset where the topic ended when it started.
 
 use std::error::Error;
 use std::time::Duration;
@@ -21,10 +22,14 @@ const USAGE: &str = "usage: copy HOST:PORT FROM TO NAME RECORDS";
 async fn main() -> Result<(), Failure> {
     let mut words = std::env::args().skip(1);
     let mut word = || words.next().ok_or(USAGE);
-    let (servers, from, to, name) = (word()?, word()?, word()?, word()?);
+    let servers = word()?;
+    let from = word()?;
+    let to = word()?;
+    let name = word()?;
     let at_once = word()?.parse::<usize>()?.max(1);
     let mut cluster = Cluster::connect(&servers, ClientOptions::default()).await?;
-    // Start the producer first. This aborts the transaction that a killed process left open, so its committed offset stays valid.
+    // Start the producer first. This aborts the transaction that a killed process left open, so its committed offset
+    // stays valid.
     let transactions = TransactionOptions { transactional_id: name.clone(), timeout: Duration::from_secs(60) };
     let producer =
         TransactionalProducer::start(cluster.duplicate().await?, ProducerOptions::default(), transactions).await?;
@@ -64,7 +69,8 @@ impl Copier {
         let next = records.last().ok_or("no records")?.offset + 1;
         self.producer.begin()?;
         for record in records {
-            let (topic, value) = (self.to.as_str().into(), record.value.clone());
+            let topic = self.to.as_str().into();
+            let value = record.value.clone();
             let copied = ProducerRecord { topic, value, timestamp: record.timestamp, ..ProducerRecord::default() };
             // A failed record makes the commit fail.
             self.producer.send(copied).await;

@@ -94,7 +94,8 @@ pub struct DescribedPartition {
     pub replicas: Vec<i32>,
     /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Replicas that may become leader although they are not in sync (KIP-966). `None` if the broker does not report them.
+    /// Replicas that may become leader although they are not in sync (KIP-966).
+    /// `None` if the broker does not report them.
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// The eligible leader replicas before the last change. `None` if the broker does not report them.
     pub last_known_elr: Option<Vec<i32>>,
@@ -104,8 +105,9 @@ impl Cluster {
     /// Creates a topic.
     ///
     /// # Errors
-    /// TOPIC_ALREADY_EXISTS, also if a lost response made this call repeat its own request. For an invalid topic: INVALID_TOPIC_EXCEPTION,
-    /// INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT or INVALID_CONFIG.
+    /// TOPIC_ALREADY_EXISTS, also if a lost response made this call repeat its own request.
+    /// For an invalid topic: INVALID_TOPIC_EXCEPTION, INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR,
+    /// INVALID_REPLICA_ASSIGNMENT or INVALID_CONFIG.
     pub async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), ClientError> {
         self.request_topic(topic, false).await
     }
@@ -131,8 +133,8 @@ impl Cluster {
     /// Deletes topics.
     ///
     /// # Errors
-    /// The error of the first topic that fails, such as UNKNOWN_TOPIC_OR_PARTITION. The other topics may be deleted. It sends the request
-    /// once.
+    /// The error of the first topic that fails, such as UNKNOWN_TOPIC_OR_PARTITION. The other topics may be deleted.
+    /// It sends the request once.
     pub async fn delete_topics(&mut self, names: &[String]) -> Result<(), ClientError> {
         let connection = self.current_connection().await?;
         let by_state = connection.version::<DeleteTopicsRequest>(i16::MAX)? >= 6;
@@ -143,16 +145,19 @@ impl Cluster {
             timeout_ms: millis(self.options().request_timeout),
         };
         let response = connection.call(&request).await?;
-        names.iter().for_each(|name| self.forget(name));
+        for name in names.iter() {
+            self.forget(name);
+        }
         response.responses.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_deref()))
     }
 
-    /// Increases the number of partitions of a topic to `count`. The new partitions are on the nodes of `assignment`, or the cluster
-    /// chooses their nodes.
+    /// Increases the number of partitions of a topic to `count`. The new partitions are on the nodes of `assignment`,
+    /// or the cluster chooses their nodes.
     ///
     /// # Errors
-    /// INVALID_PARTITIONS unless `count` exceeds the current number, also if a lost response made this call repeat its own request.
-    /// INVALID_REPLICA_ASSIGNMENT if `assignment` does not fit the new partitions, or UNKNOWN_TOPIC_OR_PARTITION.
+    /// INVALID_PARTITIONS unless `count` exceeds the current number, also if a lost response made this call repeat its
+    /// own request. INVALID_REPLICA_ASSIGNMENT if `assignment` does not fit the new partitions, or
+    /// UNKNOWN_TOPIC_OR_PARTITION.
     pub async fn create_partitions(
         &mut self,
         topic: &str,
@@ -162,8 +167,9 @@ impl Cluster {
         self.create_ordered_partitions(topic, count, assignment, -1, false).await.map(drop)
     }
 
-    /// Like [`create_partitions`](Self::create_partitions), and asks Yeoul to keep the order of keys. Producers must learn the new count
-    /// within `key_order_delay_ms`. Returns whether the cluster keeps the order. Apache Kafka grows without that, so validate first.
+    /// Like [`create_partitions`](Self::create_partitions), and asks Yeoul to keep the order of keys. Producers must
+    /// learn the new count within `key_order_delay_ms`. Returns whether the cluster keeps the order. Apache Kafka grows
+    /// without that, so validate first.
     ///
     /// # Errors
     /// Also INVALID_PARTITIONS if the order cannot be kept. The message has the reason.
@@ -189,7 +195,9 @@ impl Cluster {
         };
         let results = self.call_any(&request).await?.results;
         self.forget(topic);
-        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;
+        for result in results.iter() {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
         Ok(results.iter().any(|result| result.keeps_key_order))
     }
 
@@ -231,13 +239,17 @@ impl Cluster {
             request.cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
         }
         let mut topics: Vec<DescribedTopic> = found.into_values().collect();
-        topics.iter_mut().for_each(|topic| topic.partitions.sort_by_key(|it| it.partition));
+        for topic in topics.iter_mut() {
+            topic.partitions.sort_by_key(|it| it.partition);
+        }
         Ok(topics)
     }
 
     async fn describe_by_metadata(&mut self, names: &[String]) -> Result<Vec<DescribedTopic>, ClientError> {
         let mut topics = self.metadata(Some(names), false).await?.topics;
-        topics.iter().try_for_each(|topic| check(topic.error_code, None))?;
+        for topic in topics.iter() {
+            check(topic.error_code, None)?;
+        }
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics.into_iter().map(described_by_metadata).collect())
     }
@@ -250,7 +262,9 @@ impl Cluster {
         let mut topics = self.metadata(None, false).await?.topics;
         topics.retain(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
         topics.sort_by(|a, b| a.name.cmp(&b.name));
-        topics.iter_mut().for_each(|topic| topic.partitions.sort_by_key(|partition| partition.partition_index));
+        for topic in topics.iter_mut() {
+            topic.partitions.sort_by_key(|partition| partition.partition_index);
+        }
         Ok(topics)
     }
 
@@ -272,7 +286,9 @@ impl Cluster {
             ..DescribeConfigsRequest::default()
         };
         let mut results = self.call_any(&request).await?.results;
-        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;
+        for result in results.iter() {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
         results.sort_by_key(|result| names.iter().position(|name| *name == result.resource_name));
         Ok(results.into_iter().map(|result| result.configs).collect())
     }

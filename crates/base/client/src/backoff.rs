@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn an_address_is_not_tried_before_its_pause_has_passed_and_a_success_clears_it() {
-        let (mut unreachable, now) = (Unreachable::default(), Instant::now());
+        let mut unreachable = Unreachable::default();
+        let now = Instant::now();
         let refused: Result<(), _> =
             Err(ClientError::Connect { address: "a:1".to_owned(), source: io::ErrorKind::ConnectionRefused.into() });
         unreachable.note("a:1", &refused, now, DEFAULT, 0.5);

@@ -8,8 +8,8 @@ use crate::error::ClientError;
 /// Parses `host:port,host:port`. At least one host name must resolve to an address.
 ///
 /// # Errors
-/// If the list is empty, an entry is invalid, or no name resolves. The client does not retry these errors, because they are configuration
-/// errors.
+/// If the list is empty, an entry is invalid, or no name resolves. The client does not retry these errors, because they
+/// are configuration errors.
 pub(crate) async fn servers(list: &str, sockets: &dyn Sockets) -> Result<Vec<String>, ClientError> {
     let servers = bootstrap_addresses(list).collect::<Result<Vec<_>, _>>()?;
     let mut is_there = false;
@@ -30,7 +30,8 @@ pub fn bootstrap_addresses(list: &str) -> impl Iterator<Item = Result<String, Cl
     list.split(',').map(str::trim).filter(|server| !server.is_empty()).map(checked)
 }
 
-/// Checks that an entry has the form `host:port`. Ignores a protocol before it, as in a listener; Kafka's client does the same.
+/// Checks that an entry has the form `host:port`. Ignores a protocol before it, as in a listener; Kafka's client does
+/// the same.
 fn checked(server: &str) -> Result<String, ClientError> {
     let address = server.split_once("://").map_or(server, |(_, address)| address);
     match parse_host_port(address) {

@@ -88,11 +88,11 @@ pub(crate) fn millis(duration: Duration) -> i32 {
 ///
 /// # Errors
 /// The methods name their typical error codes, which arrive as [`ClientError::Refused`]. Each request can also lack a
-/// [permission](ClientError::is_denied), or fail as [`Connection::call_within`] does. Unless a method says otherwise, it retries a lost
-/// connection for [`ClientOptions::retry_for`].
+/// [permission](ClientError::is_denied), or fail as [`Connection::call_within`] does. Unless a method says otherwise,
+/// it retries a lost connection for [`ClientOptions::retry_for`].
 ///
-/// After a [retriable](ClientError::is_retriable) error, the cluster may have made the requested change. The client stays usable after
-/// any error.
+/// After a [retriable](ClientError::is_retriable) error, the cluster may have made the requested change. The client
+/// stays usable after any error.
 #[derive(Debug)]
 pub struct Cluster {
     options: ClientOptions,
@@ -122,7 +122,8 @@ impl Leaders {
     }
 }
 
-/// After this time without a connection, [`Cluster::connect`] logs why. An error that ends it sooner is logged by the caller alone.
+/// After this time without a connection, [`Cluster::connect`] logs why.
+/// An error that ends it sooner is logged by the caller alone.
 const CONNECT_QUIETLY_FOR: Duration = Duration::from_secs(5);
 
 /// If a broker has not responded after this time, the client also tries the next address.
@@ -170,7 +171,8 @@ impl Cluster {
     /// Creates a client for `host:port,host:port`. It connects when it sends the first request.
     ///
     /// # Errors
-    /// [`ClientError::BadAddress`] for an invalid entry, or [`ClientError::NoServer`] if no name resolves. A retry does not help.
+    /// [`ClientError::BadAddress`] for an invalid entry, or [`ClientError::NoServer`] if no name resolves.
+    /// A retry does not help.
     pub async fn of(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
         let bootstrap = bootstrap::servers(bootstrap, &*options.sockets).await?;
         Ok(Cluster {
@@ -189,8 +191,9 @@ impl Cluster {
     /// Connects to the first server of `host:port,host:port` that responds. Retries for [`ClientOptions::connect_for`].
     ///
     /// # Errors
-    /// At once for those of [`Cluster::of`], and for errors that are not [retriable](ClientError::is_retriable), such as a rejected login.
-    /// Otherwise the last error of [`any_connection`](Cluster::any_connection), when the time is over.
+    /// At once for those of [`Cluster::of`], and for errors that are not [retriable](ClientError::is_retriable), such
+    /// as a rejected login. Otherwise the last error of [`any_connection`](Cluster::any_connection), when the time is
+    /// over.
     pub async fn connect(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
         Cluster::of(bootstrap, options).await?.connected().await
     }
@@ -248,9 +251,9 @@ impl Cluster {
     /// Returns a connection to any broker. Logs an error that the caller may retry.
     ///
     /// # Errors
-    /// It tries each known address at most once, and skips addresses that failed a moment ago. With a single address, the error is that of
-    /// [`Connection::open`]. With several, it is [`ClientError::Security`] if TLS or a login failed, and otherwise
-    /// [`ClientError::NoBroker`].
+    /// It tries each known address at most once, and skips addresses that failed a moment ago. With a single address,
+    /// the error is that of [`Connection::open`]. With several, it is [`ClientError::Security`] if TLS or a login
+    /// failed, and otherwise [`ClientError::NoBroker`].
     pub async fn any_connection(&mut self) -> Result<Connection, ClientError> {
         let tried = self.try_any().await;
         if let Err(error) = &tried
@@ -284,9 +287,11 @@ impl Cluster {
         self.connections.get(address).filter(|connection| connection.is_usable(Instant::now())).cloned()
     }
 
-    /// Returns the first connection that succeeds. The attempts overlap, so that a silent broker does not hide the other brokers.
+    /// Returns the first connection that succeeds.
+    /// The attempts overlap, so that a silent broker does not hide the other brokers.
     ///
-    /// If all attempts fail and one failed for its security settings, that is the error, because a retry would fail again.
+    /// If all attempts fail and one failed for its security settings, that is the error, because a retry would fail
+    /// again.
     async fn open_first(&mut self, addresses: &[String]) -> Result<Connection, ClientError> {
         let due = addresses.iter().filter(|address| self.unreachable.check(address, Instant::now()).is_ok());
         let mut untried: VecDeque<String> = due.cloned().collect();
@@ -353,8 +358,9 @@ impl Cluster {
     /// Returns a connection to a broker.
     ///
     /// # Errors
-    /// BROKER_NOT_AVAILABLE if the address of this id is unknown: request [`metadata`](Cluster::metadata) first. Otherwise those of
-    /// [`Connection::open`], without a retry. During [`ClientOptions::reconnect_backoff`], it fails without an attempt.
+    /// BROKER_NOT_AVAILABLE if the address of this id is unknown: request [`metadata`](Cluster::metadata) first.
+    /// Otherwise those of [`Connection::open`], without a retry.
+    /// During [`ClientOptions::reconnect_backoff`], it fails without an attempt.
     pub async fn node(&mut self, id: i32) -> Result<Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
             Some(address) => self.open(&address).await,
@@ -369,7 +375,8 @@ impl Cluster {
         }
     }
 
-    /// Opens a separate connection to a leader, so that long requests on it do not delay others. The broker may hold them for `wait_max`.
+    /// Opens a separate connection to a leader, so that long requests on it do not delay others.
+    /// The broker may hold them for `wait_max`.
     pub(crate) async fn connect_separately(&mut self, id: i32, wait_max: Duration) -> Result<Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
             Some(address) => self.open_new(&address, wait_max).await,
@@ -380,8 +387,9 @@ impl Cluster {
     /// Sends a request to any broker. Retries after retriable errors.
     ///
     /// # Errors
-    /// The first error of the connection that is not retriable, or the last one after [`ClientOptions::retry_for`]. Error codes in the
-    /// response are left to the caller. A retry repeats a request that the broker may have executed already.
+    /// The first error of the connection that is not retriable, or the last one after [`ClientOptions::retry_for`].
+    /// Error codes in the response are left to the caller.
+    /// A retry repeats a request that the broker may have executed already.
     pub async fn call_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.call_any_until(request, self.retry_deadline()).await
     }
@@ -391,7 +399,8 @@ impl Cluster {
         Instant::now() + self.options.retry_for
     }
 
-    /// Sends a request to any broker and retries until the deadline. If the deadline has passed, it sends the request once.
+    /// Sends a request to any broker and retries until the deadline.
+    /// If the deadline has passed, it sends the request once.
     pub(crate) async fn call_any_until<R: Request>(
         &mut self,
         request: &R,
@@ -409,8 +418,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the timeout of the next request: the time left until the deadline. After the deadline it is the full request timeout, for a
-    /// single attempt.
+    /// Returns the timeout of the next request: the time left until the deadline. After the deadline it is the full
+    /// request timeout, for a single attempt.
     pub(crate) fn limit(&self, deadline: Instant) -> Duration {
         let left = deadline.saturating_duration_since(Instant::now());
         let whole = self.options.request_timeout;
@@ -429,11 +438,12 @@ impl Cluster {
 
     /// Requests the metadata of these topics, or of all topics. The response includes topics with errors.
     ///
-    /// If the broker contradicts earlier responses, or has lost contact with its cluster, the client asks the other brokers.
+    /// If the broker contradicts earlier responses, or has lost contact with its cluster, the client asks the other
+    /// brokers.
     ///
     /// # Errors
-    /// Those of [`call_any`](Cluster::call_any), or the error code of the whole response. NOT_CONTROLLER if all answers are outdated.
-    /// The cached metadata stays as it was.
+    /// Those of [`call_any`](Cluster::call_any), or the error code of the whole response. NOT_CONTROLLER if all answers
+    /// are outdated. The cached metadata stays as it was.
     pub async fn metadata(
         &mut self,
         topics: Option<&[String]>,
@@ -470,17 +480,18 @@ impl Cluster {
         }
     }
 
-    /// Returns the partitions of a topic, sorted by number. Some may have no leader. If the topic is unknown, it repeats the metadata
-    /// request within the time for retries.
+    /// Returns the partitions of a topic, sorted by number. Some may have no leader. If the topic is unknown, it
+    /// repeats the metadata request within the time for retries.
     ///
     /// # Errors
-    /// UNKNOWN_TOPIC_OR_PARTITION at once if `may_create` is false. Otherwise that code or LEADER_NOT_AVAILABLE, if the topic does not
-    /// appear in time. INVALID_TOPIC_EXCEPTION and TOPIC_AUTHORIZATION_FAILED are not retried.
+    /// UNKNOWN_TOPIC_OR_PARTITION at once if `may_create` is false. Otherwise that code or LEADER_NOT_AVAILABLE, if the
+    /// topic does not appear in time. INVALID_TOPIC_EXCEPTION and TOPIC_AUTHORIZATION_FAILED are not retried.
     pub async fn partitions(&mut self, topic: &str, may_create: bool) -> Result<Vec<Partition>, ClientError> {
         self.partitions_until(topic, may_create, self.retry_deadline()).await
     }
 
-    /// Like [`partitions`](Cluster::partitions), with a deadline. After the deadline it sends one metadata request for an unknown topic.
+    /// Like [`partitions`](Cluster::partitions), with a deadline.
+    /// After the deadline it sends one metadata request for an unknown topic.
     pub(crate) async fn partitions_until(
         &mut self,
         topic: &str,
@@ -505,7 +516,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the cached partitions of a topic if they are not too old. They expire early if a partition has no leader.
+    /// Returns the cached partitions of a topic if they are not too old.
+    /// They expire early if a partition has no leader.
     fn fresh_leaders(&self, topic: &str) -> Option<&Leaders> {
         let known = self.leaders.get(topic)?;
         let age_max = if known.are_known() { self.options.metadata_age_max } else { self.options.retry_backoff.first };
@@ -520,8 +532,8 @@ impl Cluster {
     /// Returns a connection to the coordinator of a group. Waits while there is no coordinator.
     ///
     /// # Errors
-    /// GROUP_AUTHORIZATION_FAILED at once. After the time for retries, COORDINATOR_NOT_AVAILABLE or those of [`Connection::open`]. A group
-    /// that does not exist also has a coordinator.
+    /// GROUP_AUTHORIZATION_FAILED at once. After the time for retries, COORDINATOR_NOT_AVAILABLE or those of
+    /// [`Connection::open`]. A group that does not exist also has a coordinator.
     pub async fn coordinator(&mut self, group: &str) -> Result<Connection, ClientError> {
         let deadline = self.retry_deadline();
         loop {
@@ -574,8 +586,8 @@ impl Cluster {
         Ok(Coordinator { node_id: found.node_id, address })
     }
 
-    /// Sends a request to a coordinator, in a version of at most `version_max`. Retries until the deadline while the response or the search
-    /// for the coordinator ends with a retriable error.
+    /// Sends a request to a coordinator, in a version of at most `version_max`. Retries until the deadline while the
+    /// response or the search for the coordinator ends with a retriable error.
     pub(crate) async fn call_coordinator<R: Request>(
         &mut self,
         (kind, key): (CoordinatorType, &str),

@@ -35,7 +35,8 @@ const SCRATCH_BYTES: usize = 4 * 1024;
 /// The longest pause that a broker can demand.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
-/// A connection to one broker, shared by its clones. It closes when the last clone is dropped, after the queued requests are sent.
+/// A connection to one broker, shared by its clones.
+/// It closes when the last clone is dropped, after the queued requests are sent.
 #[derive(Clone, Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
@@ -54,7 +55,8 @@ struct Frame {
     needs_login: bool,
 }
 
-/// The task that reads responses. Dropping this aborts the task, which would otherwise wait forever for a silent broker.
+/// The task that reads responses. Dropping this aborts the task, which would otherwise wait forever for a silent
+/// broker.
 #[derive(Debug)]
 struct Reading(AbortHandle);
 
@@ -216,11 +218,12 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Connection {
-    /// Connects to `host:port`, requests the API versions that the broker supports, and logs in if the options require it.
+    /// Connects to `host:port`, requests the API versions that the broker supports, and logs in if the options require
+    /// it.
     ///
     /// # Errors
-    /// - [`ClientError::Connect`], [`ClientError::Disconnected`] or [`ClientError::TimedOut`] if the broker is unreachable or silent. This
-    ///   makes one attempt, and a later one may succeed.
+    /// - [`ClientError::Connect`], [`ClientError::Disconnected`] or [`ClientError::TimedOut`] if the broker is
+    ///   unreachable or silent. This makes one attempt, and a later one may succeed.
     /// - [`ClientError::Security`] if TLS or the login fails, or the listener needs other security settings.
     /// - [`ClientError::NotKafka`] if another kind of server responds.
     pub async fn open(address: &str, options: ClientOptions) -> Result<Connection, ClientError> {
@@ -295,7 +298,8 @@ impl Connection {
         }
     }
 
-    // An old broker answers an ApiVersions request that is too new in version 0, with the versions that it supports (KIP-511).
+    // An old broker answers an ApiVersions request that is too new in version 0, with the versions that it supports
+    // (KIP-511).
     async fn negotiate(&self) -> Result<(), ClientError> {
         // A server that accepts the connection and stays silent must not hold up a caller with a short retry time.
         let after = self.shared.options.request_timeout.min(self.shared.options.retry_for);
@@ -327,7 +331,8 @@ impl Connection {
         }
     }
 
-    /// Whether a new request can use this connection. Brokers close idle connections, so one that was idle for `idle_max` is not reused.
+    /// Whether a new request can use this connection. Brokers close idle connections, so one that was idle for
+    /// `idle_max` is not reused.
     pub(crate) fn is_usable(&self, now: Instant) -> bool {
         let waiting = locked(&self.shared.waiting);
         let is_idle =
@@ -338,13 +343,14 @@ impl Connection {
     /// Returns the version to use for this type of request, at most `max`.
     ///
     /// # Errors
-    /// [`ClientError::UnsupportedApi`] if the broker lacks the API, or both sides have no version up to `max` in common. If it lacks
-    /// Metadata, the error is [`ClientError::ControllerPort`].
+    /// [`ClientError::UnsupportedApi`] if the broker lacks the API, or both sides have no version up to `max` in
+    /// common. If it lacks Metadata, the error is [`ClientError::ControllerPort`].
     pub fn version<R: Request>(&self, max: i16) -> Result<i16, ClientError> {
         self.shared.version::<R>(max)
     }
 
-    /// Delays later requests by the `throttle_time_ms` of a response. The broker would not read them, and they could time out (KIP-219).
+    /// Delays later requests by the `throttle_time_ms` of a response.
+    /// The broker would not read them, and they could time out (KIP-219).
     pub(crate) fn throttle(&self, throttle_time_ms: i32) {
         if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms) {
             let pause = Duration::from_millis(millis).min(THROTTLE_MAX);
@@ -375,14 +381,17 @@ impl Connection {
         self.call_within(request, max, self.shared.options.request_timeout).await
     }
 
-    /// Like [`call_up_to`](Connection::call_up_to), with its own timeout, for requests that the broker holds on purpose.
+    /// Like [`call_up_to`](Connection::call_up_to), with its own timeout, for requests that the broker holds on
+    /// purpose.
     ///
     /// # Errors
     /// It never retries, and it does not look at the error codes in the response.
-    /// - Those of [`version`](Connection::version), or [`ClientError::Encode`]: nothing was sent, and the connection stays usable.
+    /// - Those of [`version`](Connection::version), or [`ClientError::Encode`]: nothing was sent, and the connection
+    ///   stays usable.
     /// - [`ClientError::Decode`]: the broker has handled the request, and the connection stays usable.
-    /// - [`ClientError::TimedOut`], [`ClientError::Disconnected`], [`ClientError::TooLarge`] or [`ClientError::Security`]: the broker may
-    ///   have executed the request. The connection is closed, and the waiting requests of all its clones fail too.
+    /// - [`ClientError::TimedOut`], [`ClientError::Disconnected`], [`ClientError::TooLarge`]
+    ///   or [`ClientError::Security`]: the broker may have executed the request. The connection is closed, and the
+    ///   waiting requests of all its clones fail too.
     pub async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -425,7 +434,8 @@ impl Connection {
         after: Duration,
     ) -> Result<R::Response, ClientError> {
         let shared = &self.shared;
-        let (id, needs_login) = (shared.next_id(), !locked(&shared.versions).is_empty());
+        let id = shared.next_id();
+        let needs_login = !locked(&shared.versions).is_empty();
         let frame = Frame { parts: shared.frame(request, version, id)?, written: None, needs_login };
         let answer = shared.expect_answer(id)?;
         let exchange = async {
@@ -435,7 +445,8 @@ impl Connection {
         match self.within(after, exchange).await {
             Ok(body) => read_answer::<R>(body?, version),
             Err(after) => {
-                // A response may still arrive after its request timed out. Close the connection, so that the next request uses a new one.
+                // A response may still arrive after its request timed out.
+                // Close the connection, so that the next request uses a new one.
                 self.shared.close(Closed::Lost);
                 Err(ClientError::TimedOut { api: R::API_KEY.name(), after })
             }
@@ -484,7 +495,8 @@ fn read_answer<R: Request>(frame: Bytes, version: i16) -> Result<R::Response, Cl
 }
 
 async fn write_frames(mut stream: WriteHalf, mut queue: mpsc::Receiver<Frame>, shared: Arc<Shared>) {
-    let (mut frames, mut session) = (Vec::new(), Session::expired());
+    let mut frames = Vec::new();
+    let mut session = Session::expired();
     while queue.recv_many(&mut frames, QUEUE_FRAMES).await > 0 {
         if frames.iter().any(|frame| frame.needs_login)
             && let Err(error) = session.renew(&shared, &mut stream).await

@@ -1,4 +1,5 @@
-//! Consumer. Reads partitions that the caller assigns, all partitions of topics, or the partitions that a group assigns.
+//! Consumer. Reads partitions that the caller assigns, all partitions of topics, or the partitions that a group
+//! assigns.
 
 mod assignor;
 mod fetch;
@@ -109,12 +110,13 @@ pub struct GroupOptions {
     pub instance_id: Option<String>,
     /// The group protocol.
     pub protocol: GroupProtocol,
-    /// The assignors that a classic member supports, in order of preference. The group uses one that all members support.
+    /// The assignors that a classic member supports, in order of preference.
+    /// The group uses one that all members support.
     pub assignors: Vec<Assignor>,
     /// A classic member that sends no heartbeat for this long is removed from the group.
     pub session_timeout: Duration,
-    /// The maximum time between two calls of [`Consumer::poll`], and how long a rebalance waits for members. After this time the member
-    /// leaves the group; a static member only stops its heartbeats. It rejoins with the next call.
+    /// The maximum time between two calls of [`Consumer::poll`], and how long a rebalance waits for members. After this
+    /// time the member leaves the group; a static member only stops its heartbeats. It rejoins with the next call.
     pub poll_interval_max: Duration,
     /// How often a classic member sends heartbeats.
     pub heartbeat_interval: Duration,
@@ -164,7 +166,8 @@ pub struct ConsumerRecord {
 /// A change to the assignment of a group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AssignmentChange {
-    /// These partitions were assigned in addition to the current ones. With an eager assignor this is the whole assignment.
+    /// These partitions were assigned in addition to the current ones.
+    /// With an eager assignor this is the whole assignment.
     Assigned(Vec<TopicPartition>),
     /// These partitions were revoked.
     Revoked(Vec<TopicPartition>),
@@ -217,8 +220,9 @@ impl Consumer {
         Consumer::reading(cluster, options, source)
     }
 
-    /// Joins a group and reads the partitions that it assigns. A background task sends heartbeats while the caller is busy, until the
-    /// consumer is closed or dropped. On a single-threaded runtime, a caller that blocks the thread also blocks this task.
+    /// Joins a group and reads the partitions that it assigns. A background task sends heartbeats while the caller is
+    /// busy, until the consumer is closed or dropped.
+    /// On a single-threaded runtime, a caller that blocks the thread also blocks this task.
     pub fn subscribe(cluster: Cluster, options: ConsumerOptions, group: GroupOptions, topics: Topics) -> Consumer {
         let source = Source::Group(Box::new(Membership::new(group, topics)));
         Consumer::reading(cluster, options, source)
@@ -238,24 +242,27 @@ impl Consumer {
         }
     }
 
-    /// Returns the next records, or none after `wait_max`. Call it repeatedly; a group member must call it at least every
-    /// [`GroupOptions::poll_interval_max`]. Only this method applies assignment changes, commits automatically, and reports errors. It
-    /// waits for a cluster that does not respond.
+    /// Returns the next records, or none after `wait_max`. Call it repeatedly; a group member must call it at least
+    /// every [`GroupOptions::poll_interval_max`]. Only this method applies assignment changes, commits automatically,
+    /// and reports errors. It waits for a cluster that does not respond.
     ///
     /// Cancelling this call loses no records. After that, call [`close`](Consumer::close) or `poll` again.
     ///
     /// # Errors
     /// Only errors that are not [retriable](ClientError::is_retriable). It logs the others and returns no records.
-    /// - [`ClientError::NoOffset`] or [`ClientError::OffsetOutOfRange`] with [`Start::Fail`], and [`ClientError::Corrupt`] for a damaged
-    ///   batch. To continue, [`seek`](Consumer::seek) to another offset.
+    /// - [`ClientError::NoOffset`] or [`ClientError::OffsetOutOfRange`] with [`Start::Fail`], and
+    ///   [`ClientError::Corrupt`] for a damaged batch. To continue, [`seek`](Consumer::seek) to another offset.
     /// - [`ClientError::Refused`] for a missing permission, or if the group rejects this member.
-    /// - [`ClientError::Security`], or [`ClientError::NoConsumerProtocol`] if the cluster lacks the chosen group protocol.
+    /// - [`ClientError::Security`], or [`ClientError::NoConsumerProtocol`] if the cluster lacks the chosen group
+    ///   protocol.
     pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
         let _guard = self.begin_poll();
         match self.read().await {
             Err(error) if error.is_retriable() => {
                 self.cluster.warn(&error);
-                self.positions.keys().for_each(|(topic, _)| self.cluster.forget(topic));
+                for (topic, _) in self.positions.keys() {
+                    self.cluster.forget(topic);
+                }
                 self.cluster.pause(Instant::now() + self.options.wait_max).await;
                 Ok(Vec::new())
             }
@@ -324,9 +331,9 @@ impl Consumer {
     /// Commits the position after the records that [`poll`](Consumer::poll) returned. Does nothing without a group.
     ///
     /// # Errors
-    /// [`ClientError::NotMember`], or a refusal such as ILLEGAL_GENERATION, if the group has moved on without this member. Another member
-    /// may then read the records again. After the time for retries, the offsets may or may not be committed, and the next commit sends them
-    /// again.
+    /// [`ClientError::NotMember`], or a refusal such as ILLEGAL_GENERATION, if the group has moved on without this
+    /// member. Another member may then read the records again. After the time for retries, the offsets may or may not
+    /// be committed, and the next commit sends them again.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let offsets = self.offsets();
         match &mut self.source {
@@ -347,11 +354,12 @@ impl Consumer {
         self.positions.remove(partition);
     }
 
-    /// Commits offsets if automatic commits are enabled, leaves the group, and closes the fetch sessions on the brokers.
+    /// Commits offsets if automatic commits are enabled, leaves the group, and closes the fetch sessions on the
+    /// brokers.
     ///
     /// # Errors
-    /// If the last [`commit`](Consumer::commit) fails, or the single attempt to leave. The error of leaving hides that of the commit. A
-    /// member that could not leave keeps its partitions until its session expires.
+    /// If the last [`commit`](Consumer::commit) fails, or the single attempt to leave. The error of leaving hides that
+    /// of the commit. A member that could not leave keeps its partitions until its session expires.
     pub async fn close(mut self) -> Result<(), ClientError> {
         let left = self.leave().await;
         self.fetcher.close(&mut self.cluster).await;

@@ -129,7 +129,8 @@ impl ClientError {
         ClientError::Refused { code, message: None }
     }
 
-    /// A rejection for a topic or a group. A missing permission has the message of Kafka's client, which contains the name.
+    /// A rejection for a topic or a group. A missing permission has the message of Kafka's client, which contains the
+    /// name.
     pub(crate) fn refused_for(name: &str, code: ErrorCode) -> ClientError {
         let message = match code {
             ErrorCode::TopicAuthorizationFailed => Some(format!("Not authorized to access topics: [{name}]")),

@@ -114,8 +114,9 @@ impl Endpoint {
     /// Sends a GET request.
     ///
     /// # Errors
-    /// [`io::ErrorKind::TimedOut`] after [`timeout`](Endpoint::timeout). Also if the connection or TLS fails, the response is not HTTP, or
-    /// its body is too large. It never retries. A status such as 500 is no error: see [`Response::success`].
+    /// [`io::ErrorKind::TimedOut`] after [`timeout`](Endpoint::timeout). Also if the connection or TLS fails, the
+    /// response is not HTTP, or its body is too large. It never retries.
+    /// A status such as 500 is no error: see [`Response::success`].
     pub async fn get(&self) -> io::Result<Response> {
         self.send(self.client.get(self.url.to_string())).await
     }
@@ -193,7 +194,8 @@ mod tests {
         let proxy = format!("http://me:SECRET@{}", listener.local_addr().unwrap());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut request) = (BufReader::new(stream), String::new());
+                let mut stream = BufReader::new(stream);
+                let mut request = String::new();
                 while stream.read_line(&mut request).await.unwrap() > 2 {}
                 stream
                     .write_all(format!("HTTP/1.0 302 Found\r\nLocation: /b\r\n\r\n{request}").as_bytes())

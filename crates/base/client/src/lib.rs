@@ -1,7 +1,8 @@
-//! Kafka client for the command-line tools and for connections between brokers: connections, metadata, producer, consumers, admin.
+//! Kafka client for the command-line tools and for connections between brokers: connections, metadata, producer,
+//! consumers, admin.
 //!
-//! Works with Apache Kafka and with Yeoul. Everything runs on the caller's tokio runtime. [`ClientOptions::response_bytes_max`] limits the
-//! size of responses.
+//! Works with Apache Kafka and with Yeoul. Everything runs on the caller's tokio runtime.
+//! [`ClientOptions::response_bytes_max`] limits the size of responses.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -73,7 +73,8 @@ impl Partitioner {
     }
 }
 
-/// Chooses partitions for records without a key: one partition until it has received a full batch, then the next (KIP-794).
+/// Chooses partitions for records without a key: one partition until it has received a full batch, then the next
+/// (KIP-794).
 #[derive(Clone, Copy, Debug)]
 pub struct Sticky {
     turn: u32,

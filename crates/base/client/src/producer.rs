@@ -35,7 +35,8 @@ pub use transactional::{GroupMember, TransactionOptions, TransactionalProducer};
 /// Settings of a producer.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// When the broker responds: 0 never, 1 after the leader has written the records, -1 after all in-sync replicas have.
+    /// When the broker responds: 0 never, 1 after the leader has written the records, -1 after all in-sync replicas
+    /// have.
     pub acks: i16,
     /// Whether the broker discards duplicates. Requires acks of -1.
     pub idempotent: bool,
@@ -47,13 +48,13 @@ pub struct ProducerOptions {
     pub compression: Compression,
     /// Chooses the partition of records that do not name one.
     pub partitioner: Partitioner,
-    /// Maximum time between [`Producer::send`] and the result of a record. The metadata lookup for a new topic has a separate limit,
-    /// [`ClientOptions::retry_for`](crate::ClientOptions::retry_for).
+    /// Maximum time between [`Producer::send`] and the result of a record. The metadata lookup for a new topic has a
+    /// separate limit, [`ClientOptions::retry_for`](crate::ClientOptions::retry_for).
     pub delivery_timeout: Duration,
     /// Maximum number of retries of a batch.
     pub retries: u32,
-    /// Maximum number of requests to a broker that wait for their responses. A partition has at most five batches in them, and without
-    /// idempotence only one.
+    /// Maximum number of requests to a broker that wait for their responses. A partition has at most five batches in
+    /// them, and without idempotence only one.
     pub in_flight_max: NonZeroUsize,
     /// Maximum size of a record with its headers.
     pub request_bytes_max: usize,
@@ -159,7 +160,8 @@ impl Producer {
         Producer { shared, block_within, commands, task }
     }
 
-    /// Appends a record to a batch. Waits while the buffer is full or the topic is unknown. The receipt returns the result.
+    /// Appends a record to a batch. Waits while the buffer is full or the topic is unknown.
+    /// The receipt returns the result.
     pub async fn send(&self, record: ProducerRecord) -> Receipt {
         // Lets other tasks run if the caller sends in a tight loop.
         consume_budget().await;

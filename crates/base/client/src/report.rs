@@ -1,7 +1,8 @@
 //! Report: the request with which Yeoul's commands get findings for which Kafka's protocol has no request.
 //!
-//! ApiVersions lists it only for the client id [`REPORT_CLIENT_ID`], and a connection sends only listed requests. Other clients therefore
-//! never see it, and Apache Kafka never receives it. The broker restricts each report to the permissions of the caller.
+//! ApiVersions lists it only for the client id [`REPORT_CLIENT_ID`], and a connection sends only listed requests. Other
+//! clients therefore never see it, and Apache Kafka never receives it. The broker restricts each report to the
+//! permissions of the caller.
 
 use bytes::Bytes;
 use protocol::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Struct, Writer};
@@ -12,20 +13,24 @@ use crate::{ClientError, Connection};
 /// The client id of the connections for Report and for the requests about erasures.
 pub const REPORT_CLIENT_ID: &str = "yeoul-report";
 
-/// The meaning of the query and of the report. An incompatible format needs a new number, because two versions of Yeoul can meet.
+/// The meaning of the query and of the report. An incompatible format needs a new number, because two versions of Yeoul
+/// can meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportKind {
-    /// `LagQuery` and `LagReport` of the crate `diagnostics`, as JSON. Each broker reports the groups of the whole cluster.
+    /// `LagQuery` and `LagReport` of the crate `diagnostics`, as JSON.
+    /// Each broker reports the groups of the whole cluster.
     Lag = 0,
-    /// The query is a group id, or empty for all of the coordinator's groups with a collision or a reservation. The report is a list of
-    /// `diagnostics::NameReport`, in the encoding of that crate.
+    /// The query is a group id, or empty for all of the coordinator's groups with a collision or a reservation. The
+    /// report is a list of `diagnostics::NameReport`, in the encoding of that crate.
     GroupNames = 1,
-    /// The query is empty. The report is the JSON of the broker's HTTP path `/cache`. It needs `Describe` on the cluster.
+    /// The query is empty. The report is the JSON of the broker's HTTP path `/cache`.
+    /// It needs `Describe` on the cluster.
     Cache = 2,
-    /// The query is a JSON list of the words that connect a command to the cluster. The report is a `StatusReport` of the crate
-    /// `diagnostics`, as JSON. Its sample starts after the request.
+    /// The query is a JSON list of the words that connect a command to the cluster. The report is a `StatusReport` of
+    /// the crate `diagnostics`, as JSON. Its sample starts after the request.
     Status = 3,
-    /// `ScrubQuery` and `ScrubReport` of the crate `diagnostics`, as JSON. Each broker checks and reports only its own replicas.
+    /// `ScrubQuery` and `ScrubReport` of the crate `diagnostics`, as JSON.
+    /// Each broker checks and reports only its own replicas.
     Scrub = 4,
 }
 
@@ -57,10 +62,12 @@ pub struct ReportResponse {
 }
 
 impl Connection {
-    /// Returns a report of this connection's broker, or `None` if that broker is not Yeoul. Opens a second connection for it.
+    /// Returns a report of this connection's broker, or `None` if that broker is not Yeoul.
+    /// Opens a second connection for it.
     ///
     /// # Errors
-    /// Those of [`Connection::open`] and [`Connection::call`], or [`ClientError::Refused`] with the error code of the response.
+    /// Those of [`Connection::open`] and [`Connection::call`], or [`ClientError::Refused`] with the error code of the
+    /// response.
     pub async fn report(&self, kind: ReportKind, query: Bytes) -> Result<Option<Bytes>, ClientError> {
         let connection = self.open_as(REPORT_CLIENT_ID).await?;
         if connection.version::<ReportRequest>(0).is_err() {

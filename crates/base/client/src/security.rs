@@ -74,7 +74,8 @@ pub enum SecurityError {
     },
 }
 
-/// The protection of a client's connections. The default is PLAINTEXT. Clones share certificates, credentials and tokens.
+/// The protection of a client's connections. The default is PLAINTEXT.
+/// Clones share certificates, credentials and tokens.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     tls: Option<Connector>,
@@ -91,8 +92,8 @@ struct FailureLog {
 }
 
 impl Security {
-    /// Reads Kafka's `ssl.*` and `sasl.*` settings, as far as the protocol uses them, and the key stores that they name.
-    /// `jaas_file` returns the login modules that apply if the JAAS setting is absent.
+    /// Reads Kafka's `ssl.*` and `sasl.*` settings, as far as the protocol uses them, and the key stores that they
+    /// name. `jaas_file` returns the login modules that apply if the JAAS setting is absent.
     ///
     /// # Errors
     /// A message that names the missing or invalid setting.
@@ -118,7 +119,8 @@ impl Security {
         Security { obstacle: Some(reason.into()), ..Security::default() }
     }
 
-    /// Logs each [`SecurityError`] with this hint, at most once in ten minutes. Nodes need this, because they retry after any error.
+    /// Logs each [`SecurityError`] with this hint, at most once in ten minutes.
+    /// Nodes need this, because they retry after any error.
     #[must_use]
     pub fn with_warnings(self, hint: String) -> Security {
         Security { log: Some(Arc::new(FailureLog { hint, warnings: Mutex::default() })), ..self }
@@ -155,7 +157,8 @@ impl Security {
     }
 }
 
-/// Reads the JAAS file that `KAFKA_OPTS` names with `-Djava.security.auth.login.config`. Empty if the variable names none.
+/// Reads the JAAS file that `KAFKA_OPTS` names with `-Djava.security.auth.login.config`.
+/// Empty if the variable names none.
 ///
 /// # Errors
 /// A message with the path, if the file is unreadable or invalid.

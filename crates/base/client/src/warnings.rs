@@ -32,7 +32,8 @@ mod tests {
 
     #[test]
     fn the_same_warning_is_logged_again_only_after_a_long_time() {
-        let (mut warnings, now) = (Warnings::default(), Instant::now());
+        let mut warnings = Warnings::default();
+        let now = Instant::now();
         assert!(warnings.is_new("a", now) && warnings.is_new("b", now));
         assert!(!warnings.is_new("a", now + REPEAT_AFTER / 2));
         assert!(warnings.is_new("a", now + REPEAT_AFTER));

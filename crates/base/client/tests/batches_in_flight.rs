@@ -61,7 +61,8 @@ impl Broker {
 
     fn answer(&mut self, request: &Bytes) -> Option<Vec<u8>> {
         let number = |at: usize| i16::from_be_bytes([request[at], request[at + 1]]);
-        let (mut writer, version) = (Writer::new(), number(2));
+        let mut writer = Writer::new();
+        let version = number(2);
         let encoded = match ApiKey(number(0)) {
             ApiKey::API_VERSIONS => versions().encode(&mut writer, version),
             ApiKey::METADATA => metadata().encode(&mut writer, version),
@@ -108,7 +109,8 @@ async fn serve(stream: Stream, broker: Arc<Mutex<Broker>>) -> Option<()> {
     }
 }
 
-/// Checks that the log has exactly the delivered records, in order. Returns the other records, and the most batches in flight.
+/// Checks that the log has exactly the delivered records, in order.
+/// Returns the other records, and the most batches in flight.
 async fn write(options: ProducerOptions, faults: &[(i64, ErrorCode)]) -> (Vec<i64>, usize) {
     let network = SimulatedNetwork::new(Link::default(), 1);
     let host = |number: u8| network.host([10, 0, 0, number].into(), Duration::ZERO);

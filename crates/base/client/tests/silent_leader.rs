@@ -1,4 +1,5 @@
-//! Tests a client whose leader responds late, never, or from an old state. The network is simulated, and its clock is paused.
+//! Tests a client whose leader responds late, never, or from an old state.
+//! The network is simulated, and its clock is paused.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -44,7 +45,8 @@ fn address(id: u8) -> IpAddr {
 
 impl Broker {
     async fn start(self, network: &SimulatedNetwork) -> Arc<Mutex<Broker>> {
-        let (host, broker) = (network.host(address(self.id), Duration::ZERO), Arc::new(Mutex::new(self)));
+        let host = network.host(address(self.id), Duration::ZERO);
+        let broker = Arc::new(Mutex::new(self));
         for port in [9092, OTHER_PORT] {
             let mut acceptor = host.bind("", port, SocketOptions::default()).await.expect("the port is free");
             let broker = broker.clone();
@@ -58,7 +60,8 @@ impl Broker {
     }
 
     fn answer(self, mut request: Reader) -> Option<Vec<u8>> {
-        let (header, mut writer) = (RequestHeader::decode(&mut request, 1).ok()?, Writer::new());
+        let header = RequestHeader::decode(&mut request, 1).ok()?;
+        let mut writer = Writer::new();
         let version = header.request_api_version;
         let encoded = match ApiKey(header.request_api_key) {
             ApiKey::API_VERSIONS => versions().encode(&mut writer, version),
@@ -145,7 +148,8 @@ async fn leader(cluster: &mut Cluster) -> Option<i32> {
     Some(cluster.metadata(None, false).await.ok()?.topics[0].partitions[0].leader_id)
 }
 
-/// Reads offset 0 from the first broker, and changes both brokers. Returns the next two records and the seconds until they arrive.
+/// Reads offset 0 from the first broker, and changes both brokers.
+/// Returns the next two records and the seconds until they arrive.
 async fn read_after(changes: [Broker; 2]) -> (Vec<(i64, u8)>, u64) {
     let (brokers, cluster) = start().await;
     let mut consumer = Consumer::assign(cluster, ConsumerOptions::default(), vec![("t".to_owned(), 0, Start::At(0))]);

@@ -67,7 +67,8 @@ async fn a_failed_connection_to_the_leader_does_not_count_as_a_retry() {
     let (_network, options) = start().await;
     let cluster = Cluster::connect("10.0.0.2:9092", options).await.unwrap();
     let options = ProducerOptions { idempotent: false, retries: 3, ..ProducerOptions::default() };
-    let (producer, begun) = (Producer::new(cluster, options.clone()), Instant::now());
+    let producer = Producer::new(cluster, options.clone());
+    let begun = Instant::now();
     let _receipt = producer.send(ProducerRecord { topic: "t".into(), ..ProducerRecord::default() }).await;
     producer.flush().await;
     assert_eq!(begun.elapsed().as_secs(), options.delivery_timeout.as_secs());

@@ -86,8 +86,8 @@ impl BrokerConfig {
         self.node.voters.len().max(self.node.bootstrap_servers.len()) > 1 || !self.node.roles.controller
     }
 
-    /// Reads a properties file's settings, and returns all errors together. Settings that are unknown or have no effect are notices;
-    /// rules for clients that Yeoul does not enforce are errors.
+    /// Reads a properties file's settings, and returns all errors together. Settings that are unknown or have no effect
+    /// are notices; rules for clients that Yeoul does not enforce are errors.
     pub fn new(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
         let layers = layers_of(properties);
@@ -100,8 +100,8 @@ impl BrokerConfig {
         }
     }
 
-    /// Reads the settings of a node that is not started, as for work on its log directories. They may contain what this broker does not
-    /// support, such as Java classes for policies.
+    /// Reads the settings of a node that is not started, as for work on its log directories. They may contain what this
+    /// broker does not support, such as Java classes for policies.
     pub fn of_stopped_node(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
         let layers = layers_of(properties);
@@ -118,8 +118,8 @@ impl BrokerConfig {
         Ok((config, notices))
     }
 
-    /// Returns this configuration with the dynamic settings from the metadata log, for the whole cluster and for this node. Listeners and
-    /// other read-only settings keep the values of the file. Invalid dynamic settings are ignored.
+    /// Returns this configuration with the dynamic settings from the metadata log, for the whole cluster and for this
+    /// node. Listeners and other read-only settings keep the values of the file. Invalid dynamic settings are ignored.
     pub fn with_dynamic(&self, cluster: &Overrides, node: &Overrides) -> BrokerConfig {
         let layers = Layers {
             node: in_effect(node, Level::Node),
@@ -186,15 +186,16 @@ impl BrokerConfig {
         &self.layers
     }
 
-    /// The properties of a node without a properties file: broker and controller in one process, on the loopback interface, with
-    /// replication factors of 1.
+    /// The properties of a node without a properties file: broker and controller in one process, on the loopback
+    /// interface, with replication factors of 1.
     pub fn standalone(data: &Path) -> Properties {
         BrokerConfig::standalone_on(9092, data)
     }
 
     /// Like [`BrokerConfig::standalone`], with another port for clients. The controller listens on the next port.
     pub fn standalone_on(port: u16, data: &Path) -> Properties {
-        let (data, controller) = (data.to_string_lossy(), port + 1);
+        let data = data.to_string_lossy();
+        let controller = port + 1;
         Properties::from_iter([
             ("process.roles", "broker,controller"),
             ("node.id", "1"),

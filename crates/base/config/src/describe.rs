@@ -1,7 +1,7 @@
 //! The rows of a DescribeConfigs response.
 //!
-//! The rows equal those of Apache Kafka 4.4.0, including two surprises. Synonyms are listed only if the first setting of the fallback chain
-//! has a value, and unknown settings are marked as sensitive.
+//! The rows equal those of Apache Kafka 4.4.0, including two surprises. Synonyms are listed only if the first setting
+//! of the fallback chain has a value, and unknown settings are marked as sensitive.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -68,7 +68,8 @@ pub struct ConfigRow {
     pub name: String,
     /// The effective value; `None` if there is none or it is sensitive.
     pub value: Option<String>,
-    /// Whether the setting cannot change at runtime. Yeoul's own topic settings have the flag too, so that MirrorMaker skips them.
+    /// Whether the setting cannot change at runtime.
+    /// Yeoul's own topic settings have the flag too, so that MirrorMaker skips them.
     pub read_only: bool,
     /// The source of the effective value.
     pub source: Source,
@@ -258,8 +259,8 @@ pub fn is_sensitive(scope: Scope, key: &str) -> bool {
     crate::setting(scope, key).or_else(of_listener).is_none_or(Setting::is_sensitive)
 }
 
-/// Describes a key without a row in the table. A key with a listener prefix has the type of the setting without the prefix, and falls back
-/// to it.
+/// Describes a key without a row in the table. A key with a listener prefix has the type of the setting without the
+/// prefix, and falls back to it.
 fn unknown_row(layers: &Layers, key: &str) -> ConfigRow {
     let base = key.strip_prefix("listener.name.").and_then(base_of);
     let is_sensitive = base.is_none_or(Setting::is_sensitive);

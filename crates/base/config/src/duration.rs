@@ -5,7 +5,8 @@ const MINUTE_MS: i64 = 60 * SECOND_MS;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// Parses `PnDTnHnMn.nS` as milliseconds. The numbers and the whole duration can be negative. `None` if it is invalid or too long.
+/// Parses `PnDTnHnMn.nS` as milliseconds. The numbers and the whole duration can be negative.
+/// `None` if it is invalid or too long.
 pub fn iso_duration_ms(text: &str) -> Option<i64> {
     let upper = text.to_ascii_uppercase();
     let (sign, rest) = match upper.strip_prefix('-') {

@@ -47,7 +47,8 @@ pub fn validate_dynamic(broker: &BrokerConfig, proposed: &Overrides, level: Leve
     }
     crate::group::check_defaults(&layers)?;
     THREADS.into_iter().filter(|key| proposed.contains_key(key.name)).try_for_each(|key| {
-        let (current, wanted) = (now.long(key), layers.long(key));
+        let current = now.long(key);
+        let wanted = layers.long(key);
         check_threads(key.name, current, wanted).map_err(|why| {
             format!(
                 "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration Invalid dynamic \
@@ -63,7 +64,8 @@ pub(crate) fn in_effect(overrides: &Overrides, level: Level) -> Overrides {
     overrides.iter().map(alone).filter(|one| check_dynamic(one, level).is_ok()).flatten().collect()
 }
 
-/// Checks the settings of a level without the other settings: whether each can be set at this level, and whether its value is valid.
+/// Checks the settings of a level without the other settings: whether each can be set at this level, and whether its
+/// value is valid.
 fn check_dynamic(proposed: &Overrides, level: Level) -> Result<(), String> {
     let refuse = |why: &str, refused: &dyn Fn(&str) -> bool| {
         let names: Vec<&str> = proposed.keys().map(String::as_str).filter(|name| refused(name)).collect();
@@ -74,7 +76,9 @@ fn check_dynamic(proposed: &Overrides, level: Level) -> Result<(), String> {
         "These security configs can be dynamically updated only per-listener using the listener prefix",
         &is_key_store,
     )?;
-    proposed.iter().try_for_each(|(name, value)| check_value(name, value))?;
+    for (name, value) in proposed.iter() {
+        check_value(name, value)?;
+    }
     match level {
         Level::Node => Ok(()),
         Level::Cluster => {
@@ -145,7 +149,8 @@ fn check_log_dirs(now: &Layers, proposed: &Overrides) -> Result<(), String> {
 }
 
 fn check_threads(name: &str, current: i64, wanted: i64) -> Result<(), String> {
-    let (halved, doubled) = (current / 2, current.saturating_mul(2));
+    let halved = current / 2;
+    let doubled = current.saturating_mul(2);
     if name == LOG_CLEANER_THREADS.name {
         return match wanted {
             ..1 => Err("Log cleaner threads should be at least 1".to_owned()),
@@ -175,7 +180,9 @@ mod tests {
 
     fn broker(extra: &[(&str, &str)]) -> BrokerConfig {
         let mut properties = BrokerConfig::standalone(Path::new("/data"));
-        extra.iter().for_each(|(key, value)| properties.set(*key, *value));
+        for (key, value) in extra.iter() {
+            properties.set(*key, *value);
+        }
         BrokerConfig::new(&properties).expect("the settings are valid").0
     }
 

@@ -5,17 +5,20 @@ use crate::layers::{Layers, Overrides};
 use crate::setting::{Scope, Setting, setting, settings};
 use crate::value::{Value, parse};
 
-/// Checks each setting of a group, also against the limits of the broker. Errors are Kafka's messages for INVALID_CONFIG.
+/// Checks each setting of a group, also against the limits of the broker.
+/// Errors are Kafka's messages for INVALID_CONFIG.
 pub fn validate_group_configs(broker: &BrokerConfig, overrides: &Overrides) -> Result<(), String> {
     if let Some(name) = overrides.keys().find(|name| setting(Scope::Group, name).is_none()) {
         return Err(format!("Unknown group config name: {name}"));
     }
     let group = Group { layers: broker.values(), overrides };
     let rows = || settings(Scope::Group).iter();
-    rows()
-        .filter_map(|row| Some((row, overrides.get(row.name)?)))
-        .try_for_each(|(row, text)| parse(row, text).map(drop))?;
-    rows().try_for_each(|row| group.check_bounds(row).map_err(OutOfBounds::for_client))?;
+    for (row, text) in rows().filter_map(|row| Some((row, overrides.get(row.name)?))) {
+        parse(row, text).map(drop)?;
+    }
+    for row in rows() {
+        group.check_bounds(row).map_err(OutOfBounds::for_client)?;
+    }
     ["consumer", "share", "streams"].into_iter().try_for_each(|kind| group.check_session(kind))
 }
 
@@ -105,7 +108,8 @@ impl Group<'_> {
         }
     }
 
-    /// The names of the broker's defaults and limits derive from the name of the group's setting. Not every setting has them.
+    /// The names of the broker's defaults and limits derive from the name of the group's setting.
+    /// Not every setting has them.
     fn number_of_broker(&self, name: &str) -> Option<i64> {
         match parse(setting(Scope::Broker, name)?, self.layers.lookup(name)?) {
             Ok(Value::Number(number)) => Some(number),
@@ -115,7 +119,8 @@ impl Group<'_> {
 
     fn check_bounds(&self, row: &'static Setting) -> Result<(), OutOfBounds> {
         let Some(number) = self.number(row) else { return Ok(()) };
-        let (least, most) = (self.bound(row.name, "min"), self.bound(row.name, "max"));
+        let least = self.bound(row.name, "min");
+        let most = self.bound(row.name, "max");
         let too_small = least.as_ref().is_some_and(|(_, least)| number < *least);
         let too_large = most.as_ref().is_some_and(|(_, most)| number > *most);
         if too_small || too_large { Err(OutOfBounds { name: row.name, too_small, least, most }) } else { Ok(()) }
@@ -179,7 +184,9 @@ mod tests {
 
     fn error(extra: &[(&str, &str)], pairs: &[(&str, &str)]) -> String {
         let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
-        extra.iter().for_each(|(key, value)| properties.set(*key, *value));
+        for (key, value) in extra.iter() {
+            properties.set(*key, *value);
+        }
         let (broker, _) = BrokerConfig::new(&properties).expect("the settings are valid");
         let overrides = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         validate_group_configs(&broker, &overrides).err().unwrap_or_default()

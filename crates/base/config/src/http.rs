@@ -1,6 +1,8 @@
-//! The settings of an HTTP client. The store, OAuth and schema registries have the same names, each with its own prefix.
+//! The settings of an HTTP client. The store, OAuth and schema registries have the same names, each with its own
+//! prefix.
 
-/// The prefix for the console's client of another schema registry. These settings have no rows, so descriptions treat them as secrets.
+/// The prefix for the console's client of another schema registry.
+/// These settings have no rows, so descriptions treat them as secrets.
 pub const CONSOLE_REGISTRY_PREFIX: &str = "yeoul.console.registry.";
 
 const NAMES: [&str; 17] = [

@@ -68,7 +68,8 @@ pub trait ValueType: Sized {
     /// The value of a setting that is not set and has no default.
     const ABSENT: Option<Self> = None;
 
-    /// Reads a text without the white space around it. `None` if it is not of this type. The limits of a setting are not checked.
+    /// Reads a text without the white space around it. `None` if it is not of this type.
+    /// The limits of a setting are not checked.
     fn from_text(text: &str) -> Option<Self>;
 }
 

@@ -25,7 +25,8 @@ pub struct Layers {
 /// Prints only the keys, because the values include passwords.
 impl fmt::Debug for Layers {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (node, cluster) = (self.node.keys(), self.cluster.keys());
+        let node = self.node.keys();
+        let cluster = self.cluster.keys();
         formatter
             .debug_struct("Layers")
             .field("node", &node)
@@ -67,8 +68,8 @@ impl Layers {
         T::from_text(first_valid(setting(Scope::Broker, key.name)?, texts)?)
     }
 
-    /// The text that is set for one listener, as `listener.name.external.ssl.keystore.location`, without the general setting. For a
-    /// read-only setting, only the file counts.
+    /// The text that is set for one listener, as `listener.name.external.ssl.keystore.location`, without the general
+    /// setting. For a read-only setting, only the file counts.
     pub fn own_text_of_listener<T>(&self, listener: &str, key: Key<OfBroker, T>) -> Option<&str> {
         self.lookup_of_listener(listener, key.name)
     }
@@ -79,7 +80,8 @@ impl Layers {
         first_valid(row, self.texts(name)).or(row.default.value())
     }
 
-    /// Like [`Layers::own_text_of_listener`], for a name that is known only at runtime. `None` also if no setting has this name.
+    /// Like [`Layers::own_text_of_listener`], for a name that is known only at runtime.
+    /// `None` also if no setting has this name.
     pub fn lookup_of_listener(&self, listener: &str, name: &str) -> Option<&str> {
         let key = prefixed(listener, name);
         let can_change = setting(Scope::Broker, name)?.update != Update::ReadOnly;

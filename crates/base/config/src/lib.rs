@@ -1,10 +1,10 @@
 //! Kafka's settings: one table with the key, type, default and limits of each setting, and the code that reads it.
 //!
-//! [`Properties`] is a parsed file, [`BrokerConfig`] the configuration of a node, and [`TopicConfig`] the configuration of a topic.
-//! [`describe_topic`] and [`describe_broker`] return the rows of DescribeConfigs responses.
+//! [`Properties`] is a parsed file, [`BrokerConfig`] the configuration of a node, and [`TopicConfig`] the configuration
+//! of a topic. [`describe_topic`] and [`describe_broker`] return the rows of DescribeConfigs responses.
 //!
-//! Code reads a setting by its constant in [`keys`]. A name that comes from a file or a request stays a string: [`setting`],
-//! [`Layers::lookup`] and [`Properties::get`] take such names, and return an `Option`.
+//! Code reads a setting by its constant in [`keys`]. A name that comes from a file or a request stays a string:
+//! [`setting`], [`Layers::lookup`] and [`Properties::get`] take such names, and return an `Option`.
 
 mod broker;
 mod client_metrics;

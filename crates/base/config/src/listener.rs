@@ -126,8 +126,8 @@ fn protocol_entry(entry: &str) -> Result<(String, SecurityProtocol), ConfigError
     Ok((name.to_uppercase(), known))
 }
 
-/// Parses `listeners` or `advertised.listeners`. Names must be unique. With `distinct_ports`, ports must be unique too, except for one IPv4
-/// and one IPv6 address.
+/// Parses `listeners` or `advertised.listeners`. Names must be unique. With `distinct_ports`, ports must be unique too,
+/// except for one IPv4 and one IPv6 address.
 pub fn parse_listeners(
     entries: &[String],
     protocols: &ProtocolMap,

@@ -72,7 +72,8 @@ impl LogLevels {
         LogLevels { root, own: BTreeMap::new() }
     }
 
-    /// Sets the level of a logger, or removes it with `None`. Unknown loggers and a root logger without a level are ignored.
+    /// Sets the level of a logger, or removes it with `None`.
+    /// Unknown loggers and a root logger without a level are ignored.
     pub fn set(&mut self, logger: &str, level: Option<LogLevel>) {
         if logger == ROOT_LOGGER {
             self.root = level.unwrap_or(self.root);

@@ -11,13 +11,15 @@ const FOLDED_CLASSES_MAX: usize = 32;
 
 /// Configures a client's regular expression, whose automaton may have `bytes_max` bytes.
 ///
-/// Other crates enable the faster engines for the whole program. Their tables and caches would add megabytes to each expression.
+/// Other crates enable the faster engines for the whole program.
+/// Their tables and caches would add megabytes to each expression.
 pub fn bounded_regex(bytes_max: usize) -> Config {
     let plain = Regex::config().dfa(false).hybrid(false).onepass(false).backtrack(false).auto_prefilter(false);
     plain.nfa_size_limit(Some(bytes_max))
 }
 
-/// A regular expression that must match a whole text. It has no look-around and no back-references, so matching takes linear time.
+/// A regular expression that must match a whole text.
+/// It has no look-around and no back-references, so matching takes linear time.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
 

@@ -55,8 +55,8 @@ impl Properties {
         Ok(Properties { file: Some(file.into()), ..Properties::parse(&text)? })
     }
 
-    /// Adds the file to an error message, and the line that sets the first key that the message contains. A message about a property from
-    /// another source is returned unchanged.
+    /// Adds the file to an error message, and the line that sets the first key that the message contains. A message
+    /// about a property from another source is returned unchanged.
     pub fn located(&self, message: &str) -> String {
         let Some(file) = &self.file else { return message.to_owned() };
         let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

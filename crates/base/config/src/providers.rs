@@ -1,6 +1,7 @@
 //! Replaces references such as `${file:/etc/secrets:password}` in a properties file (KIP-297, KIP-421).
 //!
-//! Only the properties file can have references. With dynamic settings, a client could read the node's files (CVE-2026-112375).
+//! Only the properties file can have references. With dynamic settings, a client could read the node's files
+//! (CVE-2026-112375).
 
 use std::io;
 use std::path::{Component, Path};
@@ -25,7 +26,8 @@ pub struct Sources<'a> {
 ///
 /// A reference without a value is an error. Kafka keeps its text, which could become a password.
 pub fn resolve_references(properties: &Properties, sources: &Sources<'_>) -> Result<Properties, ConfigError> {
-    let (resolver, mut resolved) = (Resolver { properties, sources }, properties.clone());
+    let resolver = Resolver { properties, sources };
+    let mut resolved = properties.clone();
     for (key, value) in properties.iter() {
         let fail = |why| ConfigError::new(format!("cannot resolve a reference in `{key}`: {why}"));
         let replaced = resolver.replace_all(value).map_err(fail)?;

@@ -53,7 +53,9 @@ fn section(page: &mut String, scope: Scope, title: &str, about: &str) {
          |---|---|---|---|---|---|---|\n",
         rows.len()
     );
-    rows.iter().for_each(|row| page.push_str(&line(row)));
+    for row in rows.iter() {
+        page.push_str(&line(row));
+    }
 }
 
 fn line(row: &Setting) -> String {

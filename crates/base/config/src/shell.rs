@@ -1,6 +1,7 @@
 //! Words for the commands that Yeoul suggests.
 
-/// Quotes a word if necessary. Any client can choose the name of a group, and an operator copies the commands into a shell.
+/// Quotes a word if necessary. Any client can choose the name of a group, and an operator copies the commands into a
+/// shell.
 ///
 /// The result has no control characters: they become escapes in `$'…'`, which bash and zsh read.
 pub fn shell_word(word: &str) -> String {

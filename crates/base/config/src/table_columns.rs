@@ -36,7 +36,8 @@ impl Primitive {
             return all.into_iter().find(|kind| kind.to_string() == name);
         };
         let (precision, scale) = digits.split_once(',')?;
-        let (precision, scale) = (precision.trim().parse().ok()?, scale.trim().parse().ok()?);
+        let precision = precision.trim().parse().ok()?;
+        let scale = scale.trim().parse().ok()?;
         ((1..=38).contains(&precision) && scale <= precision).then_some(Decimal(precision, scale))
     }
 

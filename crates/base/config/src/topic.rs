@@ -117,8 +117,8 @@ pub enum TimestampType {
 }
 
 impl TopicConfig {
-    /// Combines the topic's settings with the broker's defaults. Invalid values are ignored, so that the broker can use a metadata log that
-    /// another version wrote.
+    /// Combines the topic's settings with the broker's defaults. Invalid values are ignored, so that the broker can use
+    /// a metadata log that another version wrote.
     pub fn resolve(broker: &BrokerConfig, overrides: &Overrides) -> TopicConfig {
         let topic = Resolver { layers: broker.values(), overrides };
         TopicConfig {
@@ -170,11 +170,15 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), String> {
     if name == YEOUL_TABLE_COLUMNS.name { Declaration::parse_list(value).map(drop) } else { Ok(()) }
 }
 
-/// Checks the settings of a topic: each with [`validate_topic_config`], then in combination with the others and the broker's settings.
+/// Checks the settings of a topic: each with [`validate_topic_config`], then in combination with the others and the
+/// broker's settings.
 pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> Result<(), String> {
-    overrides.iter().try_for_each(|(name, value)| validate_topic_config(name, value))?;
+    for (name, value) in overrides.iter() {
+        validate_topic_config(name, value)?;
+    }
     let topic = Resolver { layers: broker.values(), overrides };
-    let (least, most) = (topic.get(MIN_COMPACTION_LAG_MS), topic.get(MAX_COMPACTION_LAG_MS));
+    let least = topic.get(MIN_COMPACTION_LAG_MS);
+    let most = topic.get(MAX_COMPACTION_LAG_MS);
     if !overrides.is_empty() && least > most {
         return Err(format!(
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
@@ -183,8 +187,8 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
     if topic.get(REMOTE_STORAGE_ENABLE) { tier::validate(&topic) } else { Ok(()) }
 }
 
-/// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's unit, or the default
-/// of the table.
+/// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's
+/// unit, or the default of the table.
 pub(crate) fn inherited(layers: &Layers, row: &Setting) -> Option<String> {
     let first = row.synonyms.iter().find_map(|name| Some((*name, layers.lookup(name)?)));
     match first {
@@ -271,7 +275,9 @@ mod tests {
 
     fn broker(extra: &[(&str, &str)]) -> BrokerConfig {
         let mut properties = BrokerConfig::standalone(Path::new("/data"));
-        extra.iter().for_each(|(key, value)| properties.set(*key, *value));
+        for (key, value) in extra.iter() {
+            properties.set(*key, *value);
+        }
         BrokerConfig::new(&properties).unwrap().0
     }
 
@@ -296,8 +302,9 @@ mod tests {
     #[test]
     fn retention_in_milliseconds_overrides_minutes_and_minutes_override_hours() {
         let retention = |extra: &[(&str, &str)]| TopicConfig::resolve(&broker(extra), &Overrides::new()).retention_ms;
-        let (ms, minutes, hours) =
-            (("log.retention.ms", "7"), ("log.retention.minutes", "3"), ("log.retention.hours", "2"));
+        let ms = ("log.retention.ms", "7");
+        let minutes = ("log.retention.minutes", "3");
+        let hours = ("log.retention.hours", "2");
         assert_eq!(retention(&[hours]), Some(7_200_000));
         assert_eq!(retention(&[hours, minutes]), Some(180_000));
         assert_eq!(retention(&[hours, minutes, ms]), Some(7));

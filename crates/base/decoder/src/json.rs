@@ -50,7 +50,8 @@ impl Decoder<'_> {
         }
         if self.flexible {
             for _ in 0..reader.uvarint()? {
-                let (number, size) = (reader.uvarint()?, reader.uvarint()? as usize);
+                let number = reader.uvarint()?;
+                let size = reader.uvarint()? as usize;
                 let content = reader.take(size)?;
                 let index = fields
                     .iter()

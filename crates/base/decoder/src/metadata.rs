@@ -16,7 +16,9 @@ const FRAME_VERSION: u32 = 1;
 pub fn metadata_record(value: &Bytes) -> Result<String, String> {
     let mut reader = Reader::new(value.clone());
     let mut number = || reader.uvarint().map_err(|error| error.to_string());
-    let (frame_version, kind, version) = (number()?, number()?, number()?);
+    let frame_version = number()?;
+    let kind = number()?;
+    let version = number()?;
     if frame_version != FRAME_VERSION {
         return Err(format!("unknown frame version {frame_version}"));
     }

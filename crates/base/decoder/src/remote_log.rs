@@ -1,4 +1,5 @@
-//! Decodes records of `__remote_log_metadata`, which describe segments in remote storage, in the format of Kafka's tools.
+//! Decodes records of `__remote_log_metadata`, which describe segments in remote storage, in the format of Kafka's
+//! tools.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -37,7 +38,9 @@ fn read(value: &Bytes) -> Result<RemoteLogRecord, String> {
         let number = reader.uvarint().map_err(|error| error.to_string())?;
         i16::try_from(number).map_err(|error| error.to_string())
     };
-    let (frame_version, kind, version) = (number()?, number()?, number()?);
+    let frame_version = number()?;
+    let kind = number()?;
+    let version = number()?;
     if frame_version != 1 {
         return Err(format!("unknown frame version {frame_version}"));
     }
@@ -153,7 +156,9 @@ mod tests {
     fn decoded(record: impl Into<RemoteLogRecord>) -> Result<String, String> {
         let record = record.into();
         let mut writer = Writer::new();
-        [1, record.key() as u32, 0].into_iter().for_each(|number| writer.uvarint(number));
+        for number in [1, record.key() as u32, 0] {
+            writer.uvarint(number);
+        }
         record.encode(&mut writer, 0).unwrap();
         remote_log_record(&writer.into_bytes())
     }

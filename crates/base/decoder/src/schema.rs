@@ -141,7 +141,8 @@ impl Message {
         }
     }
 
-    /// Returns the fields of the struct: an inline struct, one that several fields share, or one that several metadata records share.
+    /// Returns the fields of the struct: an inline struct, one that several fields share, or one that several metadata
+    /// records share.
     pub fn struct_of<'a>(&'a self, field: &'a Field) -> Option<&'a [Field]> {
         if !field.fields.is_empty() {
             return Some(&field.fields);
@@ -175,7 +176,8 @@ fn parse_fields(lines: &mut Peekable<Lines<'static>>, indent: usize) -> Vec<Fiel
 
 fn parse_field(line: &'static str) -> Field {
     let mut words = line.split(' ');
-    let (first, second) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let first = words.next().unwrap_or_default();
+    let second = words.next().unwrap_or_default();
     let versions = Versions::parse(words.next().unwrap_or_default());
     let attribute = |name: &str| line.split(' ').find_map(|word| word.strip_prefix(name));
     let tag = attribute("tag=").and_then(|tag| tag.split_once('@'));

@@ -18,8 +18,8 @@ pub struct DeniedDirectory {
 }
 
 impl DeniedDirectory {
-    /// Returns `None` if this process can write to a directory, or create it. Otherwise returns the directory itself, or its closest
-    /// existing parent.
+    /// Returns `None` if this process can write to a directory, or create it. Otherwise returns the directory itself,
+    /// or its closest existing parent.
     pub fn of(path: &Path) -> Option<DeniedDirectory> {
         let existing = path.ancestors().find(|path| path.exists())?;
         access(existing, Access::WRITE_OK | Access::EXEC_OK).err()?;

@@ -14,10 +14,11 @@ pub enum OpenMode {
     Existing,
     /// For reading and writing. Creates the file if it does not exist.
     ReadWrite,
-    /// Like [`ReadWrite`](OpenMode::ReadWrite), with direct I/O, which bypasses the page cache. Falls back to normal I/O if the file system
-    /// does not support it: see [`File::is_direct`].
+    /// Like [`ReadWrite`](OpenMode::ReadWrite), with direct I/O, which bypasses the page cache. Falls back to normal
+    /// I/O if the file system does not support it: see [`File::is_direct`].
     Direct,
-    /// Like [`Direct`](OpenMode::Direct), and every write is on stable storage when it returns, even without direct I/O.
+    /// Like [`Direct`](OpenMode::Direct), and every write is on stable storage when it returns, even without direct
+    /// I/O.
     DirectSync,
 }
 
@@ -44,8 +45,9 @@ pub struct Space {
 /// A disk with files and directories.
 ///
 /// # Errors
-/// Each method returns the error of its system call, and a simulated disk imitates them. A full disk ([`io::ErrorKind::StorageFull`]) is
-/// temporary. A method with several steps, such as the removal of a tree, may have done some of them.
+/// Each method returns the error of its system call, and a simulated disk imitates them. A full disk
+/// ([`io::ErrorKind::StorageFull`]) is temporary. A method with several steps, such as the removal of a tree, may have
+/// done some of them.
 #[expect(clippy::missing_errors_doc, reason = "the trait documents the errors that all its methods share")]
 pub trait Disk: Send + Sync {
     /// Opens a file.
@@ -58,7 +60,8 @@ pub trait Disk: Send + Sync {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Renames a file or a directory, and replaces an existing file with the new name. Does not flush the directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Gives a file a second name, which must not exist. Does not flush the directory. Some file systems do not support it.
+    /// Gives a file a second name, which must not exist. Does not flush the directory.
+    /// Some file systems do not support it.
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Lists a directory in any order. Skips names that are not UTF-8.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
@@ -68,7 +71,8 @@ pub trait Disk: Send + Sync {
     fn exists(&self, path: &Path) -> bool;
     /// Returns the space of the file system that contains this directory.
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// Returns how many bytes of each file are in the page cache. `None` if that is unknown. May take as long as starting a process.
+    /// Returns how many bytes of each file are in the page cache. `None` if that is unknown.
+    /// May take as long as starting a process.
     fn resident_bytes(&self, paths: &[PathBuf]) -> Vec<Option<u64>> {
         vec![None; paths.len()]
     }
@@ -95,13 +99,13 @@ pub trait File: Send + Sync {
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reads from a position. Returns fewer bytes near the end of the file, and none at the end.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
-    /// Fills the buffer from the page cache, and never waits for the disk. Returns whether all bytes were there, or `None` if the file
-    /// system has no such reads. The kernel starts to load missing pages.
+    /// Fills the buffer from the page cache, and never waits for the disk. Returns whether all bytes were there, or
+    /// `None` if the file system has no such reads. The kernel starts to load missing pages.
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool>;
     /// Starts to load a range into the page cache. Returns `false` if that has needed no disk read. Can block.
     fn prefetch(&self, range: Range<u64>) -> bool;
-    /// Loads a range with the read-ahead of the kernel, which is faster than a prefetch, and then disables it. Returns the bytes that were
-    /// requested from the disk, also behind the range, or 0 if that is unknown. Blocks.
+    /// Loads a range with the read-ahead of the kernel, which is faster than a prefetch, and then disables it. Returns
+    /// the bytes that were requested from the disk, also behind the range, or 0 if that is unknown. Blocks.
     fn stream(&self, _range: Range<u64>) -> u64 {
         0
     }
@@ -135,10 +139,11 @@ pub trait File: Send + Sync {
     fn write_buffers_at(&self, buffers: &[&[u8]], at: u64) -> io::Result<()> {
         self.write_all_at(&buffers.concat(), at)
     }
-    /// Asks the kernel to evict a range of the file from the page cache. The kernel keeps pages that are not on disk yet.
+    /// Asks the kernel to evict a range of the file from the page cache.
+    /// The kernel keeps pages that are not on disk yet.
     fn evict_pages(&self, _range: Range<u64>) {}
-    /// Extends the file with zeroes, and reserves disk space for them if the file system supports that. A flush of later writes below the
-    /// new end does not have to store another size.
+    /// Extends the file with zeroes, and reserves disk space for them if the file system supports that. A flush of
+    /// later writes below the new end does not have to store another size.
     fn extend(&self, len: u64) -> io::Result<()> {
         self.set_len(len)
     }
@@ -149,10 +154,12 @@ pub trait File: Send + Sync {
     /// # Errors
     /// The writes since the last flush may be lost then, even if a later flush succeeds.
     fn sync_data(&self) -> io::Result<()>;
-    /// Reserves disk space for a range of the file, without changing its size. May do nothing if the file system does not support it. After
-    /// an error, no space after the end of the file stays reserved. The file must not be extended at the same time.
+    /// Reserves disk space for a range of the file, without changing its size. May do nothing if the file system does
+    /// not support it. After an error, no space after the end of the file stays reserved.
+    /// The file must not be extended at the same time.
     fn allocate(&self, at: u64, len: u64) -> io::Result<()>;
-    /// Whether the file uses direct I/O: addresses, positions and lengths must be multiples of [`BLOCK_BYTES`](crate::BLOCK_BYTES).
+    /// Whether the file uses direct I/O: addresses, positions and lengths must be multiples of
+    /// [`BLOCK_BYTES`](crate::BLOCK_BYTES).
     fn is_direct(&self) -> bool {
         false
     }

@@ -1,6 +1,7 @@
 //! The operating system's services (disk, clock, random numbers, threads), with a real and a simulated implementation.
 //!
-//! Only this crate opens files, reads the clock, generates random numbers and starts threads, so that tests can simulate all of them.
+//! Only this crate opens files, reads the clock, generates random numbers and starts threads, so that tests can
+//! simulate all of them.
 
 #![warn(clippy::missing_errors_doc)]
 

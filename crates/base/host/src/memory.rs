@@ -1,4 +1,5 @@
-//! The memory that this process may use: that of the machine, or less if a control group limits it (systemd, containers).
+//! The memory that this process may use: that of the machine, or less if a control group limits it (systemd,
+//! containers).
 
 use std::path::{Path, PathBuf};
 
@@ -14,8 +15,8 @@ const HIERARCHICAL: &str = "hierarchical_memory_limit ";
 /// The memory of a simulated machine.
 const SIMULATED_BYTES: u64 = 4 << 30;
 
-/// Returns the memory that this process may use in bytes: the minimum of the machine's memory and the limits of its control group and all
-/// parent groups.
+/// Returns the memory that this process may use in bytes: the minimum of the machine's memory and the limits of its
+/// control group and all parent groups.
 pub fn memory_bytes() -> u64 {
     if threads::is_simulated() {
         return SIMULATED_BYTES;
@@ -45,7 +46,8 @@ fn limit(text: &str) -> Option<u64> {
     number.trim().parse::<u64>().ok()
 }
 
-/// Returns the directories of the memory control groups of this process and all their parents, each with its index in [`LIMITS`].
+/// Returns the directories of the memory control groups of this process and all their parents, each with its index in
+/// [`LIMITS`].
 fn groups(cgroup: &str, mountinfo: &str) -> Vec<(usize, PathBuf)> {
     let mounts = mountinfo.lines().filter_map(mount);
     let of_mount = |(version, root, point): (usize, &str, String)| {
@@ -63,7 +65,8 @@ fn groups(cgroup: &str, mountinfo: &str) -> Vec<(usize, PathBuf)> {
 fn own_group(cgroup: &str, version: usize) -> Option<&str> {
     cgroup.lines().find_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
-        let (controllers, path) = (parts.next()?, parts.next()?);
+        let controllers = parts.next()?;
+        let path = parts.next()?;
         let is_own = match version {
             0 => controllers.split(',').any(|controller| controller == "memory"),
             _ => controllers.is_empty(),
@@ -76,7 +79,8 @@ fn own_group(cgroup: &str, version: usize) -> Option<&str> {
 fn mount(line: &str) -> Option<(usize, &str, String)> {
     let (place, kind) = line.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
-    let (root, point) = (place.next()?, place.next()?);
+    let root = place.next()?;
+    let point = place.next()?;
     let mut kind = kind.split(' ');
     let version = match (kind.next()?, kind.nth(1)?) {
         ("cgroup2", _) => 1,

@@ -69,7 +69,8 @@ pub fn is_paused(id: i32) -> bool {
     fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|status| status.contains("\nState:\tT"))
 }
 
-/// Makes Linux kill this process when the thread that started it ends. It uses SIGKILL, which also ends a paused process.
+/// Makes Linux kill this process when the thread that started it ends.
+/// It uses SIGKILL, which also ends a paused process.
 ///
 /// # Errors
 /// If the process with the ID `parent` has already ended.

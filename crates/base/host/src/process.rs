@@ -34,7 +34,8 @@ pub fn raise_open_files() -> u64 {
     limit.unwrap_or(u64::MAX)
 }
 
-/// Keeps passwords and keys out of core dumps. The soft limit becomes 1, because Linux ignores 0 if it pipes dumps to a program.
+/// Keeps passwords and keys out of core dumps. The soft limit becomes 1, because Linux ignores 0 if it pipes dumps to a
+/// program.
 pub fn forbid_core_dumps() {
     // With a hard limit of 0, the call fails and the soft limit stays 0.
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(1), ..getrlimit(Resource::Core) });

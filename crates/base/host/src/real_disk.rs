@@ -18,8 +18,8 @@ use crate::aligned::{AlignedBuffer, BLOCK_BYTES};
 use crate::disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
 use crate::residency;
 
-/// `O_DSYNC`. The constant of rustix is `O_SYNC`, with which each write also flushes the timestamps of the file. That takes a second flush of
-/// the disk.
+/// `O_DSYNC`. The constant of rustix is `O_SYNC`, with which each write also flushes the timestamps of the file. That
+/// takes a second flush of the disk.
 const DSYNC: OFlags = OFlags::from_bits_retain(0o10000);
 /// The kernel accepts at most this many buffers in one call (`IOV_MAX`).
 const BUFFERS_MAX: usize = 1024;
@@ -51,7 +51,8 @@ impl RealFile {
         match fallocate(&self.file, flags, at, len) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
             Err(error) => {
-                // After an error, ext4 keeps the blocks that it has already reserved. Truncating the file to its size before releases them.
+                // After an error, ext4 keeps the blocks that it has already reserved.
+                // Truncating the file to its size before releases them.
                 self.file.set_len(len_before)?;
                 Err(error.into())
             }
@@ -84,7 +85,8 @@ impl RealFile {
 }
 
 fn open_with(path: &Path, mode: OpenMode, flags: OFlags) -> io::Result<fs::File> {
-    let (write, create) = (mode != OpenMode::Read, !matches!(mode, OpenMode::Read | OpenMode::Existing));
+    let write = mode != OpenMode::Read;
+    let create = !matches!(mode, OpenMode::Read | OpenMode::Existing);
     let mut options = OpenOptions::new();
     options.read(true).write(write).create(create).custom_flags(flags.bits().cast_signed());
     options.open(path)
@@ -125,7 +127,8 @@ impl File for RealFile {
     }
 
     fn stream(&self, Range { mut start, end }: Range<u64>) -> u64 {
-        let (before, len) = (thread_read_bytes(), (end - start) as usize);
+        let before = thread_read_bytes();
+        let len = (end - start) as usize;
         let Ok(null) = OpenOptions::new().write(true).open("/dev/null") else { return 0 };
         let _ = fadvise(&self.file, 0, None, Advice::Normal);
         // This is a read without a copy.
@@ -233,8 +236,8 @@ struct RealLock {
 
 impl FileLock for RealLock {}
 
-/// Takes both kinds of locks. Apache Kafka uses POSIX locks, which do not exclude other users of the same process. `flock` does, but ignores
-/// POSIX locks.
+/// Takes both kinds of locks. Apache Kafka uses POSIX locks, which do not exclude other users of the same process.
+/// `flock` does, but ignores POSIX locks.
 fn lock_exclusively(file: &fs::File) -> io::Result<()> {
     flock(file, FlockOperation::NonBlockingLockExclusive)?;
     fcntl_lock(file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
@@ -293,7 +296,8 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
         let file = open_with(path, OpenMode::ReadWrite, OFlags::empty())?;
         if let Err(error) = lock_exclusively(&file) {
-            // If this process already has a POSIX lock on the file, closing any descriptor of the file would release it.
+            // If this process already has a POSIX lock on the file, closing any descriptor of the file would release
+            // it.
             mem::forget(file);
             return Err(error);
         }

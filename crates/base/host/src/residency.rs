@@ -1,7 +1,7 @@
 //! Finds out which parts of files are in the page cache.
 //!
-//! The system calls for this (`cachestat`, `mincore`) need `unsafe` code, and reading the files would change the result. So this module
-//! runs `fincore` from util-linux. Without that program, the result is unknown.
+//! The system calls for this (`cachestat`, `mincore`) need `unsafe` code, and reading the files would change the
+//! result. So this module runs `fincore` from util-linux. Without that program, the result is unknown.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 /// Number of files for each call of `fincore`.
 const FILES_AT_ONCE: usize = 256;
 
-/// Returns how many bytes of each file are in the page cache. `None` for a missing file, or if the system does not report it.
+/// Returns how many bytes of each file are in the page cache.
+/// `None` for a missing file, or if the system does not report it.
 pub(crate) fn resident_bytes(paths: &[PathBuf]) -> Vec<Option<u64>> {
     paths.chunks(FILES_AT_ONCE).flat_map(ask).collect()
 }
@@ -23,7 +24,8 @@ fn ask(paths: &[PathBuf]) -> Vec<Option<u64>> {
     there.into_iter().map(|there| if there { answers.next() } else { None }).collect()
 }
 
-/// Runs `fincore`, which prints one line for each file, in the same order. If a file was removed in the meantime, the result is unusable.
+/// Runs `fincore`, which prints one line for each file, in the same order.
+/// If a file was removed in the meantime, the result is unusable.
 fn fincore(paths: &[&Path]) -> Option<Vec<u64>> {
     if paths.is_empty() {
         return Some(Vec::new());
@@ -49,7 +51,8 @@ mod tests {
     #[test]
     fn fincore_finds_a_new_file_in_the_page_cache_if_it_is_installed() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let (there, absent) = (dir.path().join("a file"), dir.path().join("absent"));
+        let there = dir.path().join("a file");
+        let absent = dir.path().join("absent");
         std::fs::write(&there, vec![7; 100_000]).unwrap();
         let found = resident_bytes(&[absent.clone(), there, absent]);
         assert_eq!((found[0], found[2]), (None, None));

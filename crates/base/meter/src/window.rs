@@ -10,8 +10,8 @@ const SLOTS: usize = (WINDOW_SECONDS / SLOT_SECONDS) as usize + 1;
 
 /// The sum of amounts in the last minute, in slots of ten seconds, and the total sum.
 ///
-/// The time must come from a monotonic clock. If several threads start a slot at the same time, some amounts may be missing in the sum of
-/// the last minute.
+/// The time must come from a monotonic clock. If several threads start a slot at the same time, some amounts may be
+/// missing in the sum of the last minute.
 #[derive(Debug, Default)]
 pub struct Window {
     slots: [Slot; SLOTS],

@@ -19,7 +19,8 @@ const GUARANTEED_SHARE: usize = 16;
 pub struct Budget {
     max: usize,
     used: AtomicUsize,
-    /// The part of `used` that lies within the guaranteed parts of shares. Two threads can make it negative for a moment.
+    /// The part of `used` that lies within the guaranteed parts of shares.
+    /// Two threads can make it negative for a moment.
     guaranteed: AtomicIsize,
     waiting: Mutex<Waiting>,
     /// Notified each time that the usage reaches a limit, or that a charge does not fit.
@@ -62,8 +63,9 @@ impl Budget {
         Budget::within(None, max)
     }
 
-    /// Creates the share of one client. Its units also count in this budget. The client can use all that is free. While it holds less than
-    /// 1/16 of the limit, it can also exceed the limit, unless such guaranteed parts together have reached the limit.
+    /// Creates the share of one client. Its units also count in this budget. The client can use all that is free.
+    /// While it holds less than 1/16 of the limit, it can also exceed the limit, unless such guaranteed parts together
+    /// have reached the limit.
     pub fn share(self: &Arc<Budget>) -> Arc<Budget> {
         Budget::within(Some(Arc::clone(self)), self.max / GUARANTEED_SHARE)
     }
@@ -163,7 +165,9 @@ impl Budget {
             waiting.rounds += 1;
             let wakers = std::mem::take(&mut waiting.wakers);
             drop(waiting);
-            wakers.into_iter().for_each(Waker::wake);
+            for waker in wakers {
+                waker.wake();
+            }
         }
     }
 
@@ -262,7 +266,8 @@ mod tests {
     #[test]
     fn a_client_below_its_guaranteed_part_does_not_wait_for_another_client() {
         let budget = Budget::new(160);
-        let (greedy, modest) = (budget.share(), budget.share());
+        let greedy = budget.share();
+        let modest = budget.share();
         let mut cx = Context::from_waker(Waker::noop());
         let mut reads_on =
             |share: &Budget| share.poll_capacity(&mut cx, &mut WaitRound::default(), Need::Small).is_ready();

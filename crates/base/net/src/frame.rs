@@ -83,8 +83,9 @@ impl FrameReader {
         self.partial.is_some() || self.length_bytes > 0
     }
 
-    /// Reads once from a stream, and adds the frames that this completes to `frames`. Returns the number of bytes, which is 0 at the end of
-    /// the stream. Bytes pass through `scratch`, except the rest of a large frame, which is read into its own memory.
+    /// Reads once from a stream, and adds the frames that this completes to `frames`. Returns the number of bytes,
+    /// which is 0 at the end of the stream. Bytes pass through `scratch`, except the rest of a large frame, which is
+    /// read into its own memory.
     pub fn poll_read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -150,14 +151,15 @@ impl FrameReader {
         self.partial.as_ref().map_or((0, 0), |partial| (partial.charge.units(), partial.bytes.len() as u64))
     }
 
-    /// Whether [`poll_read`](FrameReader::poll_read) can continue without allocating memory. `worthwhile` is the size of its scratch buffer.
+    /// Whether [`poll_read`](FrameReader::poll_read) can continue without allocating memory.
+    /// `worthwhile` is the size of its scratch buffer.
     pub fn has_memory(&self, worthwhile: usize) -> bool {
         let has_spare = |partial: &Partial| partial.bytes.capacity() > partial.bytes.len();
         self.partial.as_ref().is_some_and(|partial| partial.is_direct(worthwhile) && has_spare(partial))
     }
 
-    /// Returns the buffer to read into and the number of bytes to read. None unless much of the frame has arrived and at least `worthwhile`
-    /// bytes are missing.
+    /// Returns the buffer to read into and the number of bytes to read. None unless much of the frame has arrived and
+    /// at least `worthwhile` bytes are missing.
     fn direct(&mut self, worthwhile: usize) -> Option<(&mut Vec<u8>, usize)> {
         let partial = self.partial.as_mut().filter(|partial| partial.is_direct(worthwhile))?;
         partial.make_room(1, self.trusted_bytes);
@@ -186,7 +188,8 @@ impl Partial {
 
     /// Allocates memory for at least `least` more bytes.
     fn make_room(&mut self, least: usize, trusted: usize) {
-        let (capacity, arrived) = (self.bytes.capacity(), self.bytes.len());
+        let capacity = self.bytes.capacity();
+        let arrived = self.bytes.len();
         if capacity - arrived >= least {
             return;
         }
@@ -196,8 +199,8 @@ impl Partial {
     }
 }
 
-/// Returns the memory for a frame with this many received bytes: twice that, or more if the connection has already sent a frame of
-/// `trusted` bytes.
+/// Returns the memory for a frame with this many received bytes: twice that, or more if the connection has already sent
+/// a frame of `trusted` bytes.
 fn capacity_for(arrived: usize, trusted: usize) -> usize {
     let ahead = arrived.max(ALLOCATION_BYTES_MIN);
     let trusted = if trusted <= arrived.saturating_mul(TRUST_FACTOR) { trusted } else { 0 };
@@ -238,7 +241,9 @@ mod tests {
     fn a_frame_needs_no_more_memory_than_its_size_and_can_be_changed_in_place() {
         let (mut frame_reader, budget) = frame_reader();
         let mut frames = VecDeque::new();
-        framed(&[1; 70_000]).chunks(16_384).for_each(|chunk| frame_reader.push(chunk, &mut frames).unwrap());
+        for chunk in framed(&[1; 70_000]).chunks(16_384) {
+            frame_reader.push(chunk, &mut frames).unwrap();
+        }
         assert_eq!(budget.used(), 70_000 + OVERHEAD_BYTES);
         assert!(frames[0].bytes.is_unique());
     }

@@ -1,6 +1,7 @@
 //! Byte streams and frames: what a broker and a client need from a network.
 //!
-//! [`Sockets`] binds listeners and opens connections, on TCP or in a [`SimulatedNetwork`]. A [`FrameReader`] splits a stream into frames.
+//! [`Sockets`] binds listeners and opens connections, on TCP or in a [`SimulatedNetwork`].
+//! A [`FrameReader`] splits a stream into frames.
 
 #![warn(clippy::missing_errors_doc)]
 

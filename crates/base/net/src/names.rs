@@ -1,5 +1,5 @@
-//! Looks up host names. A slow DNS server can answer after each timeout of a connection, so its answer also serves the next attempts.
-//! So does a failure, because callers repeat a failed connection within milliseconds.
+//! Looks up host names. A slow DNS server can answer after each timeout of a connection, so its answer also serves the
+//! next attempts. So does a failure, because callers repeat a failed connection within milliseconds.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn a_slow_answer_serves_until_it_expires_or_a_fast_one_arrives() {
-        let (mut answers, now) = (KeptAnswers(BTreeMap::new()), Instant::now());
+        let mut answers = KeptAnswers(BTreeMap::new());
+        let now = Instant::now();
         let addresses = Ok(vec![SocketAddr::from(([10, 0, 0, 1], 1))]);
         answers.note("a:1".to_owned(), addresses.clone(), SLOW, now);
         answers.note("a:1".to_owned(), Err("a late failure".to_owned()), SLOW, now);

@@ -1,7 +1,9 @@
-//! A network in memory, for simulations. Links between hosts have a latency and a bandwidth, and can be cut in one direction.
+//! A network in memory, for simulations. Links between hosts have a latency and a bandwidth, and can be cut in one
+//! direction.
 //!
-//! Hosts can share a tokio runtime, or each has its own with a paused clock, so that a test can end a host by dropping its runtime. The
-//! network then closes its connections, as an operating system does for a killed process. To simulate a power failure, cut the links first.
+//! Hosts can share a tokio runtime, or each has its own with a paused clock, so that a test can end a host by dropping
+//! its runtime. The network then closes its connections, as an operating system does for a killed process. To simulate
+//! a power failure, cut the links first.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +46,8 @@ pub struct Link {
 /// A network that exists only in memory. Clones are the same network.
 #[derive(Clone)]
 pub struct SimulatedNetwork {
-    /// Not a lock of `host::threads`: a simulated thread must not lose its turn while it reads from a stream into a thread-local buffer.
+    /// Not a lock of `host::threads`: a simulated thread must not lose its turn while it reads from a stream into a
+    /// thread-local buffer.
     state: Arc<Mutex<State>>,
     random: Arc<SeededRandom>,
 }
@@ -66,8 +69,8 @@ struct State {
 }
 
 impl SimulatedNetwork {
-    /// Creates a network without hosts. `usual_link` connects all hosts, except those with their own links. The same seed gives the
-    /// same random delays.
+    /// Creates a network without hosts. `usual_link` connects all hosts, except those with their own links. The same
+    /// seed gives the same random delays.
     pub fn new(usual_link: Link, seed: u64) -> SimulatedNetwork {
         let state = State {
             usual_link,
@@ -81,7 +84,8 @@ impl SimulatedNetwork {
         SimulatedNetwork { state: Arc::new(Mutex::new(state)), random: Arc::new(SeededRandom::new(seed)) }
     }
 
-    /// Returns a host. `now` is the time since the start of the network. If the host has its own runtime, call this inside of it.
+    /// Returns a host. `now` is the time since the start of the network.
+    /// If the host has its own runtime, call this inside of it.
     pub fn host(&self, address: IpAddr, now: Duration) -> SimulatedHost {
         SimulatedHost { network: self.clone(), address, joined: (Instant::now(), now) }
     }
@@ -92,7 +96,9 @@ impl SimulatedNetwork {
         state.links.insert((from, to), link);
         let waiting = std::mem::take(&mut state.waiting);
         drop(state);
-        waiting.into_iter().for_each(Waker::wake);
+        for waker in waiting {
+            waker.wake();
+        }
     }
 
     /// Returns the link from one host to another.
@@ -100,7 +106,8 @@ impl SimulatedNetwork {
         self.state.lock().link((from, to))
     }
 
-    /// Closes the listeners and connections of a host. Dropping its runtime closes them too, but in an order that no seed determines.
+    /// Closes the listeners and connections of a host.
+    /// Dropping its runtime closes them too, but in an order that no seed determines.
     pub fn close_sockets(&self, address: IpAddr, now: Duration) {
         let listeners: Vec<_> = self.state.lock().listeners.extract_if(.., |bound, _| bound.ip() == address).collect();
         drop(listeners);
@@ -197,7 +204,8 @@ impl SimulatedHost {
 
     /// Waits while a packet without data is under way.
     async fn travel(&self, route: Route) {
-        let (at, mut timer) = (self.network.send(route, 0, self.now()), Timer::default());
+        let at = self.network.send(route, 0, self.now());
+        let mut timer = Timer::default();
         poll_fn(|cx| self.poll_arrival(route, at, &mut timer, cx)).await;
     }
 

@@ -25,7 +25,8 @@ async fn listen(host: &SimulatedHost) -> Acceptor {
 
 /// Connects `NEAR` to `FAR`. Returns both ends.
 async fn connected(network: &SimulatedNetwork) -> (Stream, Stream) {
-    let (near, far) = (network.host(NEAR, Duration::ZERO), network.host(FAR, Duration::ZERO));
+    let near = network.host(NEAR, Duration::ZERO);
+    let far = network.host(FAR, Duration::ZERO);
     let mut acceptor = listen(&far).await;
     let near = near.connect("10.0.0.2:9092").await.expect("the host listens");
     let (far, peer) = acceptor.accept().await.expect("a connection waits").expect("it is accepted");
@@ -89,7 +90,8 @@ async fn a_writer_waits_for_its_reader_and_learns_when_it_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn only_bound_ports_accept_connections() {
     let network = network(Link::default(), 1);
-    let (near, far) = (network.host(NEAR, Duration::ZERO), network.host(FAR, Duration::ZERO));
+    let near = network.host(NEAR, Duration::ZERO);
+    let far = network.host(FAR, Duration::ZERO);
     assert!(near.connect("10.0.0.2:9092").await.is_err());
     let acceptor = listen(&far).await;
     assert!(near.connect("10.0.0.2:9092").await.is_ok());
@@ -101,7 +103,8 @@ async fn only_bound_ports_accept_connections() {
 
 /// Reads to the end of a stream. Returns when each part arrived, in milliseconds.
 async fn arrivals(mut stream: Stream) -> Vec<u128> {
-    let (begun, mut arrivals) = (Instant::now(), Vec::new());
+    let begun = Instant::now();
+    let mut arrivals = Vec::new();
     while stream.read(&mut [0; 100]).await.expect("the connection works") > 0 {
         arrivals.push(begun.elapsed().as_millis());
     }
@@ -143,7 +146,8 @@ fn paused() -> Runtime {
 #[test]
 fn a_host_with_its_own_clock_can_be_killed() {
     let network = network(Link { latency: ms(10), ..Link::default() }, 1);
-    let (near, far) = (paused(), paused());
+    let near = paused();
+    let far = paused();
     far.spawn({
         let network = network.clone();
         async move {

@@ -58,8 +58,8 @@ pub fn special_default(field: &Field, message: &Message) -> Option<String> {
     }
 }
 
-/// Whether the default is null: if the table says so, or if it has no default and the field is nullable in every version. (Kafka uses the
-/// empty value in the second case.)
+/// Whether the default is null: if the table says so, or if it has no default and the field is nullable in every
+/// version. (Kafka uses the empty value in the second case.)
 fn defaults_to_null(field: &Field, message: &Message) -> bool {
     let may_always_be_null =
         field.nullable.is_some_and(|nullable| nullable.covers(field.versions.intersect(message.versions)));

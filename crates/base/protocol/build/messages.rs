@@ -23,7 +23,8 @@ pub fn modules(messages: &[Message]) -> String {
 }
 
 fn traits(message: &Message) -> String {
-    let (name, key) = (&message.name, message.key.unwrap_or_default());
+    let name = &message.name;
+    let key = message.key.unwrap_or_default();
     let mut text = format!(
         "impl Message for {name} {{\nconst NAME: &'static str = {name:?};\nconst MIN_VERSION: i16 = {};\n\
          const MAX_VERSION: i16 = {};\nconst FLEXIBLE_FROM: Option<i16> = {:?};\n{}}}\n",

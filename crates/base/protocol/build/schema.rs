@@ -177,8 +177,8 @@ fn open_struct(message: &mut Message, open: &mut Vec<(usize, usize)>, indent: us
 
 fn parse_field(words: &[&str]) -> Field {
     let attribute = |name: &str| words[3..].iter().find_map(|word| word.strip_prefix(name));
-    // In Kafka's definitions, the JSON value null means that there is no default: an empty array, or a struct with defaults. Only the
-    // string "null" makes null the default.
+    // In Kafka's definitions, the JSON value null means that there is no default: an empty array, or a struct with
+    // defaults. Only the string "null" makes null the default.
     let default = attribute("default=").filter(|text| *text != "None").map(|text| match text {
         "False" => "false".to_owned(),
         "True" => "true".to_owned(),

@@ -18,7 +18,9 @@ pub fn generate(message: &Message, def: &StructDef) -> String {
     if has_secrets(def) {
         text += &debug_without_secrets(def);
     }
-    let (read, write, errors) = (decoder(message, def), encoder(message, def), errors::visitor(message, def));
+    let read = decoder(message, def);
+    let write = encoder(message, def);
+    let errors = errors::visitor(message, def);
     text + &format!("impl Struct for {} {{\n{read}{write}{errors}}}\n", def.name)
 }
 
@@ -31,7 +33,8 @@ fn definition(message: &Message, def: &StructDef, special: bool) -> String {
         def.name, def.name
     );
     for field in &def.fields {
-        let (name, ty) = (field::identifier(&field.name), field::rust_type(field));
+        let name = field::identifier(&field.name);
+        let ty = field::rust_type(field);
         text += &format!("/// In the table: `{}`.\npub {name}: {ty},\n", field.line);
     }
     text + "}\n"
@@ -68,7 +71,8 @@ fn default(message: &Message, def: &StructDef) -> String {
     text + "}\n}\n}\n"
 }
 
-/// Returns whether the versions of a struct are flexible: `true`, `false`, or the variable `f` if it depends on the version.
+/// Returns whether the versions of a struct are flexible: `true`, `false`, or the variable `f` if it depends on the
+/// version.
 fn flexible(message: &Message, def: &StructDef) -> &'static str {
     match message.flexible_from {
         None => "false",
@@ -180,7 +184,8 @@ fn write_statement(field: &Field, def: &StructDef, flexible: &str) -> String {
     format!("{check}{call}{};\n", if fallible { "?" } else { "" })
 }
 
-/// Generates the encoding for a field in its versions. In other versions, a value that is not ignorable must be the default.
+/// Generates the encoding for a field in its versions.
+/// In other versions, a value that is not ignorable must be the default.
 fn present_or_default(message: &Message, def: &StructDef, field: &Field, statement: &str) -> String {
     let present = field::condition(field.versions, def.versions);
     let Some(condition) = present else { return statement.to_owned() };

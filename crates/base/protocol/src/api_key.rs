@@ -55,7 +55,8 @@ impl ApiKey {
         FACTS.iter().map(|facts| ApiKey(facts.key)).filter(|key| !key.is_private())
     }
 
-    /// Whether the key is in the range of Yeoul's own APIs, far above the keys of Apache Kafka and of its distributions.
+    /// Whether the key is in the range of Yeoul's own APIs, far above the keys of Apache Kafka and of its
+    /// distributions.
     pub const fn is_private(self) -> bool {
         self.0 >= 29_000
     }

@@ -1,7 +1,7 @@
 //! Compression of record batches.
 //!
-//! Decompression never uses more memory than its limit plus a buffer of fixed size. The output buffer grows with the output, not with the
-//! size that the input claims.
+//! Decompression never uses more memory than its limit plus a buffer of fixed size. The output buffer grows with the
+//! output, not with the size that the input claims.
 
 mod gzip;
 mod lz4;
@@ -63,8 +63,8 @@ impl Compression {
 pub struct Compressor {
     /// The compression type.
     pub compression: Compression,
-    /// The compression level, as in Kafka's settings (`compression.gzip.level`, …; KIP-390). `None` for the codec's default. Snappy has no
-    /// levels.
+    /// The compression level, as in Kafka's settings (`compression.gzip.level`, …; KIP-390). `None` for the codec's
+    /// default. Snappy has no levels.
     pub level: Option<i32>,
 }
 
@@ -101,10 +101,12 @@ pub enum CompressionError {
     },
 }
 
-/// Compresses bytes. Uses the codec's default level if there is none, and the nearest valid level if it is out of range.
+/// Compresses bytes. Uses the codec's default level if there is none, and the nearest valid level if it is out of
+/// range.
 ///
 /// # Errors
-/// [`CompressionError::Corrupt`] if the codec's library fails, for example because it gets no memory. All input is valid.
+/// [`CompressionError::Corrupt`] if the codec's library fails, for example because it gets no memory.
+/// All input is valid.
 pub fn compress(compressor: impl Into<Compressor>, data: &[u8]) -> Result<Vec<u8>, CompressionError> {
     let Compressor { compression, level } = compressor.into();
     let compressed = match compression {
@@ -117,9 +119,11 @@ pub fn compress(compressor: impl Into<Compressor>, data: &[u8]) -> Result<Vec<u8
     compressed.map_err(|error| corrupt(compression, &error))
 }
 
-/// Compresses bytes in the format of the compressed bytes `model`. `@platformatic/kafka` reads Snappy only without a frame.
+/// Compresses bytes in the format of the compressed bytes `model`.
+/// `@platformatic/kafka` reads Snappy only without a frame.
 ///
-/// The producer can have used a higher level or a longer window. So a large result that exceeds the model gets further attempts.
+/// The producer can have used a higher level or a longer window.
+/// So a large result that exceeds the model gets further attempts.
 pub(crate) fn compress_like(
     compression: Compression,
     model: Option<&[u8]>,
@@ -143,7 +147,8 @@ pub(crate) fn compress_like(
 ///
 /// # Errors
 /// - [`CompressionError::Corrupt`] if the bytes are invalid or truncated.
-/// - [`CompressionError::TooLarge`] as soon as the output exceeds `max_bytes`. The rest of the input is not checked then.
+/// - [`CompressionError::TooLarge`] as soon as the output exceeds `max_bytes`.
+///   The rest of the input is not checked then.
 pub fn decompress(compression: Compression, data: &[u8], max_bytes: usize) -> Result<Vec<u8>, CompressionError> {
     let result = match compression {
         Compression::None => read_capped(data, max_bytes),
@@ -160,12 +165,12 @@ pub fn decompress(compression: Compression, data: &[u8], max_bytes: usize) -> Re
     })
 }
 
-/// Checks from the headers of compressed bytes that Kafka's Java clients support their options. It decompresses nothing, so it is fast and
-/// does not detect corrupt data.
+/// Checks from the headers of compressed bytes that Kafka's Java clients support their options. It decompresses
+/// nothing, so it is fast and does not detect corrupt data.
 ///
 /// # Errors
-/// [`CompressionError::NotForJava`] for an LZ4 frame with linked blocks, a dictionary or unknown flags, and for a Snappy frame with an old
-/// version after the first frame.
+/// [`CompressionError::NotForJava`] for an LZ4 frame with linked blocks, a dictionary or unknown flags, and for a
+/// Snappy frame with an old version after the first frame.
 pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), CompressionError> {
     let reason = match compression {
         Compression::Lz4 => lz4::unreadable_in_java(data),
@@ -179,8 +184,8 @@ pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), Compr
 /// Returns a streaming decoder, which needs only a fixed amount of memory.
 ///
 /// # Errors
-/// [`CompressionError::Corrupt`] if an LZ4 frame has no end mark, or the Zstandard library cannot start. Other damage appears only while
-/// reading: the reader returns the errors of [`decompress`], wrapped in an [`io::Error`].
+/// [`CompressionError::Corrupt`] if an LZ4 frame has no end mark, or the Zstandard library cannot start. Other damage
+/// appears only while reading: the reader returns the errors of [`decompress`], wrapped in an [`io::Error`].
 pub fn decoder<'a>(
     compression: Compression,
     data: &'a [u8],

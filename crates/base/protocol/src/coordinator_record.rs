@@ -1,5 +1,5 @@
-//! Records of `__consumer_offsets`. A key consists of a type and a message, a value of a version and a message. A record without a value
-//! deletes the key.
+//! Records of `__consumer_offsets`. A key consists of a type and a message, a value of a version and a message. A
+//! record without a value deletes the key.
 
 use bytes::Bytes;
 
@@ -23,8 +23,8 @@ pub fn encode_key(key: &CoordinatorRecordKey) -> Result<Bytes, EncodeError> {
 /// Encodes the value of a record.
 ///
 /// # Errors
-/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is too old for a field
-/// that is set.
+/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is
+/// too old for a field that is set.
 pub fn encode_value(value: &CoordinatorRecordValue, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(version);
@@ -35,7 +35,8 @@ pub fn encode_value(value: &CoordinatorRecordValue, version: i16) -> Result<Byte
 /// Decodes the key of a record.
 ///
 /// # Errors
-/// [`DecodeError::UnknownKey`] for a type of a newer Kafka version: skip such a record. Any other error means that the key is damaged.
+/// [`DecodeError::UnknownKey`] for a type of a newer Kafka version: skip such a record.
+/// Any other error means that the key is damaged.
 pub fn decode_key(key: &Bytes) -> Result<CoordinatorRecordKey, DecodeError> {
     let mut reader = Reader::new(key.clone());
     let kind = reader.i16()?;
@@ -45,8 +46,8 @@ pub fn decode_key(key: &Bytes) -> Result<CoordinatorRecordKey, DecodeError> {
 /// Decodes the value for a key of this type ([`CoordinatorRecordKey::key`]).
 ///
 /// # Errors
-/// [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type or the version. Any other error
-/// means that the value is damaged.
+/// [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type or the
+/// version. Any other error means that the value is damaged.
 pub fn decode_value(kind: i16, value: &Bytes) -> Result<CoordinatorRecordValue, DecodeError> {
     let mut reader = Reader::new(value.clone());
     let version = reader.i16()?;

@@ -45,7 +45,8 @@ impl ErasurePlace {
     pub const PENDING: i8 = 0;
     /// The `state` of a place that has confirmed the erasure.
     pub const ERASED: i8 = 1;
-    /// The `state` of an unregistered broker or a skipped table. It can still have the records, but the erasure does not wait for it.
+    /// The `state` of an unregistered broker or a skipped table.
+    /// It can still have the records, but the erasure does not wait for it.
     pub const NOT_CHECKED: i8 = 2;
 
     /// Whether the erasure waits for this place.

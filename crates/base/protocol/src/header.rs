@@ -10,21 +10,24 @@ pub fn request_header_version(key: ApiKey, version: i16) -> i16 {
 
 /// Returns the version of a response header: 1 for flexible versions of the response, otherwise 0.
 ///
-/// It is always 0 for ApiVersions, so that a client can read the response even if the broker does not support the requested version.
+/// It is always 0 for ApiVersions, so that a client can read the response even if the broker does not support the
+/// requested version.
 pub fn response_header_version(key: ApiKey, version: i16) -> i16 {
     i16::from(key != ApiKey::API_VERSIONS && key.is_flexible(version))
 }
 
 /// Decodes a request header. The API key and version in it determine the version of the header.
 ///
-/// It also decodes requests with an unknown API key or version, because the response needs the correlation id. It assumes a header that is
-/// not flexible for an unknown key, and the newest header for an unknown version.
+/// It also decodes requests with an unknown API key or version, because the response needs the correlation id. It
+/// assumes a header that is not flexible for an unknown key, and the newest header for an unknown version.
 ///
 /// # Errors
-/// If the header is truncated, or its client id or tagged fields are invalid. No response is possible then, so close the connection.
+/// If the header is truncated, or its client id or tagged fields are invalid.
+/// No response is possible then, so close the connection.
 pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, DecodeError> {
     let mut ahead = reader.peek(4)?;
-    let (key, version) = (ApiKey(ahead.i16()?), ahead.i16()?);
+    let key = ApiKey(ahead.i16()?);
+    let version = ahead.i16()?;
     RequestHeader::decode(reader, request_header_version(key, version))
 }
 

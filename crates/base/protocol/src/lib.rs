@@ -1,7 +1,7 @@
 //! Kafka's protocol: API keys, error codes, the codec generated from `schemas/`, and record batches.
 //!
-//! This crate does no I/O and does not use the clock. [`Reader`] checks every length before it allocates memory. [`Writer`] does not copy
-//! records.
+//! This crate does no I/O and does not use the clock. [`Reader`] checks every length before it allocates memory.
+//! [`Writer`] does not copy records.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -15,8 +15,8 @@ pub trait Struct: Sized + Default + Clone + PartialEq + Debug {
     /// Encodes the fields of this version.
     ///
     /// # Errors
-    /// [`EncodeError::FieldNotInVersion`], [`EncodeError::UnexpectedNull`] or [`EncodeError::TooLong`] for the first field that this
-    /// version cannot express. The writer then contains the fields before it, so discard the writer.
+    /// [`EncodeError::FieldNotInVersion`], [`EncodeError::UnexpectedNull`] or [`EncodeError::TooLong`] for the first
+    /// field that this version cannot express. The writer then contains the fields before it, so discard the writer.
     fn write(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
     /// Calls `visit` for every error code in the struct, including those in inner structs. The code 0 means no error.
@@ -45,7 +45,8 @@ pub trait Message: Struct {
     /// Decodes a message. Bytes after it remain in the reader.
     ///
     /// # Errors
-    /// [`DecodeError::UnsupportedVersion`] before it reads anything, if the message lacks this version. Otherwise those of the [`Reader`].
+    /// [`DecodeError::UnsupportedVersion`] before it reads anything, if the message lacks this version.
+    /// Otherwise those of the [`Reader`].
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::UnsupportedVersion { name: Self::NAME, version });
@@ -53,11 +54,12 @@ pub trait Message: Struct {
         Self::read(reader, version)
     }
 
-    /// Encodes the message. A field that does not exist in this version must have its default value, unless it is ignorable.
+    /// Encodes the message. A field that does not exist in this version must have its default value, unless it is
+    /// ignorable.
     ///
     /// # Errors
-    /// [`EncodeError::UnsupportedVersion`] before it writes anything, if the message lacks this version. Otherwise those of
-    /// [`Struct::write`], which leave a part of the message in the writer.
+    /// [`EncodeError::UnsupportedVersion`] before it writes anything, if the message lacks this version. Otherwise
+    /// those of [`Struct::write`], which leave a part of the message in the writer.
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(EncodeError::UnsupportedVersion { name: Self::NAME, version });

@@ -1,6 +1,7 @@
 //! All messages of Kafka 4.4 and all records of its internal topics, generated from `schemas/`.
 //!
-//! Each message has a module with its inner structs, and is re-exported here. A field that is nullable in any version is an `Option`.
+//! Each message has a module with its inner structs, and is re-exported here.
+//! A field that is nullable in any version is an `Option`.
 #![allow(unused_mut, unused_variables)]
 #![allow(
     clippy::field_reassign_with_default,

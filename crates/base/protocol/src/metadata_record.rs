@@ -1,5 +1,5 @@
-//! The frame of a record in `__cluster_metadata`: frame version, record type and record version as unsigned varints, followed by the
-//! message.
+//! The frame of a record in `__cluster_metadata`: frame version, record type and record version as unsigned varints,
+//! followed by the message.
 
 use bytes::Bytes;
 
@@ -12,8 +12,8 @@ const FRAME_VERSION: u32 = 1;
 /// Encodes the value of a record in the metadata log.
 ///
 /// # Errors
-/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is too old for a field
-/// that is set.
+/// Those of [`Message::encode`](crate::Message::encode), above all [`EncodeError::FieldNotInVersion`] if `version` is
+/// too old for a field that is set.
 pub fn encode(record: &MetadataRecord, version: i16) -> Result<Bytes, EncodeError> {
     let unsigned = |number: i16| {
         u32::try_from(number).map_err(|_| EncodeError::UnsupportedVersion { name: record.name(), version })
@@ -29,7 +29,8 @@ pub fn encode(record: &MetadataRecord, version: i16) -> Result<Bytes, EncodeErro
 /// Decodes the value of a record in the metadata log.
 ///
 /// # Errors
-/// - [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type, its version or the frame.
+/// - [`DecodeError::UnknownKey`] or [`DecodeError::UnsupportedVersion`] if this crate does not know the type, its
+///   version or the frame.
 /// - [`DecodeError::InvalidLength`] if bytes follow the message.
 /// - Those of the [`Reader`] if the message is damaged.
 pub fn decode(value: &Bytes) -> Result<MetadataRecord, DecodeError> {

@@ -46,15 +46,15 @@ impl Counting {
 
 /// Decodes values from a frame.
 ///
-/// It checks every length against the remaining bytes before it allocates memory. Array elements and strings also count against a memory
-/// budget, so that a small message with many one-byte elements cannot allocate gigabytes of structs. Byte fields and records are slices of
-/// the frame and need no memory.
+/// It checks every length against the remaining bytes before it allocates memory. Array elements and strings also count
+/// against a memory budget, so that a small message with many one-byte elements cannot allocate gigabytes of structs.
+/// Byte fields and records are slices of the frame and need no memory.
 ///
 /// The parameter `flexible` selects compact lengths: unsigned varints of the length plus one.
 ///
 /// # Errors
-/// Every read fails with [`DecodeError::UnexpectedEnd`] if too few bytes remain. A method names only its other errors. After an error,
-/// the position can be within a value, so read no further.
+/// Every read fails with [`DecodeError::UnexpectedEnd`] if too few bytes remain. A method names only its other errors.
+/// After an error, the position can be within a value, so read no further.
 #[derive(Debug)]
 pub struct Reader {
     buf: Bytes,
@@ -85,8 +85,8 @@ impl Reader {
         Reader { buf, budget, counting: None }
     }
 
-    /// Returns the memory in bytes that the handling of a message can need, beside its frame. Keeps no element. An invalid message counts
-    /// up to its error. `None` if the message needs more than `bytes_max`.
+    /// Returns the memory in bytes that the handling of a message can need, beside its frame. Keeps no element. An
+    /// invalid message counts up to its error. `None` if the message needs more than `bytes_max`.
     pub fn estimate<M: Message>(&self, version: i16, weights: Weights, bytes_max: usize) -> Option<usize> {
         let counting = Some(Counting { weights, name_bytes: 0 });
         let mut reader = Reader { buf: self.buf.clone(), budget: bytes_max, counting };
@@ -199,8 +199,8 @@ impl Reader {
     ///
     /// # Errors
     /// - [`DecodeError::InvalidLength`] for more than 32,767 bytes.
-    /// - [`DecodeError::InvalidString`] if it exceeds this length after the replacement of invalid UTF-8, so that it cannot be encoded
-    ///   again.
+    /// - [`DecodeError::InvalidString`] if it exceeds this length after the replacement of invalid UTF-8, so that it
+    ///   cannot be encoded again.
     /// - [`DecodeError::BudgetExceeded`] if the budget has no room for its copies.
     pub fn opt_string(&mut self, flexible: bool) -> Result<Option<String>, DecodeError> {
         let len = if flexible { self.compact_len()? } else { usize::try_from(self.i16()?).ok() };
@@ -217,7 +217,9 @@ impl Reader {
         }
         let text = if self.counting.is_some() { String::new() } else { text.into_owned() };
         self.charge(text_len * STRING_COPIES)?;
-        self.counting.iter_mut().for_each(|counting| counting.name_bytes += text_len);
+        if let Some(counting) = &mut self.counting {
+            counting.name_bytes += text_len;
+        }
         self.buf.advance(len);
         Ok(Some(text))
     }
@@ -252,8 +254,8 @@ impl Reader {
     /// Reads an array of values.
     ///
     /// # Errors
-    /// [`DecodeError::UnexpectedNull`] for null, [`DecodeError::BudgetExceeded`] before it allocates too many elements, or the error of the
-    /// first invalid element.
+    /// [`DecodeError::UnexpectedNull`] for null, [`DecodeError::BudgetExceeded`] before it allocates too many elements,
+    /// or the error of the first invalid element.
     pub fn array<T: Element>(&mut self, flexible: bool) -> Result<Vec<T>, DecodeError> {
         self.opt_array(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
@@ -287,7 +289,8 @@ impl Reader {
         if self.uvarint()? == 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
-    /// Reads tagged fields. `field` reads the value of a known tag and returns true. It returns false for an unknown tag, which is skipped.
+    /// Reads tagged fields. `field` reads the value of a known tag and returns true.
+    /// It returns false for an unknown tag, which is skipped.
     pub(crate) fn tags(
         &mut self,
         mut field: impl FnMut(&mut Reader, u32) -> Result<bool, DecodeError>,
@@ -415,7 +418,8 @@ mod tests {
         let request = OffsetFetchRequest { group_id: "g".into(), topics: Some(vec![topic; 2]), ..Default::default() };
         let mut writer = crate::Writer::new();
         request.encode(&mut writer, 7).unwrap();
-        let (reader, weights) = (Reader::new(writer.into_bytes()), Weights { outer: 1_000, inner: 100 });
+        let reader = Reader::new(writer.into_bytes());
+        let weights = Weights { outer: 1_000, inner: 100 };
         let bytes = 3 * 11 + 2 * (1_000 + 1) + 20 * (100 / 2 + 6);
         assert_eq!(reader.estimate::<OffsetFetchRequest>(7, weights, bytes), Some(bytes));
         assert_eq!(reader.estimate::<OffsetFetchRequest>(7, weights, bytes - 1), None);

@@ -16,7 +16,8 @@ pub enum Records {
     External {
         /// Size in bytes.
         len: usize,
-        /// The server's id for the file range. The encoded message contains it in [`Part::External`](crate::Part::External).
+        /// The server's id for the file range. The encoded message contains it in
+        /// [`Part::External`](crate::Part::External).
         id: u32,
     },
 }

@@ -1,7 +1,7 @@
 //! SCRAM (RFC 5802, RFC 7677, KIP-84): the mechanisms, and the keys that are derived from a password (pure).
 //!
-//! The administration client sends the salted password (KIP-554). The metadata log contains only the stored key and the server key, from
-//! which neither the password nor the salted password can be derived.
+//! The administration client sends the salted password (KIP-554). The metadata log contains only the stored key and the
+//! server key, from which neither the password nor the salted password can be derived.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
@@ -117,8 +117,8 @@ mod tests {
         // The server's signature is `6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=`.
         let signature = mechanism.keyed(&mechanism.server_key(&salted), MESSAGES);
         assert_eq!(signature[..8], [0xea, 0xba, 0xe2, 0x4d, 0x10, 0x62, 0xdb, 0x75]);
-        // The client's proof is `dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=`. The proof XOR the client's signature is the client key,
-        // whose hash is the stored key.
+        // The client's proof is `dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=`. The proof XOR the client's signature is
+        // the client key, whose hash is the stored key.
         let proof = [0x74, 0x7c, 0xdb, 0x65, 0xaa, 0x56, 0x22, 0x4e];
         let signature = mechanism.keyed(&mechanism.stored_key(&salted), MESSAGES);
         let client_key = mechanism.keyed(&salted, b"Client Key");

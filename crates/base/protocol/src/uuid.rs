@@ -6,7 +6,8 @@ use std::str::FromStr;
 use data_encoding::BASE64URL_NOPAD;
 use thiserror::Error;
 
-/// The 16-byte id of a topic, a log directory or a process. The text form has 22 characters of URL-safe base64 without padding.
+/// The 16-byte id of a topic, a log directory or a process.
+/// The text form has 22 characters of URL-safe base64 without padding.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Uuid(pub [u8; 16]);
 

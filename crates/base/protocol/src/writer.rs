@@ -220,7 +220,11 @@ impl Writer {
         match value {
             Records::Null => {}
             Records::Bytes(bytes) => self.share(bytes),
-            Records::Chunks(chunks) => chunks.iter().for_each(|chunk| self.share(chunk)),
+            Records::Chunks(chunks) => {
+                for chunk in chunks.iter() {
+                    self.share(chunk);
+                }
+            }
             Records::External { len, id } => {
                 self.cut();
                 self.len_before += len;

@@ -30,7 +30,8 @@ fn peak_bytes<T>(run: impl FnOnce() -> T) -> usize {
     ALLOCATOR.peak_usage().saturating_sub(before)
 }
 
-// A single test for all measurements, because tests that run in parallel would affect them. The other tests in this file allocate little.
+// A single test for all measurements, because tests that run in parallel would affect them.
+// The other tests in this file allocate little.
 #[test]
 fn malicious_lengths_and_bombs_allocate_little_memory() {
     small_bodies_with_huge_counts();

@@ -59,8 +59,8 @@ impl<'a> Exchange<'a> {
     /// Reads a message of the server. Returns the next message of the client, or `None` if the login is complete.
     ///
     /// # Errors
-    /// If the server breaks the mechanism, does not prove that it knows the password, or rejects the token. The login has failed then, even
-    /// if the server has accepted it: close the connection.
+    /// If the server breaks the mechanism, does not prove that it knows the password, or rejects the token. The login
+    /// has failed then, even if the server has accepted it: close the connection.
     pub fn step(&mut self, challenge: &[u8]) -> Result<Option<Secret>, ExchangeError> {
         match &self.0 {
             State::Plain | State::TokenSent if challenge.is_empty() => Ok(None),

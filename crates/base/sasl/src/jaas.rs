@@ -64,8 +64,8 @@ impl JaasFile {
     /// Parses a file, and replaces each `${NAME}` in a value with `-DNAME=VALUE` from the options for Java.
     ///
     /// # Errors
-    /// The line and column of the first unexpected text, or of a name without a value. Java rejects such a name too, because otherwise the
-    /// name itself would become a password.
+    /// The line and column of the first unexpected text, or of a name without a value. Java rejects such a name too,
+    /// because otherwise the name itself would become a password.
     pub fn parse(text: &str, java_options: &str) -> Result<JaasFile, JaasError> {
         let mut scanner = Scanner { java_options: Some(java_options), ..Scanner::new(text) };
         let mut sections = Vec::new();
@@ -147,9 +147,13 @@ impl Scanner<'_> {
         if !self.is_at(start) {
             return false;
         }
-        start.chars().for_each(|_| _ = self.take());
+        for _ in start.chars() {
+            _ = self.take();
+        }
         while !self.is_at(end) && self.take().is_some() {}
-        end.chars().for_each(|_| _ = self.take());
+        for _ in end.chars() {
+            _ = self.take();
+        }
         true
     }
 

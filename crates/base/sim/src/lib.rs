@@ -1,7 +1,8 @@
 //! Simulations of whole programs: one seed gives one run.
 //!
-//! [`Schedule`] runs all threads of a program on one thread of the operating system, in an order that follows from a seed. [`block_on`] adds
-//! asynchronous tasks, and [`Process`] adds further programs. The simulated disk, clock and random numbers are in [`host::sim`].
+//! [`Schedule`] runs all threads of a program on one thread of the operating system, in an order that follows from a
+//! seed. [`block_on`] adds asynchronous tasks, and [`Process`] adds further programs. The simulated disk, clock and
+//! random numbers are in [`host::sim`].
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -22,7 +22,8 @@ impl Subscriber for Printer {
             let _ =
                 if field.name() == "message" { write!(text, " {value:?}") } else { write!(text, " {field}={value:?}") };
         });
-        let (level, target) = (event.metadata().level(), event.metadata().target());
+        let level = event.metadata().level();
+        let target = event.metadata().target();
         if is_simulated() {
             println!("{:.3} {:<22} {level:>5} {target}:{text}", uptime().as_secs_f64(), crate::thread_name());
         }

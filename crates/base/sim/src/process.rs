@@ -13,10 +13,11 @@ use tokio::time::{Instant, advance, timeout_at};
 use crate::Schedule;
 use crate::runtime::paced_runtime;
 
-/// A program with its own threads, tasks and timers. It runs only in [`run_for`](Process::run_for), so a process without turns is paused.
+/// A program with its own threads, tasks and timers.
+/// It runs only in [`run_for`](Process::run_for), so a process without turns is paused.
 ///
-/// Dropping a process kills it. Its destructors then free its memory, in an order that no seed determines. So first kill its disk, and
-/// close its connections to other processes.
+/// Dropping a process kills it. Its destructors then free its memory, in an order that no seed determines. So first
+/// kill its disk, and close its connections to other processes.
 pub struct Process<'a> {
     schedule: Rc<Schedule>,
     runtime: Option<Runtime>,
@@ -40,10 +41,11 @@ impl<'a> Process<'a> {
         Process { schedule, runtime: Some(runtime), main: [main].into_iter().collect(), start }
     }
 
-    /// Runs the process from the current simulated time, for this duration or until its main future ends. Returns the time that it used.
+    /// Runs the process from the current simulated time, for this duration or until its main future ends.
+    /// Returns the time that it used.
     ///
-    /// The caller's time does not advance, so that other processes can run for the same period. A message to a process that already had its
-    /// turn arrives in the next period.
+    /// The caller's time does not advance, so that other processes can run for the same period. A message to a process
+    /// that already had its turn arrives in the next period.
     pub fn run_for(&mut self, duration: Duration) -> Duration {
         let Process { schedule, runtime: Some(runtime), main, start } = self else { return Duration::ZERO };
         let now = uptime();

@@ -17,10 +17,11 @@ const DURATION_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 const NEVER: u64 = u64::MAX;
 
-/// Runs a future and the tasks that it starts, in the main thread of a [`Schedule`](crate::Schedule). Afterwards, it drops the remaining
-/// tasks.
+/// Runs a future and the tasks that it starts, in the main thread of a [`Schedule`](crate::Schedule). Afterwards, it
+/// drops the remaining tasks.
 ///
-/// Tasks and threads share the simulated time. Its resolution is 1 ms here, because tokio's timers have this resolution.
+/// Tasks and threads share the simulated time. Its resolution is 1 ms here, because tokio's timers have this
+/// resolution.
 ///
 /// # Panics
 ///
@@ -33,7 +34,8 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> T {
 /// Creates a runtime that shares its time with the threads.
 pub(crate) fn paced_runtime() -> Runtime {
     let pacer = Arc::new(Pacer::default());
-    let (parking, waking) = (pacer.clone(), pacer.clone());
+    let parking = pacer.clone();
+    let waking = pacer.clone();
     let runtime = Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -53,7 +55,8 @@ pub(crate) fn paced_runtime() -> Runtime {
 struct Pacer {
     /// A moment by the clock of the runtime and by that of the threads.
     start: OnceLock<(Instant, Duration)>,
-    /// When a thread next needs a turn, in milliseconds by the clock of the threads. `NEVER` if all threads wait for events.
+    /// When a thread next needs a turn, in milliseconds by the clock of the threads.
+    /// `NEVER` if all threads wait for events.
     wake_at_ms: AtomicU64,
     changed: Notify,
 }

@@ -1,7 +1,8 @@
 //! Runs the threads of a simulation one at a time, in an order that follows from a seed.
 //!
-//! Each thread is a coroutine with its own stack. It runs until it waits; then the schedule chooses the next thread at random. If all
-//! threads wait, the simulated time advances to the end of the earliest wait. So a run never depends on the speed of the machine.
+//! Each thread is a coroutine with its own stack. It runs until it waits; then the schedule chooses the next thread at
+//! random. If all threads wait, the simulated time advances to the end of the earliest wait. So a run never depends on
+//! the speed of the machine.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -125,7 +126,9 @@ impl Threads {
 impl Drop for Threads {
     /// After a failure, threads may remain. Their destructors must not run, because they would wait for other threads.
     fn drop(&mut self) {
-        self.all.values_mut().for_each(|thread| std::mem::forget(thread.coroutine.take()));
+        for thread in self.all.values_mut() {
+            std::mem::forget(thread.coroutine.take());
+        }
     }
 }
 
@@ -148,7 +151,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Runs `work` as the first thread of a simulation. All threads that it starts belong to the simulation, and must end before it.
+    /// Runs `work` as the first thread of a simulation.
+    /// All threads that it starts belong to the simulation, and must end before it.
     ///
     /// A thread can lose its turn whenever it takes a lock, in one of `pauses_one_in` cases. 0 switches this off.
     ///
@@ -206,7 +210,9 @@ impl Schedule {
     pub(crate) fn kill_threads(&self, drop_main: impl FnOnce()) {
         self.pause(|threads| {
             threads.is_killed = true;
-            threads.all.values_mut().for_each(|thread| thread.pause = Pause::Ready);
+            for thread in threads.all.values_mut() {
+                thread.pause = Pause::Ready;
+            }
             Pause::Idle
         });
         drop_main();
@@ -216,7 +222,8 @@ impl Schedule {
 
     /// A thread unwinds only once, because its destructors can wait too.
     fn unwind_if_killed(&self) {
-        let (mut threads, number) = (self.threads.borrow_mut(), self.running.get());
+        let mut threads = self.threads.borrow_mut();
+        let number = self.running.get();
         if threads.is_killed && number != MAIN && !std::mem::replace(&mut threads.thread(number).is_unwinding, true) {
             resume_unwind(Box::new("the process was killed"));
         }
@@ -333,8 +340,8 @@ impl Drop for End {
     }
 }
 
-/// Runs the body of a [`test`](macro@crate::test) in a schedule. The variable `SEED` selects the seed, which is 1 by default, and
-/// `RUST_LOG` prints the log.
+/// Runs the body of a [`test`](macro@crate::test) in a schedule. The variable `SEED` selects the seed, which is 1 by
+/// default, and `RUST_LOG` prints the log.
 pub fn run_test<T>(body: impl FnOnce() -> T) -> T {
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     crate::print_log_during(|| Schedule::run(seed, 8, body))
@@ -370,8 +377,8 @@ pub(crate) fn advance(now: Duration) {
     threads.now = threads.now.max(now);
 }
 
-/// Lets all other threads run until they wait, without advancing the time. Returns when a thread needs the next turn, or `None` if all of them
-/// wait for events.
+/// Lets all other threads run until they wait, without advancing the time. Returns when a thread needs the next turn,
+/// or `None` if all of them wait for events.
 pub(crate) fn run_others() -> Option<Duration> {
     let schedule = current();
     schedule.pause(|_| Pause::Idle);
@@ -397,7 +404,9 @@ mod tests {
                 threads::spawn(&format!("thread {number}"), work).expect("the thread starts")
             };
             let started: Vec<JoinHandle<()>> = (0..3).map(start).collect();
-            started.into_iter().for_each(|thread| thread.join().expect("the thread does not panic"));
+            for thread in started {
+                thread.join().expect("the thread does not panic");
+            }
             list.lock().clone()
         })
     }
@@ -413,7 +422,8 @@ mod tests {
     fn time_advances_when_all_threads_wait() {
         let end = Schedule::run(1, 0, || {
             let sleeping = threads::spawn("sleeper", || threads::sleep(Duration::from_secs(3_600)));
-            let (mutex, never) = (Mutex::new(()), Condvar::new());
+            let mutex = Mutex::new(());
+            let never = Condvar::new();
             let limit = Duration::from_secs(60);
             assert!(never.wait_for(&mut mutex.lock(), limit).timed_out());
             assert_eq!(uptime(), limit);
@@ -426,8 +436,10 @@ mod tests {
     #[test]
     fn a_thread_can_sleep_while_it_has_a_lock() {
         let order = Schedule::run(1, 0, || {
-            let (lock, has_lock) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-            let (theirs, taken) = (lock.clone(), has_lock.clone());
+            let lock = Arc::new(Mutex::new(Vec::new()));
+            let has_lock = Arc::new(AtomicBool::new(false));
+            let theirs = lock.clone();
+            let taken = has_lock.clone();
             let owner = threads::spawn("owner", move || {
                 let mut list = theirs.lock();
                 taken.store(true, Ordering::Relaxed);

@@ -147,7 +147,8 @@ fn a_held_write_continues_after_the_hold_and_fails_if_its_process_is_killed() {
 
 /// Flushes the file in another thread, and runs `meanwhile` after the disk has started to.
 fn flush(disk: &SimDisk, file: &Arc<dyn File>, meanwhile: impl FnOnce()) -> io::Result<()> {
-    let (flushes, file) = (disk.write_counts().flushes, file.clone());
+    let flushes = disk.write_counts().flushes;
+    let file = file.clone();
     let flushing = spawn("writer", move || file.sync_data()).unwrap();
     while disk.write_counts().flushes == flushes {
         sleep(Duration::from_micros(1));
@@ -161,7 +162,8 @@ fn a_slow_disk_needs_time_for_flushed_bytes_only() {
     let disk = disk();
     let file = open(&disk, OpenMode::ReadWrite).unwrap();
     let synchronous = disk.open(&Path::new(DIR).join("other"), OpenMode::DirectSync).unwrap();
-    let (begun, before) = (uptime(), disk.write_counts());
+    let begun = uptime();
+    let before = disk.write_counts();
     disk.set_speed(DiskSpeed { write_bytes_per_second: Some(4_096_000), flush: Duration::from_millis(5) });
     file.write_all_at(&[1; 40_960], 0).unwrap();
     file.write_all_at(&[2; 40_960], 0).unwrap();
@@ -329,7 +331,9 @@ fn a_failed_flush_loses_its_writes_although_the_next_flush_succeeds() {
 fn reads_and_writes_fail_until_the_disk_heals() {
     let disk = disk();
     let file = open(&disk, OpenMode::ReadWrite).unwrap();
-    DiskFault::ALL.into_iter().for_each(|fault| disk.fail_at_random(fault, "", 1, 1));
+    for fault in DiskFault::ALL {
+        disk.fail_at_random(fault, "", 1, 1);
+    }
     assert!(file.write_all_at(&[1], 0).is_err() && file.read_at(&mut [0], 0).is_err());
     disk.heal();
     assert!(content(&disk).is_empty());
@@ -337,7 +341,8 @@ fn reads_and_writes_fail_until_the_disk_heals() {
 
 #[sim::test]
 fn a_random_flip_changes_one_flushed_bit() {
-    let (disk, random) = (disk(), SeededRandom::new(1));
+    let disk = disk();
+    let random = SeededRandom::new(1);
     let file = open(&disk, OpenMode::ReadWrite).unwrap();
     file.write_all_at(&[0; 2], 0).unwrap();
     assert_eq!(disk.flip_flushed_bit("", &random), None);

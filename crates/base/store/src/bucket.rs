@@ -33,7 +33,8 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     pub(crate) fn new(url: &str, options: &[(String, String)], access: Access) -> Result<Bucket, StoreError> {
-        let (settings, mut options) = (providers::settings(url, options), options.to_vec());
+        let settings = providers::settings(url, options);
+        let mut options = options.to_vec();
         let is_plain =
             settings.iter().any(|(name, value)| name.contains("endpoint") && value.to_lowercase().starts_with("http:"));
         // SHA-256 of the content costs more CPU than the rest of an upload, so it only replaces the protection of TLS.
@@ -87,7 +88,8 @@ impl Store for Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let (end, bytes) = (range.end, (range.end - range.start) as usize);
+        let end = range.end;
+        let bytes = (range.end - range.start) as usize;
         let content = self.call(key, bytes, self.objects.get_range(&self.path(key)?, range)).await?;
         let too_short = || StoreError::Failed(format!("`{key}` has less than {end} bytes"));
         (content.len() == bytes).then_some(content).ok_or_else(too_short)
@@ -106,7 +108,8 @@ impl Store for Bucket {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
-        let (mut objects, mut listed) = (self.objects.list(Some(&self.path(prefix)?)), Vec::new());
+        let mut objects = self.objects.list(Some(&self.path(prefix)?));
+        let mut listed = Vec::new();
         while let Some(object) = self.call(prefix, 0, objects.try_next()).await? {
             let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
             listed.extend(key.map(|key| Listed { key: key.into(), bytes: object.size }));

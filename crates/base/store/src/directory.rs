@@ -1,7 +1,7 @@
 //! A directory as a store.
 //!
-//! A network file system can hang for ever. So each call has its own thread: it takes none of the runtime's blocking threads, and the
-//! process can exit without it.
+//! A network file system can hang for ever. So each call has its own thread: it takes none of the runtime's blocking
+//! threads, and the process can exit without it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -50,7 +50,8 @@ impl Directory {
         key: &str,
         work: impl FnOnce(&Root, &Path) -> io::Result<T> + Send + 'static,
     ) -> Result<Outcome<T>, StoreError> {
-        let (root, path) = (self.root.clone(), self.path(key)?);
+        let root = self.root.clone();
+        let path = self.path(key)?;
         let permit = within(key, 0, threads.clone().acquire_owned()).await?;
         let (sender, outcome) = oneshot::channel();
         let run = move || {
@@ -107,7 +108,8 @@ impl Store for Directory {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
-        let (mut folders, mut listed) = (vec![String::from(relative(prefix)?)], Vec::new());
+        let mut folders = vec![String::from(relative(prefix)?)];
+        let mut listed = Vec::new();
         while let Some(folder) = folders.pop() {
             for (name, bytes) in self.call(&folder, |_, path| entries(path)).await? {
                 let key = if folder.is_empty() { name } else { format!("{folder}/{name}") };
@@ -210,7 +212,9 @@ impl Root {
     }
 
     fn delete(&self, paths: &[PathBuf]) -> io::Result<()> {
-        paths.iter().try_for_each(|path| if_found(fs::remove_file(path)).map(drop))?;
+        for path in paths.iter() {
+            if_found(fs::remove_file(path)).map(drop)?;
+        }
         for folder in paths.iter().filter_map(|path| path.parent()).collect::<BTreeSet<_>>() {
             if_found(sync_folder(folder))?;
             // A bucket has no empty folders. The first folder with content ends this.
@@ -228,7 +232,8 @@ fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     let Range { start, end } = range.unwrap_or(0..size);
-    let (bytes, mut content) = (end.saturating_sub(start), Vec::new());
+    let bytes = end.saturating_sub(start);
+    let mut content = Vec::new();
     content.try_reserve_exact(bytes.min(size) as usize)?;
     file.seek(SeekFrom::Start(start))?;
     if (file.take(bytes).read_to_end(&mut content)? as u64) < bytes {
@@ -237,7 +242,8 @@ fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
     Ok(content.into())
 }
 
-/// Returns the names in a folder, with the size of each file. It follows links, so that no copy of a record stays hidden.
+/// Returns the names in a folder, with the size of each file.
+/// It follows links, so that no copy of a record stays hidden.
 fn entries(folder: &Path) -> io::Result<BTreeSet<(String, Option<u64>)>> {
     let mut entries = BTreeSet::new();
     for entry in if_found(fs::read_dir(folder))?.into_iter().flatten() {

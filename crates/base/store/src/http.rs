@@ -1,4 +1,5 @@
-//! Connects `object_store` to `reqwest`. Its own connector needs HTTP/2, which slows the build, and cannot read Kafka's trust stores.
+//! Connects `object_store` to `reqwest`. Its own connector needs HTTP/2, which slows the build, and cannot read Kafka's
+//! trust stores.
 
 use std::io;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::StoreError;
 use crate::options::Options;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A request may take this long, and a second more for each 256 KiB of its body. Each part of a response may also take this long.
+/// A request may take this long, and a second more for each 256 KiB of its body.
+/// Each part of a response may also take this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// S3 closes connections that are idle for about 20 s.
 const IDLE_MAX: Duration = Duration::from_secs(15);
@@ -63,7 +65,8 @@ impl Client {
 }
 
 impl HttpConnector for Client {
-    /// The builders never get the user's `allow_http`. They set it for the services of this machine, such as instance credentials.
+    /// The builders never get the user's `allow_http`.
+    /// They set it for the services of this machine, such as instance credentials.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         if options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() != Some("true") {
             return Ok(HttpClient::new(self.clone()));

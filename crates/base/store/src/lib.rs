@@ -1,7 +1,7 @@
 //! Object stores: a directory, S3, GCS or Azure.
 //!
-//! The tier uses the trait [`Store`], which the cluster simulation also implements. The lake needs conditional writes, so it uses
-//! [`connect`] and [`throttled`] directly.
+//! The tier uses the trait [`Store`], which the cluster simulation also implements. The lake needs conditional writes,
+//! so it uses [`connect`] and [`throttled`] directly.
 
 mod bucket;
 mod directory;
@@ -64,7 +64,8 @@ pub struct Listed {
 
 /// The objects below a URL. Every call has a timeout.
 ///
-/// A key is a relative path such as `a/b/c`. A prefix names a whole folder, with or without a final `/`. The empty prefix names all objects.
+/// A key is a relative path such as `a/b/c`. A prefix names a whole folder, with or without a final `/`. The empty
+/// prefix names all objects.
 #[async_trait]
 pub trait Store: Send + Sync {
     /// Returns a whole object.
@@ -79,7 +80,8 @@ pub trait Store: Send + Sync {
     /// Like [`Store::put`], for an object that is written in parts.
     async fn upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError>;
 
-    /// Returns all objects below a prefix, sorted by key. It includes the unfinished files of a directory, so that callers can delete them.
+    /// Returns all objects below a prefix, sorted by key.
+    /// It includes the unfinished files of a directory, so that callers can delete them.
     async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError>;
 
     /// Returns the sorted names of the folders directly below a prefix, without the prefix.
@@ -88,7 +90,8 @@ pub trait Store: Send + Sync {
     /// Deletes the objects that exist, durably and in any order.
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
 
-    /// Returns whether the bucket keeps deleted objects as old versions. It finds out by writing and deleting an empty object.
+    /// Returns whether the bucket keeps deleted objects as old versions.
+    /// It finds out by writing and deleting an empty object.
     async fn keeps_versions(&self) -> Result<bool, StoreError>;
 }
 
@@ -110,8 +113,8 @@ pub trait Upload: Send {
 
 /// Returns the store at a URL: `file://` or a path, `s3://`, `gs://`, `az://` or `abfss://`.
 ///
-/// `options` are the `rsm.config.*` without that prefix: the names of `object_store` with `_` or `.` between words, `proxy.*` and `ssl.*`.
-/// They override the provider's environment variables. A directory needs none.
+/// `options` are the `rsm.config.*` without that prefix: the names of `object_store` with `_` or `.` between words,
+/// `proxy.*` and `ssl.*`. They override the provider's environment variables. A directory needs none.
 ///
 /// It sends no request, so it succeeds while the store is absent. The first write creates a directory.
 pub fn open(url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {

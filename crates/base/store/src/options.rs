@@ -1,4 +1,5 @@
-//! The options of a bucket's HTTP client. `object_store` only collects them, so this crate must apply or refuse each one.
+//! The options of a bucket's HTTP client. `object_store` only collects them, so this crate must apply or refuse each
+//! one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +41,9 @@ impl Options {
             .iter()
             .map(|(name, value)| (plain_name(provider, name), (format!("rsm.config.{name}"), value.clone())));
         let options = Options { provider, origin, entries: variables.chain(settings).collect() };
-        options.entries.iter().try_for_each(|(name, (_, value))| options.check(name, value))?;
+        for (name, (_, value)) in &options.entries {
+            options.check(name, value)?;
+        }
         Ok(options)
     }
 

@@ -31,7 +31,9 @@ pub(crate) fn build(
         return Err(StoreError::Invalid(why.into()));
     }
     let settings = settings(url, options);
-    settings.iter().try_for_each(|(name, value)| check(name, value))?;
+    for (name, value) in settings.iter() {
+        check(name, value)?;
+    }
     let unknown = || StoreError::Invalid("use a directory, or a URL with s3://, gs://, az:// or abfss://".into());
     let provider = provider(url).ok_or_else(unknown)?;
     let client = http::Client::new(Options::new(provider, origin, variables(url), options)?)?;

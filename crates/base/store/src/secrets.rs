@@ -29,7 +29,8 @@ impl Secrets {
         Secrets(values)
     }
 
-    /// Returns a provider's error as one line. Only the code of a response remains, because S3 repeats the request's token in it.
+    /// Returns a provider's error as one line. Only the code of a response remains, because S3 repeats the request's
+    /// token in it.
     pub(crate) fn hide(&self, error: &dyn std::fmt::Display) -> String {
         let text = error.to_string();
         let (head, response) = text.split_at(text.find(['<', '{']).unwrap_or(text.len()));

@@ -1,7 +1,7 @@
 //! Writes and reads large files of a directory in small chunks, with pauses for a broker on the same disk.
 //!
-//! A disk completes a flush only after all earlier writes. A large file that is flushed at once therefore stalls the broker's producers.
-//! All functions block their thread, which belongs to a single table, merge or upload.
+//! A disk completes a flush only after all earlier writes. A large file that is flushed at once therefore stalls the
+//! broker's producers. All functions block their thread, which belongs to a single table, merge or upload.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -13,7 +13,8 @@ use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 /// A fast disk flushes this size in about a millisecond.
 const CHUNK_BYTES_MIN: usize = 256 << 10;
 const CHUNK_BYTES_MAX: usize = 8 << 20;
-/// A disk with a high latency gets chunks that reach 64 MB/s. A rate above the disk's bandwidth would grow each chunk to the maximum.
+/// A disk with a high latency gets chunks that reach 64 MB/s.
+/// A rate above the disk's bandwidth would grow each chunk to the maximum.
 const BYTES_PER_MICROSECOND: u128 = 64;
 /// A file uses a third of the disk's time.
 const PAUSE_FACTOR: u32 = 2;
@@ -84,7 +85,8 @@ impl ThrottledFile {
             self.file.write_all(chunk)?;
             self.throttle.pause_after(|| self.file.sync_data())?;
             evict(&self.file);
-            (bytes, self.unflushed_bytes) = (rest, 0);
+            bytes = rest;
+            self.unflushed_bytes = 0;
         }
         self.unflushed_bytes += bytes.len();
         self.file.write_all(bytes)
@@ -106,7 +108,8 @@ impl Drop for ThrottledFile {
     }
 }
 
-/// A [`ThrottledFile`] that bypasses the page cache. Its chunks need no flushes of their own, which halves the CPU time of a large file.
+/// A [`ThrottledFile`] that bypasses the page cache.
+/// Its chunks need no flushes of their own, which halves the CPU time of a large file.
 pub(crate) struct DirectFile {
     throttled: ThrottledFile,
     /// Has the next chunk from `start` on, which is an aligned address.
@@ -132,7 +135,9 @@ impl DirectFile {
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
-        let (throttled, chunk, mut written) = (&mut self.throttled, &self.buffer[self.start..], 0);
+        let throttled = &mut self.throttled;
+        let chunk = &self.buffer[self.start..];
+        let mut written = 0;
         if fcntl_setfl(&throttled.file, OFlags::DIRECT).is_ok() {
             // Some file systems reject only the write. The usual write below reports all other errors.
             let _ = throttled.throttle.pause_after(|| throttled.file.write(chunk).map(|bytes| written = bytes));
@@ -153,7 +158,8 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     // Readahead would send larger requests than the chunks. The read also works without this advice.
     let _ = fadvise(&file, 0, None, Advice::Random);
     let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
-    let (mut throttle, mut unread) = (IoThrottle::START, &mut content[..]);
+    let mut throttle = IoThrottle::START;
+    let mut unread = &mut content[..];
     while let Some(chunk) = unread.split_off_mut(..throttle.chunk_bytes) {
         throttle.pause_after(|| file.read_exact(chunk))?;
     }
@@ -208,7 +214,8 @@ mod tests {
     #[test]
     fn writes_of_any_size_keep_their_order_and_leave_less_than_a_chunk_unflushed() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, mut content) = (folder.path().join("data/file"), Vec::new());
+        let path = folder.path().join("data/file");
+        let mut content = Vec::new();
         let mut file = ThrottledFile::create(&path).unwrap();
         for size in [0, CHUNK_BYTES_MIN, 1, CHUNK_BYTES_MIN - 2, 7, 3 * CHUNK_BYTES_MIN] {
             let bytes = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));

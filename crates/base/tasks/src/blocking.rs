@@ -16,7 +16,8 @@ pub struct Unfinished;
 #[derive(Debug)]
 pub struct Blocking<T>(oneshot::Receiver<T>);
 
-/// Starts work that can block, on a thread that serves no connections. In a simulation, the thread belongs to the simulation.
+/// Starts work that can block, on a thread that serves no connections.
+/// In a simulation, the thread belongs to the simulation.
 ///
 /// # Panics
 ///

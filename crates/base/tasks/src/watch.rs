@@ -1,6 +1,7 @@
 //! A value whose changes tasks can wait for.
 //!
-//! Tokio's channel of the same name wakes its receivers in a random order, which the seed of a simulation does not determine.
+//! Tokio's channel of the same name wakes its receivers in a random order, which the seed of a simulation does not
+//! determine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,7 +31,9 @@ struct Channel<T> {
 impl<T> Channel<T> {
     fn update<R>(&self, change: impl FnOnce(&mut State<T>) -> R) -> R {
         let result = change(&mut self.state.write());
-        self.queues.iter().for_each(Notify::notify_waiters);
+        for notify in self.queues.iter() {
+            notify.notify_waiters();
+        }
         result
     }
 }

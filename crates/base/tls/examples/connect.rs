@@ -1,7 +1,9 @@
-//! Opens TLS connections on a schedule, and prints how many received a response in time: `connect ADDRESS RATE SECONDS`.
+//! Opens TLS connections on a schedule, and prints how many received a response in time:
+//! `connect ADDRESS RATE SECONDS`.
 //!
-//! `bench/run tls-handshakes` runs it on the broker's machine, so it must be cheap. It sends a single key share, and verifies neither
-//! certificate nor signature. The broker still performs a full handshake with X25519MLKEM768. Never use such a client for real data.
+//! `bench/run tls-handshakes` runs it on the broker's machine, so it must be cheap. It sends a single key share, and
+//! verifies neither certificate nor signature. The broker still performs a full handshake with X25519MLKEM768. Never
+//! use such a client for real data.
 
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -27,8 +29,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 fn main() -> Result<(), Box<dyn Error>> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let [address, rate, seconds] = &words[..] else { return Err("usage: connect ADDRESS RATE SECONDS".into()) };
-    let (address, rate, seconds): (SocketAddr, u32, u32) = (address.parse()?, rate.parse()?, seconds.parse()?);
-    let (config, begin) = (Arc::new(config()?), Instant::now());
+    let address: SocketAddr = address.parse()?;
+    let rate: u32 = rate.parse()?;
+    let seconds: u32 = seconds.parse()?;
+    let config = Arc::new(config()?);
+    let begin = Instant::now();
     let is_in_time = || begin.elapsed() < Duration::from_secs(seconds.into()) + GRACE;
     let succeeds = |number: &u32| {
         thread::sleep((Duration::from_secs((*number).into()) / rate).saturating_sub(begin.elapsed()));

@@ -27,11 +27,13 @@ use crate::trust::{ClientVerifier, Trust};
 
 /// The first byte of a ClientHello. A Kafka request starts with it only if it has more than 350 MiB.
 const HANDSHAKE_RECORD: u8 = 0x16;
-/// A TLS record with an empty ClientHello. Each TLS server answers it with an alert, so a client can find out whether a port uses TLS.
+/// A TLS record with an empty ClientHello. Each TLS server answers it with an alert, so a client can find out whether a
+/// port uses TLS.
 pub const EMPTY_HELLO: [u8; 9] = [HANDSHAKE_RECORD, 3, 1, 0, 4, 1, 0, 0, 0];
 /// A TLS record with the fatal alert `decode_error`.
 const DECODE_ERROR: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 50];
-/// How long a rejected connection stays open. Closing a socket with unread bytes resets it, and the client can then miss the alert.
+/// How long a rejected connection stays open. Closing a socket with unread bytes resets it, and the client can then
+/// miss the alert.
 const LINGER: Duration = Duration::from_millis(100);
 
 /// Secures the connections of one listener. A renewal creates a new acceptor.
@@ -78,7 +80,8 @@ impl Acceptor {
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key)));
         config.ignore_client_order = true;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        // A resumed session skips the check of the client certificate. Each acceptor has its own ticket key (CVE-2025-23419 of nginx).
+        // A resumed session skips the check of the client certificate. Each acceptor has its own ticket key
+        // (CVE-2025-23419 of nginx).
         config.send_tls13_tickets = usize::from(is_required.is_none());
         if is_required.is_none() {
             config.ticketer = Ticketer::new().map_err(unusable)?;
@@ -94,7 +97,8 @@ impl Acceptor {
     /// Makes the checks of [`Acceptor::load`] that need neither files nor passwords.
     ///
     /// # Errors
-    /// If there is no key store, or the protocols, cipher suites, `ssl.client.auth` or the rules for principals are invalid.
+    /// If there is no key store, or the protocols, cipher suites, `ssl.client.auth` or the rules for principals are
+    /// invalid.
     pub fn check(settings: &Settings) -> Result<(), ConfigError> {
         settings.get(SSL_KEYSTORE_LOCATION).or_else(|| settings.get(SSL_KEYSTORE_KEY)).ok_or_else(missing_key_store)?;
         settings.algorithms()?;
@@ -115,8 +119,8 @@ impl Acceptor {
     /// Checks that `new` can replace this acceptor without locking out a client.
     ///
     /// # Errors
-    /// If a changed certificate is not valid now, or has another subject or lacks a host name although the settings forbid that. Keep the
-    /// current acceptor then.
+    /// If a changed certificate is not valid now, or has another subject or lacks a host name although the settings
+    /// forbid that. Keep the current acceptor then.
     pub fn check_replacement(&self, new: &Acceptor, settings: &Settings) -> Result<(), ConfigError> {
         new.certificate.check_replaces(&self.certificate, settings, UnixTime::now().as_secs())
     }
@@ -126,8 +130,8 @@ impl Acceptor {
     /// Returns None if the client closes the connection without a byte, as health checks do, or sends [`EMPTY_HELLO`].
     ///
     /// # Errors
-    /// If the client does not speak TLS, one side rejects the other, or the connection is lost. [`Failure::of`] tells the first two from
-    /// the last.
+    /// If the client does not speak TLS, one side rejects the other, or the connection is lost. [`Failure::of`] tells
+    /// the first two from the last.
     pub async fn accept(self: Arc<Self>, mut stream: Stream, handshakes: &Handshakes) -> io::Result<Option<Accepted>> {
         // A silent connection gets neither a session nor a place among the handshakes.
         let mut start = [0; EMPTY_HELLO.len()];

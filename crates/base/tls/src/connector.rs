@@ -18,7 +18,8 @@ use crate::settings::{Settings, unusable};
 use crate::stream::TlsStream;
 use crate::trust::{ServerVerifier, Trust};
 
-/// Secures outgoing connections. All clones share their certificates, so [`replace`](Connector::replace) reaches each of them.
+/// Secures outgoing connections. All clones share their certificates, so [`replace`](Connector::replace) reaches each
+/// of them.
 #[derive(Clone)]
 pub struct Connector(Arc<Mutex<Arc<Loaded>>>);
 
@@ -72,8 +73,9 @@ impl Connector {
     /// Flush the returned stream after each message.
     ///
     /// # Errors
-    /// If `host` is invalid, one side rejects the other, or the connection is lost. [`Failure::of`] tells the first two from the last. With
-    /// TLS 1.3, the server's rejection of this client's certificate arrives only with the first read.
+    /// If `host` is invalid, one side rejects the other, or the connection is lost. [`Failure::of`] tells the first two
+    /// from the last. With TLS 1.3, the server's rejection of this client's certificate arrives only with the first
+    /// read.
     pub async fn connect(&self, host: &str, stream: Stream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned());
         let name = name.map_err(|_| Failure::new(format!("`{host}` is not a valid host name for TLS")))?;
@@ -88,13 +90,15 @@ impl Connector {
         self.loaded().identity.as_ref().map(|identity| identity.summary.clone())
     }
 
-    /// Checks that a node with the settings of `new` can still connect to its peers, which usually have the same trust store.
+    /// Checks that a node with the settings of `new` can still connect to its peers, which usually have the same trust
+    /// store.
     ///
     /// # Errors
     /// If `new` has lost the key store, does not trust its own certificate any more, or fails the checks of
     /// [`Acceptor::check_replacement`](crate::Acceptor::check_replacement). Keep the current connector then.
     pub fn check_replacement(&self, new: &Connector, settings: &Settings) -> Result<(), ConfigError> {
-        let (old, new) = (self.loaded(), new.loaded());
+        let old = self.loaded();
+        let new = new.loaded();
         match (&old.identity, &new.identity) {
             (Some(old), Some(new)) => new.summary.check_replaces(&old.summary, settings, UnixTime::now().as_secs())?,
             (Some(_), None) => return Err(ConfigError::new("the key store cannot be removed while the node runs")),

@@ -9,7 +9,8 @@ use crate::identity::date;
 
 /// A failure of TLS itself, such as an untrusted certificate. Unlike an I/O error, it repeats on each attempt.
 ///
-/// It arrives inside an [`io::Error`]. With TLS 1.3, a client learns only from its first read that the server rejected its certificate.
+/// It arrives inside an [`io::Error`]. With TLS 1.3, a client learns only from its first read that the server rejected
+/// its certificate.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]
 pub struct Failure(String);
@@ -19,7 +20,8 @@ impl Failure {
         Failure(message.into())
     }
 
-    /// Returns the failure inside the error of a handshake or a read. None for an I/O error, which a new attempt can overcome.
+    /// Returns the failure inside the error of a handshake or a read.
+    /// None for an I/O error, which a new attempt can overcome.
     pub fn of(error: &io::Error) -> Option<&Failure> {
         error.get_ref()?.downcast_ref()
     }

@@ -1,4 +1,5 @@
-//! The thread for a listener's handshakes. Their signatures need up to a millisecond each, which would delay the requests of other connections.
+//! The thread for a listener's handshakes. Their signatures need up to a millisecond each, which would delay the
+//! requests of other connections.
 
 use std::io;
 use std::pin::pin;
@@ -38,7 +39,8 @@ impl Handshakes {
 
     pub(crate) fn with_places(places: usize) -> io::Result<Handshakes> {
         let runtime = Builder::new_current_thread().enable_time().build()?;
-        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
         std::thread::Builder::new().name("tls-handshakes".into()).spawn(move || {
             // On Linux, this changes only the calling thread.
             let _ = rustix::process::nice(NICENESS);
@@ -52,9 +54,11 @@ impl Handshakes {
         })
     }
 
-    /// Returns separate places on the same thread, so that stalled handshakes of one kind leave room for those of another.
+    /// Returns separate places on the same thread, so that stalled handshakes of one kind leave room for those of
+    /// another.
     pub fn sibling(&self) -> Handshakes {
-        let (runtime, stop) = (self.runtime.clone(), Arc::clone(&self.stop));
+        let runtime = self.runtime.clone();
+        let stop = Arc::clone(&self.stop);
         Handshakes { runtime, places: Semaphore::new(PLACES), waiting: Arc::default(), stop }
     }
 

@@ -22,7 +22,8 @@ pub fn direct(tls: Option<&Connector>) -> Client {
 
 /// Starts a client for a server outside the cluster. `lookup` returns the values of the names of [`is_setting`].
 ///
-/// A proxy in the settings replaces `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`. These variables never apply to loopback addresses.
+/// A proxy in the settings replaces `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+/// These variables never apply to loopback addresses.
 ///
 /// # Errors
 /// If a proxy's address is invalid, and those of [`Connector::new`]. No message contains a password.

@@ -37,7 +37,8 @@ impl Summary {
     pub(crate) fn check_replaces(&self, old: &Summary, settings: &Settings, now: u64) -> Result<(), ConfigError> {
         let allow = |name| format!("to permit this, restart the node with `{name}=true`");
         if self != old && !self.validity.contains(&now) {
-            let (start, end) = (date(*self.validity.start()), self.expiry());
+            let start = date(*self.validity.start());
+            let end = self.expiry();
             return Err(ConfigError::new(format!("the new certificate is valid only from {start} to {end}")));
         }
         if !self.subject.eq_ignore_ascii_case(&old.subject) && !settings.is_true(SSL_ALLOW_DN_CHANGES) {
@@ -107,14 +108,16 @@ impl Identity {
         identity.ok_or(("contains a key without a matching certificate", both))
     }
 
-    /// Finds the certificate of a key, and then each issuer. PKCS#12 has no order, and often holds unrelated certificates.
+    /// Finds the certificate of a key, and then each issuer.
+    /// PKCS#12 has no order, and often holds unrelated certificates.
     fn with_chain(key: Arc<dyn SigningKey>, all: &[CertificateDer<'static>]) -> Option<Identity> {
         let public_key = key.public_key()?;
         let mut unused: Vec<_> = all.iter().filter_map(|der| Some((der, Certificate::parse(der)?))).collect();
         let (der, leaf) = unused.remove(unused.iter().position(|(_, one)| one.public_key() == public_key.as_ref())?);
         let summary =
             Summary { subject: name::rfc2253(leaf.subject())?, hosts: leaf.hosts(), validity: leaf.validity() };
-        let (mut chain, mut issuers) = (vec![der.clone()], vec![leaf.issuer().as_raw()]);
+        let mut chain = vec![der.clone()];
+        let mut issuers = vec![leaf.issuer().as_raw()];
         while let Some(index) = unused.iter().position(|(_, one)| issuers.contains(&one.subject().as_raw())) {
             let (der, certificate) = unused.remove(index);
             issuers.push(certificate.issuer().as_raw());

@@ -29,7 +29,9 @@ pub(crate) fn parse(store: &[u8]) -> Option<Entries<'_>> {
     let version = reader.number(4).filter(|version| matches!(version, 1 | 2))?;
     let mut entries = Entries::default();
     for _ in 0..reader.number(4)? {
-        let (tag, _alias, _created) = (reader.number(4)?, reader.sized(2)?, reader.bytes(8)?);
+        let tag = reader.number(4)?;
+        let _alias = reader.sized(2)?;
+        let _created = reader.bytes(8)?;
         let certificates = match tag {
             KEY_ENTRY => {
                 entries.keys.push(reader.sized(4)?);
@@ -60,7 +62,8 @@ pub(crate) fn decrypt(entry: &[u8], password: &str) -> Option<Vec<u8>> {
     let [_algorithm, data] = Vec::<AnyRef<'_>>::from_der(entry).ok()?[..] else { return None };
     let (salt, rest) = data.value().split_at_checked(SHA1_OUTPUT_LEN)?;
     let (encrypted, digest) = split_digest(rest)?;
-    let (mut key, mut pad) = (Vec::with_capacity(encrypted.len()), salt.to_vec());
+    let mut key = Vec::with_capacity(encrypted.len());
+    let mut pad = salt.to_vec();
     for block in encrypted.chunks(SHA1_OUTPUT_LEN) {
         pad = hash(password, &[&pad]);
         key.extend(block.iter().zip(&pad).map(|(byte, pad)| byte ^ pad));
@@ -74,8 +77,12 @@ fn split_digest(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 
 fn hash(password: &str, parts: &[&[u8]]) -> Vec<u8> {
     let mut context = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
-    password.encode_utf16().for_each(|unit| context.update(&unit.to_be_bytes()));
-    parts.iter().for_each(|part| context.update(part));
+    for unit in password.encode_utf16() {
+        context.update(&unit.to_be_bytes());
+    }
+    for part in parts.iter() {
+        context.update(part);
+    }
     context.finish().as_ref().to_vec()
 }
 

@@ -1,7 +1,8 @@
 //! TLS: key stores, the settings of listeners and clients, and the names in certificates.
 //!
-//! [`Settings`] holds Kafka's `ssl.*` settings and the files that they name. A [`Connector`] secures the connections of a client, and an
-//! [`Acceptor`] those of a listener. Both turn a [`net::Stream`] into another one, which its user must flush after writing.
+//! [`Settings`] holds Kafka's `ssl.*` settings and the files that they name. A [`Connector`] secures the connections of
+//! a client, and an [`Acceptor`] those of a listener.
+//! Both turn a [`net::Stream`] into another one, which its user must flush after writing.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -57,7 +57,8 @@ impl Rule {
         };
         let compile =
             |pattern: &str| Regex::new(pattern).map_err(|_| "the pattern is not a supported regular expression");
-        let (anywhere, whole) = (compile(pattern)?, compile(&format!(r"\A(?:{pattern})\z"))?);
+        let anywhere = compile(pattern)?;
+        let whole = compile(&format!(r"\A(?:{pattern})\z"))?;
         Ok((Rule::Replace { whole, anywhere, replacement: replacement.to_owned(), change_case }, rest))
     }
 
@@ -88,7 +89,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
     let mut result = String::new();
     let mut captures = pattern.create_captures();
-    let (mut copied, mut from) = (0, 0);
+    let mut copied = 0;
+    let mut from = 0;
     while from <= text.len() {
         pattern.captures(regex_automata::Input::new(text).range(from..), &mut captures);
         let Some(found) = captures.get_match() else { break };
@@ -115,7 +117,8 @@ fn expand(replacement: &str, captures: &Captures, text: &str, result: &mut Strin
     }
 }
 
-/// Returns the group that the text after a `$` names, and the remaining text. The longest number of an existing group counts.
+/// Returns the group that the text after a `$` names, and the remaining text.
+/// The longest number of an existing group counts.
 fn reference<'a>(text: &'a str, captures: &Captures) -> Option<(usize, &'a str)> {
     if let Some(named) = text.strip_prefix('{') {
         let (name, rest) = named.split_once('}')?;

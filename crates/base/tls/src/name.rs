@@ -1,4 +1,5 @@
-//! Distinguished names in the form of RFC 2253, exactly as Java prints them. ACLs and `super.users` contain these texts.
+//! Distinguished names in the form of RFC 2253, exactly as Java prints them.
+//! ACLs and `super.users` contain these texts.
 
 use data_encoding::HEXLOWER;
 use pkcs8::ObjectIdentifier;
@@ -130,7 +131,8 @@ mod tests {
 
     #[test]
     fn a_name_with_a_malformed_end_is_not_the_name_of_its_start() {
-        let (admin, junk) = (part(&[(CN, UTF8_STRING, b"admin")]), wrap(UTF8_STRING, &[b"x"]));
+        let admin = part(&[(CN, UTF8_STRING, b"admin")]);
+        let junk = wrap(UTF8_STRING, &[b"x"]);
         assert_eq!(parsed(&[&admin, &junk]), None);
         assert_eq!(parsed(&[&wrap(SET, &[&admin[2..], &junk])]), None);
         assert_eq!(parsed(&[&wrap(SET, &[&wrap(SEQUENCE, &[&admin[4..], &junk])])]), None);

@@ -48,8 +48,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads the settings and their files. `lookup` gets a name without prefix, such as `ssl.keystore.location`, and returns None if the
-    /// setting is not set.
+    /// Reads the settings and their files. `lookup` gets a name without prefix, such as `ssl.keystore.location`, and
+    /// returns None if the setting is not set.
     ///
     /// # Errors
     /// If the file of a key store or trust store is unreadable. Its content is not checked here.
@@ -192,7 +192,8 @@ fn read_store(path: &str) -> io::Result<Secret> {
     if fs::metadata(&key).is_err() {
         return read_file(path);
     }
-    let (key, chain) = (read_file(&key)?, read_file(&format!("{path}/tls.crt"))?);
+    let key = read_file(&key)?;
+    let chain = read_file(&format!("{path}/tls.crt"))?;
     Ok([key.expose(), b"\n", chain.expose()].concat().into())
 }
 

@@ -162,8 +162,8 @@ impl StoreReader<'_> {
     }
 }
 
-/// Decrypts a key with PBE-SHA1-3DES, which Kafka needs on older Java versions. Only the PKCS#12 library knows this scheme, so the key
-/// becomes the only entry of a store (RFC 7292, section 4).
+/// Decrypts a key with PBE-SHA1-3DES, which Kafka needs on older Java versions. Only the PKCS#12 library knows this
+/// scheme, so the key becomes the only entry of a store (RFC 7292, section 4).
 fn decrypt_as_pkcs12(encrypted: &[u8], password: &str) -> Option<Vec<u8>> {
     const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
     const SHROUDED_KEY_BAG: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";

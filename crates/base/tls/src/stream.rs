@@ -1,6 +1,7 @@
 //! A TLS session on a stream.
 //!
-//! rustls asks for 4 KiB at a time. This stream reads larger chunks from the socket, into a buffer that all connections of a thread share.
+//! rustls asks for 4 KiB at a time. This stream reads larger chunks from the socket, into a buffer that all connections
+//! of a thread share.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead, IoSlice, Write};
@@ -126,7 +127,8 @@ impl TlsStream {
 
 impl AsyncRead for TlsStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, plain: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (stream, before) = (self.get_mut(), plain.filled().len());
+        let stream = self.get_mut();
+        let before = plain.filled().len();
         let has_nothing = |plain: &ReadBuf<'_>| plain.filled().len() == before && plain.remaining() > 0;
         while stream.take_plaintext(plain) && has_nothing(plain) && ready!(stream.poll_receive(cx, plain))? {}
         Poll::Ready(Ok(()))

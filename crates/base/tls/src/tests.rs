@@ -1,4 +1,5 @@
-//! Connectors and acceptors against each other. `tests/operations/security/tls.py` checks the stores of `keytool` and `openssl`.
+//! Connectors and acceptors against each other. `tests/operations/security/tls.py` checks the stores of `keytool` and
+//! `openssl`.
 
 use std::io;
 use std::ops::Range;
@@ -90,7 +91,8 @@ fn custom(
     issuer: Option<&Issuer<'_, KeyPair>>,
     change: impl FnOnce(&mut CertificateParams),
 ) -> (Issued, Issuer<'static, KeyPair>) {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::ExplicitNoCa;
     change(&mut params);
@@ -218,10 +220,12 @@ async fn bytes_arrive_unchanged_through_pipes_and_reads_of_any_size() {
     // A pipe of one byte also delivers the ClientHello byte by byte (CVE-2024-11738 of rustls).
     for (pipe_bytes, read_bytes, total) in [(1, 7, 20_000), (5_000, 100_000, 700_001), (1 << 20, 999, 700_001)] {
         let (accepted, connected) = connect(&own, &connector(&own), "a", pipe_bytes).await;
-        let (mut reader, mut writer) = (accepted.unwrap().stream, connected.unwrap());
+        let mut reader = accepted.unwrap().stream;
+        let mut writer = connected.unwrap();
         let sent: Vec<u8> = (0..total).map(|at| (at % 251) as u8).collect();
         let receive = async {
-            let (mut received, mut chunk) = (Vec::new(), vec![0; read_bytes]);
+            let mut received = Vec::new();
+            let mut chunk = vec![0; read_bytes];
             while let len @ 1.. = reader.read(&mut chunk).await.unwrap() {
                 received.extend_from_slice(&chunk[..len]);
             }
@@ -269,7 +273,8 @@ async fn a_renewal_keeps_names_and_trust_and_reaches_every_clone() {
     assert!(verdict(&ours.issue("node", Purpose::Node(&hosts), past()).unwrap(), &[]).contains("valid only"));
     assert!(verdict(&node(&authority(), &["a", "b"]), &[]).contains("would reject"));
 
-    let (clone, next) = (old.clone(), authority());
+    let clone = old.clone();
+    let next = authority();
     let server = pairs(Some(&node(&next, &["a"])), next.own(), &[]);
     assert!(connect(&server, &clone, "a", 65_536).await.1.is_err());
     old.replace(&connector(&server));
@@ -313,7 +318,8 @@ fn a_damaged_certificate_causes_no_panic() {
 
 #[test]
 fn the_directory_of_a_kubernetes_secret_is_a_key_store() {
-    let (own, dir) = (node(&authority(), &["a"]), tempfile::tempdir().unwrap());
+    let own = node(&authority(), &["a"]);
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("tls.key"), own.key.expose().trim_ascii()).unwrap();
     std::fs::write(dir.path().join("tls.crt"), &own.certificate).unwrap();
     let settings = read(&vec![("ssl.keystore.location", dir.path().display().to_string())]).unwrap();

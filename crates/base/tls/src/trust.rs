@@ -1,7 +1,7 @@
 //! Decides whether the certificate of a peer is trusted.
 //!
-//! webpki verifies chains. It rejects three kinds of certificates that Java accepts and that Kafka's users have, so this module verifies
-//! those itself, without building a chain:
+//! webpki verifies chains. It rejects three kinds of certificates that Java accepts and that Kafka's users have, so
+//! this module verifies those itself, without building a chain:
 //! - a certificate that is itself in the trust store, as `keytool -genkeypair` and `openssl req -x509` make them;
 //! - version 1, from `openssl x509 -req`, if a certificate in the trust store signed it;
 //! - `CA:TRUE` on a peer's certificate, under the same condition.
@@ -67,7 +67,8 @@ impl Trust {
             self.verify_issuer(&leaf)?;
         }
         let at = |seconds: &u64| UnixTime::since_unix_epoch(std::time::Duration::from_secs(*seconds));
-        let (not_before, not_after) = (at(leaf.validity().start()), at(leaf.validity().end()));
+        let not_before = at(leaf.validity().start());
+        let not_after = at(leaf.validity().end());
         Err(Error::from(match now {
             time if time < not_before => CertificateError::NotValidYetContext { time, not_before },
             time if time > not_after => CertificateError::ExpiredContext { time, not_after },
@@ -105,8 +106,8 @@ impl Trust {
         })
     }
 
-    /// As in Java, the common name counts if a certificate has no DNS name. webpki applies name constraints only to alternative names, so
-    /// the common name does not count where any authority has such constraints.
+    /// As in Java, the common name counts if a certificate has no DNS name. webpki applies name constraints only to
+    /// alternative names, so the common name does not count where any authority has such constraints.
     fn verify_host(
         &self,
         der: &CertificateDer<'_>,

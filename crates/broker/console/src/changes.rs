@@ -349,7 +349,8 @@ fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Markup {
 
 fn csv(cx: &Locale, changes: &[DescribedChange]) -> String {
     let line = |row: &DescribedChange| {
-        let (time, event) = (cx.iso(row.change.time_ms), &row.change.event);
+        let time = cx.iso(row.change.time_ms);
+        let event = &row.change.event;
         let fields = [Some(time.as_str()), Some(&row.text), row.user(), event.topic(), event.group()];
         fields.map(|field| crate::csv::field(field.unwrap_or_default())).join(",") + "\r\n"
     };

@@ -104,7 +104,8 @@ impl Context {
     pub(crate) fn admit(&mut self, viewer: Viewer, token: String) {
         let facts = Arc::make_mut(&mut self.0);
         facts.permissions = Some(facts.console.inspector.permissions(&viewer));
-        (facts.viewer, facts.token) = (viewer, token);
+        facts.viewer = viewer;
+        facts.token = token;
     }
 
     pub(crate) fn set_parameters(&mut self, parameters: Vec<(String, String)>) {
@@ -173,7 +174,8 @@ impl Context {
         self.0.parameters.iter().find(|(other, _)| other == key).map_or("", |(_, value)| value)
     }
 
-    /// Returns the sample without the resources that the viewer may not describe. All calls of a request return the same sample.
+    /// Returns the sample without the resources that the viewer may not describe.
+    /// All calls of a request return the same sample.
     pub(crate) async fn sample(&self) -> Result<Arc<Sample>> {
         if let Some(sample) = self.loaded_sample() {
             return Ok(Arc::clone(sample));
@@ -213,7 +215,8 @@ impl Context {
 
     /// Returns the error for a missing permission.
     pub(crate) fn denied(&self, operation: Operation, kind: ResourceType, resource: &str) -> Error {
-        let (operation, shown) = (format!("{operation:?}"), name(resource));
+        let operation = format!("{operation:?}");
+        let shown = name(resource);
         let command =
             Command::new(self, "acls").flag("--add").option("--allow-principal", self.viewer().principal.as_str());
         let command = command.option("--operation", &operation);
@@ -268,7 +271,8 @@ impl Context {
 
     /// Returns the address of a broker for the viewer's tools.
     pub(crate) fn address_of(&self, broker: i32) -> Option<String> {
-        let (image, listener) = (self.inspector().image(), self.inspector().bootstrap_listener()?);
+        let image = self.inspector().image();
+        let listener = self.inspector().bootstrap_listener()?;
         let endpoint =
             image.cluster.broker(broker)?.end_points.iter().find(|endpoint| endpoint.name == listener.name)?;
         Some(HostPort(&endpoint.host, endpoint.port).to_string())

@@ -16,7 +16,8 @@ pub(crate) fn field(text: &str) -> String {
 
 /// Guards each field of a file whose lines end with a line feed.
 pub(crate) fn guarded(file: &[u8]) -> Vec<u8> {
-    let (mut result, mut is_quoted) = (Vec::with_capacity(file.len()), false);
+    let mut result = Vec::with_capacity(file.len());
+    let mut is_quoted = false;
     let ends_field = |byte: &u8| {
         is_quoted ^= *byte == b'"';
         !is_quoted && matches!(byte, b',' | b'\n')
@@ -24,7 +25,9 @@ pub(crate) fn guarded(file: &[u8]) -> Vec<u8> {
     for field in file.split_inclusive(ends_field) {
         let (quote, rest) = field.split_at(usize::from(field.starts_with(b"\"")));
         let guard = guard(String::from_utf8_lossy(rest).trim_end_matches([',', '\n']));
-        [quote, guard.as_bytes(), rest].iter().for_each(|part| result.extend_from_slice(part));
+        for part in &[quote, guard.as_bytes(), rest] {
+            result.extend_from_slice(part);
+        }
     }
     result
 }

@@ -48,7 +48,8 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     }
     check_origin(cx)?;
     login::identify(cx).await?;
-    let (console, path) = (Arc::clone(cx.console()), cx.head().uri.path().to_owned());
+    let console = Arc::clone(cx.console());
+    let path = cx.head().uri.path().to_owned();
     let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&path);
     let routes = console.routes.matching(path);
     let route = routes.iter().find(|route| route.method == cx.head().method);
@@ -83,7 +84,8 @@ fn check_origin(cx: &Context) -> Result<()> {
 
 /// Returns the answer to all requests while this node has no console.
 fn not_serving(cx: &Context) -> Option<Response> {
-    let (state, mode) = (cx.inspector().state(), cx.inspector().login_mode());
+    let state = cx.inspector().state();
+    let mode = cx.inspector().login_mode();
     let (title, message) = match (&state, mode) {
         (State::Witness, _) => {
             (t!(cx, "No console"), t!(cx, "This node is the witness. The console of a broker shows its state."))

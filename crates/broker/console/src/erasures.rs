@@ -49,7 +49,8 @@ async fn receipt(cx: &Context, erasure_id: Uuid, include_entries: bool) -> Resul
 
 /// Keeps only the times and ids of all erasures, because each viewer's list is in the memory of the broker.
 async fn list(cx: Context, query: Query) -> Result<ErasureList> {
-    let (mut pages, mut all) = (Pages::new(Uuid::ZERO, false), Vec::new());
+    let mut pages = Pages::new(Uuid::ZERO, false);
+    let mut all = Vec::new();
     while let Some(request) = pages.request() {
         let mut response = describe(&cx, request).await?;
         all.extend(response.erasures.drain(..).map(|it| (it.request.time_ms, it.request.erasure_id)));

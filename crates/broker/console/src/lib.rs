@@ -1,7 +1,8 @@
 //! The web console and its JSON API. The broker renders all pages.
 //!
-//! A page consists of an async handler that gathers a view, and a function that turns the view into HTML. The API returns the same view
-//! as JSON. `dispatch` checks each request before a handler sees it. The only door into the broker is [`Inspector`].
+//! A page consists of an async handler that gathers a view, and a function that turns the view into HTML. The API
+//! returns the same view as JSON. `dispatch` checks each request before a handler sees it.
+//! The only door into the broker is [`Inspector`].
 
 mod access;
 mod assets;
@@ -51,7 +52,8 @@ pub use crate::schemas::{Parsers, SCHEMA_CHILD, run_schema_child};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Returns the console of a broker. It answers all paths. Each request must have the extension [`server::monitoring::inspection::HttpPeer`].
+/// Returns the console of a broker. It answers all paths. Each request must have the extension
+/// [`server::monitoring::inspection::HttpPeer`].
 pub fn router(inspector: Inspector) -> Router {
     queries::Run::remove_abandoned();
     // The routes need time and memory, so the first request builds them.
@@ -78,6 +80,8 @@ fn routes() -> Routes {
         login::routes,
         openapi::routes,
     ];
-    areas.iter().for_each(|add| add(&mut routes));
+    for add in areas.iter() {
+        add(&mut routes);
+    }
     routes
 }

@@ -119,7 +119,8 @@ impl Locale {
         Some(time.with_timezone(&self.offset()))
     }
 
-    /// Formats a time. Today shows only the clock, and this year omits the year. A time without a date appears as a number.
+    /// Formats a time. Today shows only the clock, and this year omits the year.
+    /// A time without a date appears as a number.
     pub(crate) fn time_text(&self, ms: i64, precision: Precision) -> String {
         let (Some(time), Some(now)) = (self.local(ms), self.local(self.now_ms)) else { return ms.to_string() };
         let date = match (self.language, time.year() == now.year()) {

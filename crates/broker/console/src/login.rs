@@ -87,7 +87,9 @@ fn session(cx: &Context) -> Option<Session<Credential>> {
 }
 
 fn end_session(cx: &Context) {
-    cookies(&cx.head().headers, &cookie_name(cx)).for_each(|id| cx.console().sessions.lock().end(id));
+    for id in cookies(&cx.head().headers, &cookie_name(cx)) {
+        cx.console().sessions.lock().end(id);
+    }
 }
 
 /// Adds a cookie that scripts cannot read. `Lax` keeps it on links from other sites, which never change anything.
@@ -125,7 +127,8 @@ async fn sign_in(cx: Context, LoginForm { name, password, next }: LoginForm) -> 
         Err(error) => return Ok(page(&cx, &name, &next, Some(&error))),
     };
     let random = &*cx.inspector().host().random;
-    let (id, token) = (random_secret(random), random_secret(random));
+    let id = random_secret(random);
+    let token = random_secret(random);
     end_session(&cx);
     cx.console().sessions.lock().start(&id, Session { user: name, credential, token, started_ms: uptime_ms(&cx) });
     Ok(with_cookie(&cx, redirect(local_target(&next)), &cookie_name(&cx), &id, SESSION_MS))

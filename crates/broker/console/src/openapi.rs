@@ -156,7 +156,8 @@ mod tests {
     #[test]
     fn each_route_and_each_operation_id_is_declared_once() {
         let routes = crate::routes();
-        let (mut targets, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut targets = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         assert!(routes.0.iter().all(|route| targets.insert((route.method.as_str(), &route.path))));
         assert!(described(&routes).all(|(_, description)| ids.insert(description.doc.0)));
     }

@@ -121,7 +121,8 @@ mod tests {
     #[test]
     fn the_known_language_with_the_highest_weight_wins() {
         let headers = ["ko-KR,ko;q=0.9,en;q=0.8", "de, en;q=0.5, KO; q=0.7", "en,ko", "ko;q=0", "kok, *"];
-        let (korean, english) = (Some(Language::Korean), Some(Language::English));
+        let korean = Some(Language::Korean);
+        let english = Some(Language::English);
         assert_eq!(headers.map(accepted_language), [korean, korean, english, None, None]);
     }
 }

@@ -1,4 +1,5 @@
-//! Shows problems with the advice of `diagnostics`. A title says what is wrong; the detail gives the cause and the next step.
+//! Shows problems with the advice of `diagnostics`.
+//! A title says what is wrong; the detail gives the cause and the next step.
 
 use diagnostics::advice::{Advice, Step};
 use diagnostics::{Problem, Severity};
@@ -78,7 +79,8 @@ pub(crate) struct DescribedProblem {
 
 impl DescribedProblem {
     pub(crate) fn new(cx: &Context, problem: &Problem) -> DescribedProblem {
-        let (title, detail) = (plain(&title(cx, problem)), plain(&detail(cx, problem)));
+        let title = plain(&title(cx, problem));
+        let detail = plain(&detail(cx, problem));
         DescribedProblem {
             severity: problem.severity(),
             title,

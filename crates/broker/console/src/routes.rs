@@ -63,7 +63,8 @@ pub(crate) struct Route {
 impl Route {
     /// Returns the keys and the encoded values of the parameters, if the path matches.
     pub(crate) fn parameters<'a>(&'a self, path: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
-        let (mut segments, mut parameters) = (path.split('/'), Vec::new());
+        let mut segments = path.split('/');
+        let mut parameters = Vec::new();
         for expected in self.path.split('/') {
             match (parameter_key(expected), segments.next()?) {
                 (Some(key), segment) if !segment.is_empty() => parameters.push((key, segment)),
@@ -130,7 +131,8 @@ impl Routes {
         self.push(Method::POST, path, Access::Change, call(from_form, handler, unchanged))
     }
 
-    /// Adds an operation of the API. GET and DELETE read their input from the query. All methods except GET are changes.
+    /// Adds an operation of the API. GET and DELETE read their input from the query.
+    /// All methods except GET are changes.
     pub(crate) fn json<I, O>(&mut self, method: Method, path: &str, doc: Doc, handler: impl Handler<I, O>) -> &mut Route
     where
         I: DeserializeOwned + JsonSchema + 'static,

@@ -40,7 +40,8 @@ pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterato
     pairs.filter_map(move |pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Whether a page of another origin loads the address as an image, a frame or data. It could start searches and measure their time.
+/// Whether a page of another origin loads the address as an image, a frame or data.
+/// It could start searches and measure their time.
 pub(crate) fn is_embedded(headers: &HeaderMap) -> bool {
     is_foreign_site(headers) && header_text(headers, "sec-fetch-dest").is_some_and(|target| target != "document")
 }
@@ -64,7 +65,8 @@ pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
 
 /// Whether a page of another origin can have caused the request, also by a link or a redirect.
 pub(crate) fn may_be_foreign(headers: &HeaderMap) -> bool {
-    // Over plain HTTP, browsers send `Sec-Fetch-Site` only to localhost. A foreign page can omit `Referer`, but cannot forge it.
+    // Over plain HTTP, browsers send `Sec-Fetch-Site` only to localhost.
+    // A foreign page can omit `Referer`, but cannot forge it.
     let is_browser = header_text(headers, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
     let referrer = header_text(headers, "referer").and_then(|address| address.split('/').nth(2));
     let is_known = headers.contains_key("sec-fetch-site") || referrer.is_some_and(|host| is_own_host(headers, host));

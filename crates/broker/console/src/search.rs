@@ -49,7 +49,8 @@ struct Match {
 }
 
 async fn gather(cx: Context, query: Query) -> Result<SearchResults> {
-    let (sample, query) = (cx.sample().await?, query.q.unwrap_or_default().trim().to_owned());
+    let sample = cx.sample().await?;
+    let query = query.q.unwrap_or_default().trim().to_owned();
     Ok(SearchResults {
         freshness: Freshness::of(&sample),
         topics: topics(&cx, &sample, &query),

@@ -95,7 +95,9 @@ mod tests {
     fn many_logins_of_a_user_end_no_session_of_another_user() {
         let mut sessions = Sessions::default();
         sessions.start("first", session("mina", 0));
-        (1..200).for_each(|count| sessions.start(&count.to_string(), session("jun", count)));
+        for count in 1..200 {
+            sessions.start(&count.to_string(), session("jun", count));
+        }
         assert_eq!(sessions.0.len(), SESSIONS_OF_USER_MAX + 1);
         assert!(sessions.find("first", 200).is_some() && sessions.find("199", 200).is_some());
     }

@@ -78,7 +78,8 @@ fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
     sentence.render_to(html);
 }
 
-/// Writes the placeholder or element at the start of `marked` and returns the rest. Returns `None` for an ordinary character.
+/// Writes the placeholder or element at the start of `marked` and returns the rest.
+/// Returns `None` for an ordinary character.
 fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> Option<&'a str> {
     let between = |open: &str, close: &str| marked.strip_prefix(open)?.split_once(close);
     let argument = |name: &str| Some(arguments.iter().find(|(key, _)| *key == name)?.1.render().0);
@@ -130,7 +131,8 @@ mod tests {
 
     /// Returns the first string literal in Rust code, and the code after it.
     fn literal(code: &str) -> (String, &str) {
-        let (mut text, mut characters) = (String::new(), code.split_once('"').unwrap().1.chars());
+        let mut text = String::new();
+        let mut characters = code.split_once('"').unwrap().1.chars();
         loop {
             match characters.next().unwrap() {
                 '"' => return (text, characters.as_str()),
@@ -143,7 +145,8 @@ mod tests {
         }
     }
 
-    /// Returns the key of each call of `t!`, `tn!` and the advice's `say!` and `say_n!`, with the names of its arguments.
+    /// Returns the key of each call of `t!`, `tn!` and the advice's `say!` and `say_n!`, with the names of its
+    /// arguments.
     fn calls() -> Vec<(String, BTreeSet<String>)> {
         let mut calls = Vec::new();
         let folders =

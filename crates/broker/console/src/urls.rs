@@ -35,7 +35,8 @@ impl Url {
         Url { path: path.to_owned(), query: Vec::new(), fragment: None }
     }
 
-    /// Returns the address of a request. Parameters with an empty value count as absent, because forms send all their fields.
+    /// Returns the address of a request. Parameters with an empty value count as absent, because forms send all their
+    /// fields.
     pub(crate) fn of_request(path: &str, query: &str) -> Url {
         let mut query: Vec<(String, String)> = serde_urlencoded::from_str(query).unwrap_or_default();
         query.retain(|(_, value)| !value.is_empty());

@@ -66,13 +66,16 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
-    /// Returns the metadata in a snapshot. The records from formatting do not count, because they are not in the log yet.
+    /// Returns the metadata in a snapshot. The records from formatting do not count, because they are not in the log
+    /// yet.
     pub(crate) fn of_snapshot(id: OffsetAndEpoch, content: &Snapshot) -> Result<Applied, Unusable> {
         check_readable(KRAFT_VERSION, content.kraft_version)?;
         let OffsetAndEpoch { offset, epoch } = id;
         let mut applied = Applied { end_offset: offset, epoch, last_timestamp_ms: -1, ..Applied::default() };
         if offset > 0 {
-            content.values.iter().try_for_each(|value| apply(&mut applied.loader, value).map(drop))?;
+            for value in content.values.iter() {
+                apply(&mut applied.loader, value).map(drop)?;
+            }
             applied.loader.take_delta();
             applied.last_timestamp_ms = content.last_contained_log_timestamp;
         }
@@ -88,8 +91,8 @@ impl Applied {
         CommittedImage { image: self.loader.image().clone(), offset: self.end_offset, epoch: self.epoch }
     }
 
-    /// Applies the next batches of the log, up to an offset, and passes each one to `check` before. Returns their size in bytes. Recent
-    /// batches are in memory; reading the others blocks on the disk.
+    /// Applies the next batches of the log, up to an offset, and passes each one to `check` before. Returns their size
+    /// in bytes. Recent batches are in memory; reading the others blocks on the disk.
     pub(crate) fn read(
         &mut self,
         log: &Log,
@@ -121,7 +124,8 @@ impl Applied {
         end_offset: i64,
         check: &mut impl FnMut(&Bytes) -> Result<(), Unusable>,
     ) -> Result<u64, QuorumError> {
-        let (from, mut size) = (self.end_offset, 0);
+        let from = self.end_offset;
+        let mut size = 0;
         for batch in Batches::new(bytes) {
             let (header, batch) = batch.map_err(|error| Unusable::from(error).at(dir, self.end_offset))?;
             self.check_continues(&header).map_err(|reason| reason.at(dir, self.end_offset))?;

@@ -1,6 +1,7 @@
 //! Metadata changes that are decided but not committed yet.
 //!
-//! While one batch is being written, new changes are added to the next. Changes therefore share flushes, as in Kafka's controllers.
+//! While one batch is being written, new changes are added to the next.
+//! Changes therefore share flushes, as in Kafka's controllers.
 
 use std::collections::VecDeque;
 
@@ -63,8 +64,9 @@ pub(crate) struct DiskFull {
     pub(crate) has_reserve: bool,
 }
 
-/// Whether a change with this record can use the reserved space. Such records remove something, change settings, or update the state of
-/// brokers and partitions, without which a broker cannot start. New topics and partitions must wait until space is free.
+/// Whether a change with this record can use the reserved space. Such records remove something, change settings, or
+/// update the state of brokers and partitions, without which a broker cannot start.
+/// New topics and partitions must wait until space is free.
 fn may_use_reserve(record: &MetadataRecord) -> bool {
     use MetadataRecord::{
         AbortTransaction, BrokerRegistrationChange, ClearElr, Config, ErasureChange, FenceBroker, PartitionChange,
@@ -128,20 +130,25 @@ impl PendingChanges {
     /// Accepts changes from now on. All records below `next_offset` are committed and applied.
     pub(crate) fn activate(&mut self, committed: Loader, next_offset: i64, has_voters: bool) {
         assert!(self.batches.is_empty() && self.in_flight.is_none(), "changes of a previous epoch are pending");
-        (self.is_active, self.metadata, self.next_offset, self.has_voters) = (true, committed, next_offset, has_voters);
+        self.is_active = true;
+        self.metadata = committed;
+        self.next_offset = next_offset;
+        self.has_voters = has_voters;
     }
 
     /// Fails all pending changes, and rejects new changes until this node leads again.
     pub(crate) fn deactivate(&mut self) {
         self.fail_all(QuorumError::NotController);
-        (self.is_active, self.metadata) = (false, Loader::default());
+        self.is_active = false;
+        self.metadata = Loader::default();
     }
 
     fn check_active(&self) -> Result<(), QuorumError> {
         self.closed().or((!self.is_active).then_some(QuorumError::NotController)).map_or(Ok(()), Err)
     }
 
-    /// Aborts a transaction that a previous leader left open, and adds the first records of a new cluster. Returns the offset after them.
+    /// Aborts a transaction that a previous leader left open, and adds the first records of a new cluster.
+    /// Returns the offset after them.
     pub(crate) fn decide_first(
         &mut self,
         now_ms: i64,
@@ -190,8 +197,8 @@ impl PendingChanges {
         Ok(Decided { reply, end_offset: self.next_offset, outcome })
     }
 
-    /// Moves the voters from the settings to the log, unless this was done before. `voter` describes this node. Returns the outcome of all
-    /// changes so far.
+    /// Moves the voters from the settings to the log, unless this was done before. `voter` describes this node. Returns
+    /// the outcome of all changes so far.
     pub(crate) fn log_voters(
         &mut self,
         now_ms: i64,
@@ -212,7 +219,9 @@ impl PendingChanges {
     /// Applies all records or none.
     fn apply(&mut self, records: &[MetadataRecord]) -> Result<(), QuorumError> {
         let mut applied = self.metadata.clone();
-        records.iter().try_for_each(|record| applied.apply(record))?;
+        for record in records.iter() {
+            applied.apply(record)?;
+        }
         applied.take_delta();
         self.metadata = applied;
         Ok(())
@@ -266,7 +275,8 @@ impl PendingChanges {
         notify(self.in_flight.take(), &Ok(()));
     }
 
-    /// Continues from the committed metadata if no change is pending. The active controller would otherwise keep each partition twice.
+    /// Continues from the committed metadata if no change is pending.
+    /// The active controller would otherwise keep each partition twice.
     pub(crate) fn share_memory_with(&mut self, committed: &Loader) {
         if self.is_active && self.batches.is_empty() && self.in_flight.is_none() {
             self.metadata = committed.clone();
@@ -320,8 +330,8 @@ struct Encoded {
 }
 
 impl Encoded {
-    /// Encodes the records in versions that every node of the cluster can read. Records that do not fit into one batch become a
-    /// transaction.
+    /// Encodes the records in versions that every node of the cluster can read.
+    /// Records that do not fit into one batch become a transaction.
     fn new(records: &[MetadataRecord], image: &Image) -> Result<Encoded, QuorumError> {
         let version = image.features.metadata_version();
         let encode = |record: &MetadataRecord| metadata_record::encode(record, version.record_version(record));

@@ -105,12 +105,14 @@ pub struct LoadedDirectories {
     pub unreadable: Vec<(PathBuf, FileError)>,
 }
 
-/// Reads `meta.properties` of all log directories, including the directory of the metadata log. Checks that they are formatted for this
-/// node and the same cluster, and that the metadata log is in its configured directory. Assigns an id to directories of old versions.
+/// Reads `meta.properties` of all log directories, including the directory of the metadata log. Checks that they are
+/// formatted for this node and the same cluster, and that the metadata log is in its configured directory. Assigns an
+/// id to directories of old versions.
 ///
 /// # Errors
 /// [`VerifyError::File`] if a new id cannot be stored, or the directory of the metadata log is
-/// unreadable. Other unreadable directories are no error. Each other variant names a failed check, and no file has changed then.
+/// unreadable. Other unreadable directories are no error.
+/// Each other variant names a failed check, and no file has changed then.
 pub fn load_directories(
     host: &Host,
     log_dirs: &[PathBuf],
@@ -153,7 +155,8 @@ type Known = Vec<(PathBuf, Option<MetaProperties>)>;
 type Unreadable = Vec<(PathBuf, FileError)>;
 
 fn load_all(disk: &dyn Disk, dirs: &[PathBuf], needed: &Path) -> Result<(Known, Unreadable), VerifyError> {
-    let (mut known, mut unreadable) = (Known::new(), Unreadable::new());
+    let mut known = Known::new();
+    let mut unreadable = Unreadable::new();
     for dir in dirs {
         match meta_properties::load(disk, &dir.join(meta_properties::NAME)) {
             Ok(properties) => known.push((dir.clone(), properties)),
@@ -175,7 +178,8 @@ pub(crate) fn verify(
     for (index, (dir, properties)) in formatted.iter().enumerate() {
         let path = dir.join(meta_properties::NAME);
         if let Some(expected) = expected.filter(|expected| **expected != properties.cluster_id) {
-            let (expected, found) = (expected.to_owned(), properties.cluster_id.clone());
+            let expected = expected.to_owned();
+            let found = properties.cluster_id.clone();
             return Err(VerifyError::ClusterId { path, expected, found });
         }
         if properties.node_id != node_id {
@@ -186,9 +190,11 @@ pub(crate) fn verify(
     Ok(())
 }
 
-/// Refuses the partitions of a broker with ZooKeeper. A new controller knows none of them, so the node would set them all aside.
+/// Refuses the partitions of a broker with ZooKeeper.
+/// A new controller knows none of them, so the node would set them all aside.
 ///
-/// A migration to KRaft keeps the version of `meta.properties`, but adds a metadata log. A log that was set aside counts too.
+/// A migration to KRaft keeps the version of `meta.properties`, but adds a metadata log.
+/// A log that was set aside counts too.
 pub(crate) fn check_migrated(
     disk: &dyn Disk,
     formatted: &[(PathBuf, MetaProperties)],

@@ -1,7 +1,7 @@
 //! The task of the quorum: it passes events to the machine and executes the machine's effects.
 //!
-//! Appends and requests run in the background. The task waits for all other work on the disk, before the machine receives the next input. So
-//! the log never changes between a decision and its execution.
+//! Appends and requests run in the background. The task waits for all other work on the disk, before the machine
+//! receives the next input. So the log never changes between a decision and its execution.
 
 mod committing;
 mod following;
@@ -145,7 +145,8 @@ impl Driver {
         self.run_until(has_finished, Some(self.shared.settings.request_timeout_ms)).await?;
         if self.machine.is_leader() {
             self.input(Input::Resign);
-            // The successor may need the vote of this node. After the timeout, this node would start an election itself.
+            // The successor may need the vote of this node.
+            // After the timeout, this node would start an election itself.
             let has_successor = |driver: &Driver| driver.leader_id().is_some();
             self.run_until(has_successor, Some(self.shared.settings.election_timeout_ms)).await?;
         }
@@ -258,7 +259,8 @@ impl Driver {
             Effect::WriteSnapshot(_) => self.collect_snapshot_part(),
             Effect::InstallSnapshot(id) => self.install_snapshot(id).await?,
             Effect::Report(Violation::CommittedRecordsLost { offset, high_watermark }) => {
-                let (dir, leader_id) = (self.shared.log.dir().to_owned(), self.leader_id().unwrap_or(-1));
+                let dir = self.shared.log.dir().to_owned();
+                let leader_id = self.leader_id().unwrap_or(-1);
                 return Err(QuorumError::Contradicted { dir, leader_id, offset, high_watermark });
             }
             Effect::Report(violation) => {
@@ -275,7 +277,8 @@ impl Driver {
         silent.as_ref() == Some(address)
     }
 
-    /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the epoch.
+    /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the
+    /// epoch.
     async fn persist(&mut self, state: ElectionState) -> Result<(), QuorumError> {
         let file = election::to_file(state, self.shared.settings.node_id, &self.machine);
         let stored = election::store(self.shared.clone(), file, state.is_recovering);
@@ -313,8 +316,9 @@ impl Driver {
     }
 
     fn publish_leadership(&self) {
-        let (epoch, leader_id, is_active) =
-            (self.machine.election().epoch, self.leader_id(), self.active_epoch.is_some());
+        let epoch = self.machine.election().epoch;
+        let leader_id = self.leader_id();
+        let is_active = self.active_epoch.is_some();
         let address = leader_id.and_then(|id| self.addresses.of(&self.machine, Destination::Node(id)));
         let current = Leadership { epoch, leader_id, address, is_active };
         if self.shared.leadership.get() == current {

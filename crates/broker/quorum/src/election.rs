@@ -1,4 +1,5 @@
-//! `quorum-state`: the part of the election that must survive a restart. A marker file next to it shows that the node is a recovering voter.
+//! `quorum-state`: the part of the election that must survive a restart.
+//! A marker file next to it shows that the node is a recovering voter.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ pub(crate) fn state(file: Option<&QuorumState>, is_recovering: bool) -> Option<E
 /// Reads the file from the directory of the log.
 pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<QuorumState>, QuorumError> {
     match quorum_state::load(disk, &dir.join(quorum_state::NAME)) {
-        // The only voter never votes for another node, and the log contains the epochs. Any other voter could vote twice.
+        // The only voter never votes for another node, and the log contains the epochs.
+        // Any other voter could vote twice.
         Err(error @ FileError::Malformed { .. }) if is_only_voter => {
             tracing::warn!(%error, "ignoring the damaged vote file");
             Ok(None)
@@ -48,7 +50,8 @@ pub(crate) fn former_voters(file: Option<QuorumState>, is_recovering: bool) -> V
     }
 }
 
-/// Fails if the configured voters of a static quorum lack too many of the stored ones. Both groups could then elect a leader.
+/// Fails if the configured voters of a static quorum lack too many of the stored ones.
+/// Both groups could then elect a leader.
 pub(crate) fn refuse_split(dir: &Path, stored: &[i32], configured: &[i32]) -> Result<(), QuorumError> {
     if stored.is_empty() || keeps_enough(stored, configured) {
         return Ok(());

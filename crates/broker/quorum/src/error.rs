@@ -9,7 +9,8 @@ use storage::files::FileError;
 use storage::{AppendError, StorageError};
 use thiserror::Error;
 
-/// The metadata log cannot be used, or a change failed. Clones are cheap, because many callers can wait for the same batch.
+/// The metadata log cannot be used, or a change failed.
+/// Clones are cheap, because many callers can wait for the same batch.
 #[derive(Clone, Debug, Error)]
 pub enum QuorumError {
     /// The log directory cannot be read or written.
@@ -31,7 +32,8 @@ pub enum QuorumError {
         /// The reason.
         reason: String,
     },
-    /// A newer or much older program wrote the log. Its records can contain fields that Yeoul does not know and would lose.
+    /// A newer or much older program wrote the log.
+    /// Its records can contain fields that Yeoul does not know and would lose.
     #[error("Yeoul cannot use the metadata log {}: {reason}; start the program that wrote it, or a newer version of Yeoul", dir.display())]
     UnsupportedLevel {
         /// The directory of the log.
@@ -77,7 +79,8 @@ pub enum QuorumError {
     /// The voters do not allow this node to start, or cannot move to the log.
     #[error("{0}")]
     Voters(String),
-    /// This node is not the active controller. If it was when it decided the change, the next leader may still commit the change.
+    /// This node is not the active controller. If it was when it decided the change, the next leader may still commit
+    /// the change.
     #[error("this node is not the active controller")]
     NotController,
     /// The metadata does not accept the records of a change. Nothing has changed.
@@ -86,8 +89,8 @@ pub enum QuorumError {
     /// The records of a change cannot be encoded. Nothing has changed.
     #[error("cannot encode a metadata change: {0}")]
     Encode(#[from] EncodeError),
-    /// The records of a change do not fit into a batch, and the `metadata.version` of the cluster does not support transactions. Nothing
-    /// has changed.
+    /// The records of a change do not fit into a batch, and the `metadata.version` of the cluster does not support
+    /// transactions. Nothing has changed.
     #[error(
         "a change of {records} records and {bytes} bytes exceeds the maximum size of a batch; raise metadata.version to 3.6-IV1 or later"
     )]
@@ -138,7 +141,8 @@ impl QuorumError {
 const REPLACE_DISK: &str = "; free space or repair the disk, then restart the node. If a node of a cluster needs a new disk, \
      do not format it: start the node with --replace";
 
-/// A voter with an older log could elect a leader that lacks committed metadata. With `--replace`, it copies the log before it votes.
+/// A voter with an older log could elect a leader that lacks committed metadata.
+/// With `--replace`, it copies the log before it votes.
 const REPLACE_NODE: &str = ". If a majority of the controllers runs, start this node with --replace: it copies the metadata log \
      again, and keeps its partitions. Do not format it or restore a backup, because both can lose acknowledged records. \
      If half or more of the controllers are damaged, see `yeoul storage recover-quorum --help`. \

@@ -52,15 +52,17 @@ pub enum FeatureError {
     DynamicVoters,
 }
 
-/// Returns the records with the feature levels of a new cluster: `metadata.version` first, then the others by name. Features at level 0
-/// have no record. `overrides` replace the defaults of this version; the last override of a feature wins. `dynamic` means that the voters
-/// are in the log.
+/// Returns the records with the feature levels of a new cluster: `metadata.version` first, then the others by name.
+/// Features at level 0 have no record. `overrides` replace the defaults of this version; the last override of a feature
+/// wins. `dynamic` means that the voters are in the log.
 pub(crate) fn initial_features(
     version: MetadataVersion,
     overrides: &[(String, i16)],
     dynamic: bool,
 ) -> Result<Vec<MetadataRecord>, FeatureError> {
-    overrides.iter().try_for_each(|(name, level)| check(name, *level, dynamic))?;
+    for (name, level) in overrides.iter() {
+        check(name, *level, dynamic)?;
+    }
     let requested = |wanted: &str| overrides.iter().rfind(|(name, _)| name == wanted).map(|(_, level)| *level);
     let version = requested(METADATA_VERSION).map_or(version, MetadataVersion);
     if let Some(level) = requested(ELIGIBLE_LEADER_REPLICAS)

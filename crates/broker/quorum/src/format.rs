@@ -56,7 +56,8 @@ impl Formatting {
     /// Returns the ids of the directories that are formatted already.
     ///
     /// # Errors
-    /// If they belong to another node or cluster, or a directory id is reserved or occurs twice. Unreadable directories are skipped.
+    /// If they belong to another node or cluster, or a directory id is reserved or occurs twice.
+    /// Unreadable directories are skipped.
     pub fn formatted_directory_ids(&self, host: &Host) -> Result<Vec<Uuid>, VerifyError> {
         let formatted = Found::scan(&*host.disk, self).formatted;
         directories::verify(&formatted, Some(&self.cluster_id), self.node_id)?;
@@ -73,7 +74,8 @@ pub enum VoterSet {
     NoInitialControllers,
     /// The log, with this node as the only voter (`--standalone`). Contains its controller listeners.
     Standalone(Vec<Endpoint>),
-    /// The log, with the same voters on every node (`--initial-controllers`). Nodes that are not voters can have them too.
+    /// The log, with the same voters on every node (`--initial-controllers`).
+    /// Nodes that are not voters can have them too.
     Initial(Vec<InitialVoter>),
 }
 
@@ -181,16 +183,16 @@ pub enum FormatError {
     File(#[from] FileError),
 }
 
-/// Formats all log directories that are not formatted yet, including the directory of the metadata log. With `ignore_formatted`, formatted
-/// directories are skipped, but must belong to this node and cluster.
+/// Formats all log directories that are not formatted yet, including the directory of the metadata log. With
+/// `ignore_formatted`, formatted directories are skipped, but must belong to this node and cluster.
 ///
-/// Everything is on disk when this function returns. After a power failure, each directory is either formatted or not, because
-/// `meta.properties` is written last.
+/// Everything is on disk when this function returns. After a power failure, each directory is either formatted or not,
+/// because `meta.properties` is written last.
 ///
 /// # Errors
-/// After [`FormatError::Io`] or [`FormatError::File`], the earlier directories are formatted, and a call with `ignore_formatted` formats
-/// the rest. [`FormatError::Feature`], [`FormatError::Verify`], [`FormatError::AlreadyFormatted`] and [`FormatError::NoneAvailable`] occur
-/// before the first write.
+/// After [`FormatError::Io`] or [`FormatError::File`], the earlier directories are formatted, and a call with
+/// `ignore_formatted` formats the rest. [`FormatError::Feature`], [`FormatError::Verify`],
+/// [`FormatError::AlreadyFormatted`] and [`FormatError::NoneAvailable`] occur before the first write.
 pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> Result<Formatted, FormatError> {
     let dynamic = formatting.voters != VoterSet::Static;
     let mut records = initial_features(formatting.metadata_version, &formatting.features, dynamic)?;
@@ -286,7 +288,8 @@ impl Formatter<'_> {
         own.map_or_else(|| new_directory_id(self.host), |voter| voter.directory_id)
     }
 
-    /// The record with the voters, if this node writes it to its log. `directory_id` is the id of its metadata log directory.
+    /// The record with the voters, if this node writes it to its log.
+    /// `directory_id` is the id of its metadata log directory.
     fn voters(&self, directory_id: Uuid) -> Option<VotersRecord> {
         let voters = match &self.formatting.voters {
             VoterSet::Static | VoterSet::NoInitialControllers => return None,

@@ -29,13 +29,16 @@ pub struct PastBatch {
 }
 
 impl Quorum {
-    /// Returns the first offset from which the log can be replayed, and the records of the snapshot at that offset. Blocks on the disk.
+    /// Returns the first offset from which the log can be replayed, and the records of the snapshot at that offset.
+    /// Blocks on the disk.
     ///
     /// # Errors
-    /// [`QuorumError::Storage`] or [`QuorumError::File`] if the snapshot is unreadable. [`QuorumError::Damaged`] if it is invalid or
-    /// missing, also if the quorum has deleted it during this call. The quorum itself continues.
+    /// [`QuorumError::Storage`] or [`QuorumError::File`] if the snapshot is unreadable. [`QuorumError::Damaged`] if it
+    /// is invalid or missing, also if the quorum has deleted it during this call. The quorum itself continues.
     pub fn oldest_state(&self) -> Result<(i64, Vec<MetadataRecord>), QuorumError> {
-        let (disk, dir, start) = (&*self.shared.host.disk, self.log().dir(), self.log().local_log_start_offset());
+        let disk = &*self.shared.host.disk;
+        let dir = self.log().dir();
+        let start = self.log().local_log_start_offset();
         if start == 0 {
             return Ok((0, Vec::new()));
         }
@@ -49,11 +52,12 @@ impl Quorum {
         Ok((offset, records.map_err(|error| Unusable::from(error).at(dir, offset))?))
     }
 
-    /// Returns committed batches from an offset on, about 1 MiB. Empty at the high watermark and below the log start. Blocks on the disk.
+    /// Returns committed batches from an offset on, about 1 MiB. Empty at the high watermark and below the log start.
+    /// Blocks on the disk.
     ///
     /// # Errors
-    /// [`QuorumError::Storage`] if the log is unreadable or closed, or [`QuorumError::Damaged`] if a record cannot be decoded. The quorum
-    /// itself continues.
+    /// [`QuorumError::Storage`] if the log is unreadable or closed, or [`QuorumError::Damaged`] if a record cannot be
+    /// decoded. The quorum itself continues.
     pub fn past_batches(&self, offset: i64) -> Result<Vec<PastBatch>, QuorumError> {
         let high_watermark = self.high_watermark();
         let bytes = read_batches(self.log(), offset, READ_BYTES)?;
@@ -71,6 +75,7 @@ fn past_batch(header: &BatchHeader, batch: &Bytes) -> Result<PastBatch, Unusable
             decoded.push(metadata_record::decode(&record?.value.ok_or(Unusable::NoValue)?)?);
         }
     }
-    let (base_offset, end_offset) = (header.base_offset, header.next_offset());
+    let base_offset = header.base_offset;
+    let end_offset = header.next_offset();
     Ok(PastBatch { base_offset, end_offset, time_ms: header.max_timestamp, records: decoded })
 }

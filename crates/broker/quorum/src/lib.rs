@@ -1,7 +1,8 @@
 //! The metadata log `__cluster_metadata-0` and its consensus. A single node is a quorum of one.
 //!
-//! The crate `kraft` decides: it is a pure machine that implements Kafka's consensus. This crate executes its decisions on the log, whose files
-//! have Kafka's format. So Yeoul and Apache Kafka can each continue from the other's log directory.
+//! The crate `kraft` decides: it is a pure machine that implements Kafka's consensus. This crate executes its decisions
+//! on the log, whose files have Kafka's format. So Yeoul and Apache Kafka can each continue from the other's log
+//! directory.
 //!
 //! # Use in a server
 //!
@@ -33,24 +34,29 @@
 //!
 //! A change passes through these steps:
 //!
-//! 1. [`Quorum::change`] decides it on the metadata with all previous changes applied (`changes`). Its records are added to the next batch.
-//! 2. When the previous batch is committed, the machine appends the next one. Changes that arrive meanwhile share the next flush.
-//! 3. When a majority of the voters has the batch on disk, the machine commits it. The task applies it, calls the [`MetadataListener`], and
-//!    may start to write a snapshot. Then the callers receive their replies.
+//! 1. [`Quorum::change`] decides it on the metadata with all previous changes applied (`changes`).
+//!    Its records are added to the next batch.
+//! 2. When the previous batch is committed, the machine appends the next one.
+//!    Changes that arrive meanwhile share the next flush.
+//! 3. When a majority of the voters has the batch on disk, the machine commits it. The task applies it, calls the
+//!    [`MetadataListener`], and may start to write a snapshot. Then the callers receive their replies.
 //!
 //! # Start, leadership and failures
 //!
-//! At startup, `load` reads the newest valid snapshot and verifies the batches after it. These batches count only when a leader confirms
-//! them. A single voter needs no confirmation and has no timers. It leads at once, in the epoch after the newest one in `quorum-state` and the log.
+//! At startup, `load` reads the newest valid snapshot and verifies the batches after it. These batches count only when
+//! a leader confirms them. A single voter needs no confirmation and has no timers. It leads at once, in the epoch after
+//! the newest one in `quorum-state` and the log.
 //!
-//! A leader becomes the active controller when the first batch of its epoch is committed. It first aborts an open transaction, and appends the
-//! first records of a new cluster. When it loses the leadership, all waiting changes fail with [`QuorumError::NotController`].
+//! A leader becomes the active controller when the first batch of its epoch is committed. It first aborts an open
+//! transaction, and appends the first records of a new cluster. When it loses the leadership, all waiting changes fail
+//! with [`QuorumError::NotController`].
 //!
-//! If the disk is full, the task writes again when there is space, and a leader with other voters resigns. If the disk fails, the task ends.
-//! Then all changes fail with [`QuorumError::Failed`], and readers continue to see the committed metadata. The node must be restarted.
+//! If the disk is full, the task writes again when there is space, and a leader with other voters resigns. If the disk
+//! fails, the task ends. Then all changes fail with [`QuorumError::Failed`], and readers continue to see the committed
+//! metadata. The node must be restarted.
 //!
-//! [`format`](format()) formats log directories as `kafka-storage format` does, and [`load_directories`] verifies them at startup.
-//! [`Survivor`] rebuilds a quorum that has lost its majority for good.
+//! [`format`](format()) formats log directories as `kafka-storage format` does, and [`load_directories`] verifies them
+//! at startup. [`Survivor`] rebuilds a quorum that has lost its majority for good.
 
 #![warn(clippy::missing_errors_doc)]
 

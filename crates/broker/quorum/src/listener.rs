@@ -17,11 +17,12 @@ pub struct CommittedImage {
 
 /// Receives every committed image, in order.
 ///
-/// The task that applies committed records calls these methods and waits for them, and changes are acknowledged only afterwards. Do long
-/// work elsewhere.
+/// The task that applies committed records calls these methods and waits for them, and changes are acknowledged only
+/// afterwards. Do long work elsewhere.
 pub trait MetadataListener: Send + Sync {
-    /// Called before the first `committed`, when this node has caught up with the quorum. The image of a new cluster contains its first
-    /// records. Called again whenever a snapshot of the leader replaces the metadata: then anything may have changed.
+    /// Called before the first `committed`, when this node has caught up with the quorum. The image of a new cluster
+    /// contains its first records. Called again whenever a snapshot of the leader replaces the metadata: then anything
+    /// may have changed.
     fn loaded(&self, image: &Arc<CommittedImage>);
 
     /// Called after records were committed. An empty delta means that only the offset changed.

@@ -47,7 +47,8 @@ pub(crate) fn load(
     log: &Arc<Log>,
     settings: &QuorumSettings,
 ) -> Result<Loaded, QuorumError> {
-    let (disk, dir) = (&*host.disk, log.dir());
+    let disk = &*host.disk;
+    let dir = log.dir();
     let mut found = find_snapshot(disk, dir)?;
     let voters = found.content.voters.as_ref().map(voter_set);
     // A recovering voter has only a part of the log, in which it may be the only voter.
@@ -56,7 +57,9 @@ pub(crate) fn load(
     if !is_only_voter(voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
         log_writer::restart(log, found.id.offset, found.id.epoch)?;
     }
-    let (start, end, snapshot) = (log.local_log_start_offset(), log.log_end_offset(), found.id.offset);
+    let start = log.local_log_start_offset();
+    let end = log.log_end_offset();
+    let snapshot = found.id.offset;
     if !(start..=end).contains(&snapshot) {
         return Err(QuorumError::Gap { dir: dir.to_owned(), start, end, snapshot });
     }
@@ -74,7 +77,8 @@ pub(crate) fn load(
         // The check of the older snapshots needs this memory.
         found.content.values = Vec::new();
     }
-    // The voters are known only at the end of the log. Applying the records on the way saves the only voter a second pass.
+    // The voters are known only at the end of the log.
+    // Applying the records on the way saves the only voter a second pass.
     let mut whole = in_snapshot.clone();
     let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
     let is_only_voter = is_only_voter(shape.voters.last().map(|(_, voters)| voters));
@@ -129,8 +133,8 @@ fn note_batch(log: &mut kraft::Loaded, batch: &Bytes) -> Result<(), Unusable> {
     Ok(())
 }
 
-/// Returns the first records of a new cluster: those from the first snapshot, where Kafka writes them since 4.4, or from the root of the log
-/// directory, or Kafka's defaults if there are none.
+/// Returns the first records of a new cluster: those from the first snapshot, where Kafka writes them since 4.4, or
+/// from the root of the log directory, or Kafka's defaults if there are none.
 fn formatted_records(disk: &dyn Disk, dir: &Path, found: Found) -> Result<Vec<MetadataRecord>, QuorumError> {
     let mut values = if found.id.offset == 0 { found.content.values } else { Vec::new() };
     if values.is_empty() {

@@ -24,7 +24,8 @@ struct Write {
 }
 
 impl Write {
-    /// Appends the batches to the log. The log may accept only the first fetched batches. Returns the end of the accepted batches.
+    /// Appends the batches to the log. The log may accept only the first fetched batches.
+    /// Returns the end of the accepted batches.
     fn start(&self, log: &Arc<Log>, now_ms: i64) -> Result<(PendingAppend, OffsetAndEpoch), AppendError> {
         if self.is_fetched {
             log.become_follower(self.epoch)?;
@@ -34,8 +35,8 @@ impl Write {
             let epoch = headers_below(&self.bytes, offset).last().map_or(0, |last| last.partition_leader_epoch);
             return Ok((pending, OffsetAndEpoch { epoch, offset }));
         }
-        // The first batch of an epoch starts it. This changes nothing for later ones. The stored high watermark must stay below
-        // uncommitted records.
+        // The first batch of an epoch starts it. This changes nothing for later ones. The stored high watermark must
+        // stay below uncommitted records.
         log.lead_followers(self.epoch)?;
         let appended =
             log.append(self.bytes.clone(), AppendInfo { leader_epoch: self.epoch, now_ms, origin: Origin::Raft })?;
@@ -137,7 +138,8 @@ impl LogWriter {
     }
 }
 
-/// Waits until the disk has free space and the log is reset to its flushed end. Returns the error if the disk fails or the quorum stops.
+/// Waits until the disk has free space and the log is reset to its flushed end.
+/// Returns the error if the disk fails or the quorum stops.
 async fn wait_for_space(shared: &Shared, error: StorageError) -> Result<(), StorageError> {
     let Shared { log_dir, log, pending, .. } = shared;
     loop {

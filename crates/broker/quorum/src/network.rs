@@ -44,7 +44,8 @@ pub struct QuorumNetwork {
 }
 
 impl QuorumNetwork {
-    /// Reads the addresses from a node's configuration. If an endpoint has no host or the port 0, the caller must complete it.
+    /// Reads the addresses from a node's configuration.
+    /// If an endpoint has no host or the port 0, the caller must complete it.
     pub fn of(
         config: &BrokerConfig,
         cluster_id: String,

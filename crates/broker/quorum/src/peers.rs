@@ -41,7 +41,8 @@ enum Failure {
 struct Peer {
     /// A connection without a request in flight.
     idle: Option<Connection>,
-    /// The failure that this node has logged, and whether it was brief. A request is repeated every few milliseconds, but its line is not.
+    /// The failure that this node has logged, and whether it was brief.
+    /// A request is repeated every few milliseconds, but its line is not.
     warning: Option<(String, bool)>,
     /// The times of the first and the last failure in a row.
     failures: Option<(Instant, Instant)>,
@@ -75,10 +76,12 @@ impl Peers {
         Peers { options, sender, peers: BTreeMap::new(), in_flight: JoinSet::new() }
     }
 
-    /// Sends a request in the background. It has a connection for itself, so that a vote never waits behind a fetch that the leader holds.
+    /// Sends a request in the background. It has a connection for itself, so that a vote never waits behind a fetch
+    /// that the leader holds.
     pub(crate) fn send(&mut self, id: RequestId, address: Address, request: Request) {
         let idle = self.peers.get_mut(&address).and_then(|peer| peer.idle.take()).filter(Connection::is_open);
-        let (options, sender) = (self.options.clone(), self.sender.clone());
+        let options = self.options.clone();
+        let sender = self.sender.clone();
         self.in_flight.spawn(async move {
             let exchanged = async {
                 let connection = match idle {
@@ -92,7 +95,8 @@ impl Peers {
         });
     }
 
-    /// Waits until a request has a response or fails. Returns `None` if no request is in flight. Canceling loses no response.
+    /// Waits until a request has a response or fails. Returns `None` if no request is in flight.
+    /// Canceling loses no response.
     pub(crate) async fn next_answer(&mut self) -> Option<(RequestId, Option<Reply>)> {
         let (id, address, exchanged) = self.in_flight.join_next().await?.ok()?;
         if self.peers.len() >= PEERS_MAX {

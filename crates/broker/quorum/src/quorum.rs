@@ -39,7 +39,8 @@ pub struct Leadership {
     pub leader_id: Option<i32>,
     /// The controller listener of the leader.
     pub address: Option<Address>,
-    /// Whether this node is the active controller: it leads, has applied all records of previous leaders, and accepts changes.
+    /// Whether this node is the active controller: it leads, has applied all records of previous leaders, and accepts
+    /// changes.
     pub is_active: bool,
 }
 
@@ -111,16 +112,17 @@ async fn open(
 }
 
 impl Quorum {
-    /// Opens the metadata log in a log directory, and takes part in a quorum of any size. This node is a voter if the voters contain it, and
-    /// otherwise an observer.
+    /// Opens the metadata log in a log directory, and takes part in a quorum of any size. This node is a voter if the
+    /// voters contain it, and otherwise an observer.
     ///
-    /// Returns before there is a leader, because an election needs the controller listener: serve it first, and then wait until this node has
-    /// [caught up](Quorum::caught_up). If this node leads a new cluster, `bootstrap` turns the records from formatting into the first change.
-    /// Must be called within a tokio runtime.
+    /// Returns before there is a leader, because an election needs the controller listener: serve it first, and then
+    /// wait until this node has [caught up](Quorum::caught_up). If this node leads a new cluster, `bootstrap` turns the
+    /// records from formatting into the first change. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// - [`QuorumError::Storage`] or [`QuorumError::File`] if the disk fails.
-    /// - [`QuorumError::Damaged`], [`QuorumError::Gap`] or [`QuorumError::UnsupportedLevel`] if the log cannot be loaded.
+    /// - [`QuorumError::Damaged`], [`QuorumError::Gap`] or [`QuorumError::UnsupportedLevel`] if the log cannot be
+    ///   loaded.
     /// - [`QuorumError::Voters`] if the voters and the settings of this node do not fit together.
     ///
     /// No task runs then. Later failures appear in [`Quorum::ended`].
@@ -136,11 +138,12 @@ impl Quorum {
         Quorum::spawn(Arc::new(shared), loaded, bootstrap, listener)
     }
 
-    /// Like [`join`](Quorum::join), for a node without a network. Returns when it is the active controller, in a new epoch.
+    /// Like [`join`](Quorum::join), for a node without a network.
+    /// Returns when it is the active controller, in a new epoch.
     ///
     /// # Errors
-    /// Those of [`join`](Quorum::join) and [`caught_up`](Quorum::caught_up), or [`QuorumError::Voters`] unless this node is the only voter.
-    /// No task runs then.
+    /// Those of [`join`](Quorum::join) and [`caught_up`](Quorum::caught_up), or [`QuorumError::Voters`] unless this
+    /// node is the only voter. No task runs then.
     pub async fn start(
         host: Host,
         log_dir: Arc<LogDir>,
@@ -174,8 +177,8 @@ impl Quorum {
         Ok(Arc::new(Quorum { shared, calls, driver }))
     }
 
-    /// Waits until this node has applied the records up to a leader's high watermark, and has called [`MetadataListener::loaded`]. Waits
-    /// for ever if there is no leader.
+    /// Waits until this node has applied the records up to a leader's high watermark, and has called
+    /// [`MetadataListener::loaded`]. Waits for ever if there is no leader.
     ///
     /// # Errors
     /// The reason from [`Quorum::ended`], if the quorum has stopped or failed, even after it had caught up.
@@ -183,7 +186,8 @@ impl Quorum {
         self.wait_for(|phase| !matches!(phase, Phase::CatchingUp)).await
     }
 
-    /// Waits until the quorum has stopped or failed, and returns the reason. From then on, the metadata of this node does not change.
+    /// Waits until the quorum has stopped or failed, and returns the reason.
+    /// From then on, the metadata of this node does not change.
     pub async fn ended(&self) -> QuorumError {
         self.wait_for(|phase| matches!(phase, Phase::Ended(_))).await.err().unwrap_or(QuorumError::Stopped)
     }
@@ -243,23 +247,25 @@ impl Quorum {
         self.shared.image.load_full()
     }
 
-    /// Changes the metadata. `decide` receives the metadata with all previous changes applied, including uncommitted ones, and the offset
-    /// of its first record. It returns the records and a reply. This method returns when the records are committed and applied on this
-    /// node.
+    /// Changes the metadata. `decide` receives the metadata with all previous changes applied, including uncommitted
+    /// ones, and the offset of its first record. It returns the records and a reply. This method returns when the
+    /// records are committed and applied on this node.
     ///
-    /// Changes are decided one at a time, in the order of the calls, and then wait together. The records of a change are in one batch,
-    /// possibly with other changes. Records that exceed a batch (8 MiB or 10,000 records) become a transaction, whose first record is one
-    /// offset later than `decide` was called with.
+    /// Changes are decided one at a time, in the order of the calls, and then wait together. The records of a change
+    /// are in one batch, possibly with other changes. Records that exceed a batch (8 MiB or 10,000 records) become a
+    /// transaction, whose first record is one offset later than `decide` was called with.
     ///
-    /// While the disk is full, changes that cannot free space are rejected. Changes that were decided before wait for space.
+    /// While the disk is full, changes that cannot free space are rejected.
+    /// Changes that were decided before wait for space.
     ///
-    /// Only the [active controller](Leadership::is_active) accepts changes. Dropping the future does not cancel the change.
+    /// Only the [active controller](Leadership::is_active) accepts changes.
+    /// Dropping the future does not cancel the change.
     ///
     /// # Errors
-    /// - [`QuorumError::NotController`], [`QuorumError::Stopped`] or [`QuorumError::Failed`]: if `decide` was called, the next leader may
-    ///   still commit the change.
-    /// - [`QuorumError::DiskFull`], [`QuorumError::Unfit`], [`QuorumError::Encode`] or [`QuorumError::TooLarge`]: nothing has changed, and
-    ///   later changes are possible.
+    /// - [`QuorumError::NotController`], [`QuorumError::Stopped`] or [`QuorumError::Failed`]: if `decide` was called,
+    ///   the next leader may still commit the change.
+    /// - [`QuorumError::DiskFull`], [`QuorumError::Unfit`], [`QuorumError::Encode`] or [`QuorumError::TooLarge`]:
+    ///   nothing has changed, and later changes are possible.
     pub async fn change<R>(
         &self,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R) + Send,
@@ -273,14 +279,15 @@ impl Quorum {
         Ok(Changed { reply: decided.reply, offset: decided.end_offset })
     }
 
-    /// Lets another voter lead, because the disk of this node hangs. Needs no write. Has no effect on a follower or on the only voter.
+    /// Lets another voter lead, because the disk of this node hangs. Needs no write.
+    /// Has no effect on a follower or on the only voter.
     pub fn resign(&self) {
         self.shared.must_resign.store(true, Ordering::Release);
         self.shared.has_changes.notify_one();
     }
 
-    /// Treats a leader like a process that has ended, until a call with `None`. A voter asks for pre-votes, and an observer asks other
-    /// nodes for the successor. The leader stays while a majority hears from it.
+    /// Treats a leader like a process that has ended, until a call with `None`. A voter asks for pre-votes, and an
+    /// observer asks other nodes for the successor. The leader stays while a majority hears from it.
     pub fn set_silent_leader(&self, leader_id: Option<i32>) {
         // Without a backoff, a request that fails at once would repeat without end.
         let leader_id = leader_id.filter(|_| self.shared.settings.retry_backoff_ms > 0);
@@ -304,12 +311,12 @@ impl Quorum {
         self.shared.kraft_version.load(Ordering::Acquire)
     }
 
-    /// Moves the voters from the settings to the log, which raises `kraft.version` to 1 (KIP-853). `listener` is the name of the controller
-    /// listener. Returns when the voters are committed.
+    /// Moves the voters from the settings to the log, which raises `kraft.version` to 1 (KIP-853). `listener` is the
+    /// name of the controller listener. Returns when the voters are committed.
     ///
     /// # Errors
-    /// [`QuorumError::Voters`] if another voter does not support the level, or has not reported its versions within 5 s. Nothing has
-    /// changed then. Otherwise those of [`change`](Quorum::change). Repeating the call is safe.
+    /// [`QuorumError::Voters`] if another voter does not support the level, or has not reported its versions within 5
+    /// s. Nothing has changed then. Otherwise those of [`change`](Quorum::change). Repeating the call is safe.
     pub async fn move_voters_to_log(&self, listener: &str) -> Result<(), QuorumError> {
         if self.shared.settings.voters.len() > 1 {
             self.check_other_voters().await?;
@@ -319,7 +326,8 @@ impl Quorum {
         let endpoint =
             |voter: &Voter| Endpoint { name: listener.to_owned(), host: voter.host.clone(), port: voter.port };
         let voter = voter(&voter_record(id, self.directory_id(), &own.map(endpoint).collect::<Vec<_>>()));
-        let (now_ms, disk_full) = (self.shared.host.clock.now_ms(), self.shared.disk_full());
+        let now_ms = self.shared.host.clock.now_ms();
+        let disk_full = self.shared.disk_full();
         let outcome = self.shared.pending.lock().log_voters(now_ms, disk_full, voter)?;
         self.shared.has_changes.notify_one();
         match outcome {
@@ -345,8 +353,8 @@ impl Quorum {
 
     /// Rejects new changes, waits for the pending ones, and ends the task of the quorum. The log directory stays open.
     ///
-    /// A leader with other voters waits at most the request timeout for its changes. Then it resigns, and waits at most the election timeout
-    /// for a successor. Serve the controller listener until this returns.
+    /// A leader with other voters waits at most the request timeout for its changes. Then it resigns, and waits at most
+    /// the election timeout for a successor. Serve the controller listener until this returns.
     pub async fn stop(&self) {
         self.close();
         let mut driver = self.driver.lock().await;

@@ -1,7 +1,8 @@
 //! Rebuilds a quorum that has lost its majority for good, from the metadata log of a stopped node.
 //!
-//! The recovery only appends to the log, so each other node either follows, or notices that it has newer committed records. The last batch
-//! makes this node the only voter. After a crash before that batch, the node cannot lead alone, and the operator repeats the recovery.
+//! The recovery only appends to the log, so each other node either follows, or notices that it has newer committed
+//! records. The last batch makes this node the only voter. After a crash before that batch, the node cannot lead alone,
+//! and the operator repeats the recovery.
 
 use std::sync::Arc;
 
@@ -55,7 +56,8 @@ impl Survivor {
     /// Reads the whole metadata log in a log directory. Blocks on the disk.
     ///
     /// # Errors
-    /// Those of [`Quorum::join`](crate::Quorum::join) if the log cannot be loaded. [`QuorumError::Voters`] if it has no metadata.
+    /// Those of [`Quorum::join`](crate::Quorum::join) if the log cannot be loaded.
+    /// [`QuorumError::Voters`] if it has no metadata.
     pub fn load(host: Host, log_dir: &LogDir, settings: QuorumSettings) -> Result<Survivor, QuorumError> {
         let id = TopicIdPartition::new(METADATA_TOPIC, Uuid::METADATA_TOPIC_ID, 0);
         let log = log_dir.create_log(&id, settings.log_config.clone())?;
@@ -90,7 +92,8 @@ impl Survivor {
         self.metadata.image()
     }
 
-    /// Returns the id and the controller listeners of the other voter, if that voter cannot have committed anything without this node.
+    /// Returns the id and the controller listeners of the other voter, if that voter cannot have committed anything
+    /// without this node.
     ///
     /// # Errors
     /// The reason why this node may lack committed metadata, with the remedy.
@@ -109,8 +112,8 @@ impl Survivor {
         }
     }
 
-    /// Like [`become_only_voter`](Survivor::become_only_voter), and sets the mark of a takeover. `has_all_records` says whether the broker
-    /// of this node still has each record that it has confirmed.
+    /// Like [`become_only_voter`](Survivor::become_only_voter), and sets the mark of a takeover. `has_all_records` says
+    /// whether the broker of this node still has each record that it has confirmed.
     ///
     /// # Errors
     /// Those of [`become_only_voter`](Survivor::become_only_voter).
@@ -121,7 +124,8 @@ impl Survivor {
         self.recover(&records, endpoints)
     }
 
-    /// Makes this node the only voter of a dynamic quorum. `endpoints` are its controller listeners. Blocks until all is on disk.
+    /// Makes this node the only voter of a dynamic quorum. `endpoints` are its controller listeners.
+    /// Blocks until all is on disk.
     ///
     /// # Errors
     /// [`QuorumError::Storage`] or [`QuorumError::File`] if the disk fails. Repeating the recovery is safe.
@@ -130,7 +134,8 @@ impl Survivor {
     }
 
     fn recover(&self, records: &[MetadataRecord], endpoints: &[Endpoint]) -> Result<(), QuorumError> {
-        let (now_ms, QuorumSettings { node_id, directory_id, .. }) = (self.host.clock.now_ms(), &self.settings);
+        let now_ms = self.host.clock.now_ms();
+        let QuorumSettings { node_id, directory_id, .. } = &self.settings;
         let mut changes = PendingChanges::default();
         changes.activate(self.metadata.clone(), self.end_offset, true);
         // The next leader would abort an open transaction together with these records.
@@ -160,7 +165,8 @@ impl Survivor {
     }
 }
 
-/// Whether a node has heard of an election after a recovery, while its log ends before or within the records of that recovery.
+/// Whether a node has heard of an election after a recovery, while its log ends before or within the records of that
+/// recovery.
 fn has_missed_recovery(epochs: impl Iterator<Item = i32>, last_epoch: i32, known_epoch: i32) -> bool {
     let previous = epochs.filter(|epoch| *epoch < last_epoch).max().unwrap_or(last_epoch);
     known_epoch > last_epoch && known_epoch - previous >= QUORUM_EPOCH_STEP
@@ -169,7 +175,8 @@ fn has_missed_recovery(epochs: impl Iterator<Item = i32>, last_epoch: i32, known
 /// Returns the records that end all sessions and leaderships, and skip the numbers that lost records may have used.
 fn recovery_records(image: &Image, survivor: Option<i32>) -> Vec<MetadataRecord> {
     let fences = image.cluster.brokers_and_witness().filter(|broker| !broker.fenced).map(|broker| {
-        let (broker_id, broker_epoch) = (broker.broker_id, broker.broker_epoch);
+        let broker_id = broker.broker_id;
+        let broker_epoch = broker.broker_epoch;
         BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into()
     });
     let partitions =
@@ -180,10 +187,12 @@ fn recovery_records(image: &Image, survivor: Option<i32>) -> Vec<MetadataRecord>
     fences.chain(partitions).chain([ids.into()]).collect()
 }
 
-/// Lets the first in-sync replica that returns lead. Otherwise it would leave the ISR at its start, and only the lost brokers would remain.
+/// Lets the first in-sync replica that returns lead.
+/// Otherwise it would leave the ISR at its start, and only the lost brokers would remain.
 fn without_leader(mut record: PartitionRecord, survivor: Option<i32>, has_elr: bool) -> PartitionRecord {
     if has_elr {
-        // The last leader returns if no replica stays eligible. A witness lacks the history, and is not among the replicas.
+        // The last leader returns if no replica stays eligible.
+        // A witness lacks the history, and is not among the replicas.
         if record.replicas.contains(&record.leader) {
             record.last_known_elr = Some(vec![record.leader]);
         }

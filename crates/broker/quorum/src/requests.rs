@@ -26,7 +26,8 @@ pub struct RequestContext<'a> {
 /// The APIs of a controller listener. The caller checks permissions.
 ///
 /// # Errors
-/// Only if the quorum has [ended](Quorum::ended): close the connection then. A rejected request has an error code in its response.
+/// Only if the quorum has [ended](Quorum::ended): close the connection then.
+/// A rejected request has an error code in its response.
 #[expect(clippy::missing_errors_doc, reason = "the block documents the error that all its methods share")]
 impl Quorum {
     /// Answers Vote. The vote is on disk when this returns.
@@ -88,7 +89,8 @@ impl Quorum {
         if !describe_quorum::is_valid(request) {
             return Ok(describe_quorum::rejection(request, ErrorCode::UnknownTopicOrPartition));
         }
-        let (own_key, clock) = (self.shared.settings.key(), &self.shared.host.clock);
+        let own_key = self.shared.settings.key();
+        let clock = &self.shared.host.clock;
         let description =
             Description { own_key, version: context.version, now_ms: clock.now_ms(), uptime_ms: clock.uptime_ms() };
         let described = self.inspect(move |machine| description.of(machine)).await?;
@@ -105,7 +107,8 @@ impl Quorum {
             Ok(incoming) => incoming,
             Err(error) => return Ok(A::rejection(error)),
         };
-        let (listener_name, bytes_max) = (context.listener_name.to_owned(), incoming.bytes_max);
+        let listener_name = context.listener_name.to_owned();
+        let bytes_max = incoming.bytes_max;
         let reply = self.call(|reply| Call::Request(incoming, Caller { listener_name, bytes_max, reply })).await?;
         Ok(A::response(reply, context.version))
     }

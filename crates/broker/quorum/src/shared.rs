@@ -76,7 +76,8 @@ impl Shared {
     ) -> Result<T, QuorumError> {
         let mut has_warned = false;
         loop {
-            let (shared, write) = (self.clone(), write.clone());
+            let shared = self.clone();
+            let write = write.clone();
             let error = match spawn_blocking(move || write(&shared)).await.map_err(QuorumError::failed)? {
                 Err(QuorumError::File(error)) if error.is_disk_full() => error.to_string(),
                 Err(QuorumError::Storage(error)) if error.is_damaged_batch() => return Err(error.into()),
@@ -93,7 +94,8 @@ impl Shared {
         }
     }
 
-    /// Makes the directory of a new log durable. After a power failure, the journal restores its records, but no vote and no snapshot.
+    /// Makes the directory of a new log durable. After a power failure, the journal restores its records, but no vote
+    /// and no snapshot.
     pub(crate) fn flush_directory_entry(&self) -> Result<(), QuorumError> {
         let parent = self.log_dir.path();
         Ok(self.host.disk.sync_dir(parent).map_err(|source| FileError::Io { path: parent.to_owned(), source })?)

@@ -47,7 +47,8 @@ impl SnapshotRules {
         self.changed_ms.get_or_insert(now_ms);
     }
 
-    /// Makes a snapshot due if a feature has a lower level than before. An older release cannot replay the record with the higher level.
+    /// Makes a snapshot due if a feature has a lower level than before.
+    /// An older release cannot replay the record with the higher level.
     pub(crate) fn compare_features(&mut self, before: &Features, after: &Features) {
         if before.iter().any(|(name, level)| after.level(name) < level) {
             self.make_due();
@@ -95,8 +96,8 @@ pub(crate) struct NewSnapshot {
     pub(crate) is_of_only_voter: bool,
 }
 
-/// Writes a snapshot, and removes expired ones. A failure is harmless, because the log still contains all records. The previous snapshot
-/// remains, and the next attempt follows when the next snapshot is due. Blocks on the disk.
+/// Writes a snapshot, and removes expired ones. A failure is harmless, because the log still contains all records. The
+/// previous snapshot remains, and the next attempt follows when the next snapshot is due. Blocks on the disk.
 pub(crate) fn create(shared: &Shared, new: &NewSnapshot) -> Option<WrittenSnapshot> {
     let _files = shared.snapshot_files.lock();
     let written = write(shared, new);
@@ -121,8 +122,9 @@ fn path_of(shared: &Shared, id: OffsetAndEpoch) -> PathBuf {
     shared.log.dir().join(names::of_snapshot(id.offset, id.epoch))
 }
 
-/// Replaces the log by a snapshot from the leader of an epoch. Returns its metadata and voters. An invalid snapshot changes no file. If the
-/// node crashes after it has stored the snapshot, its next start empties the log. Blocks on the disk.
+/// Replaces the log by a snapshot from the leader of an epoch. Returns its metadata and voters. An invalid snapshot
+/// changes no file. If the node crashes after it has stored the snapshot, its next start empties the log.
+/// Blocks on the disk.
 pub(crate) fn install(
     shared: &Shared,
     id: OffsetAndEpoch,
@@ -133,11 +135,14 @@ pub(crate) fn install(
         |error| QuorumError::failed(format!("the leader's snapshot at offset {} is damaged: {error}", id.offset));
     let decoded = snapshot::decode(content).map_err(damaged)?;
     let applied = Applied::of_snapshot(id, &decoded).map_err(|reason| reason.at(shared.log.dir(), id.offset))?;
-    let (_files, path) = (shared.snapshot_files.lock(), path_of(shared, id));
+    let _files = shared.snapshot_files.lock();
+    let path = path_of(shared, id);
     snapshot::store(&*shared.host.disk, &path, content)?;
     shared.flush_directory_entry()?;
     log_writer::restart(&shared.log, id.offset, epoch)?;
-    list(shared).iter().filter(|old| old.end_offset < id.offset).for_each(|old| remove(shared, old));
+    for old in list(shared).iter().filter(|old| old.end_offset < id.offset) {
+        remove(shared, old);
+    }
     tracing::info!(path = %path.display(), "replaced the metadata log by a snapshot of the leader");
     Ok((applied, decoded.voters.as_ref().map(voter_set)))
 }
@@ -176,8 +181,8 @@ struct SnapshotFile {
     written_ms: i64,
 }
 
-/// Removes expired snapshots, and moves the log start offset to the end of the oldest remaining one. Returns that one if the log has a new
-/// start. Failed removals are retried later.
+/// Removes expired snapshots, and moves the log start offset to the end of the oldest remaining one. Returns that one
+/// if the log has a new start. Failed removals are retried later.
 fn expire(shared: &Shared, new: &NewSnapshot) -> Option<OffsetAndEpoch> {
     let snapshots = list(shared);
     let count_max = snapshots.len().saturating_sub(if new.is_of_only_voter { 2 } else { 1 });
@@ -187,7 +192,9 @@ fn expire(shared: &Shared, new: &NewSnapshot) -> Option<OffsetAndEpoch> {
             expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings).min(count_max)
         }
     };
-    snapshots[..count].iter().for_each(|old| remove(shared, old));
+    for old in snapshots[..count].iter() {
+        remove(shared, old);
+    }
     if new.is_of_only_voter && count == 0 {
         superseded(&snapshots, shared.log.local_log_start_offset()).inspect(|old| remove(shared, old));
     }
@@ -204,8 +211,8 @@ fn remove(shared: &Shared, old: &SnapshotFile) {
     }
 }
 
-/// Returns how many snapshots have expired, from the oldest on. The newest never expires. The others expire when they are too old, or when
-/// all snapshots and the log together are too large.
+/// Returns how many snapshots have expired, from the oldest on. The newest never expires. The others expire when they
+/// are too old, or when all snapshots and the log together are too large.
 fn expired(snapshots: &[SnapshotFile], log_bytes: u64, now_ms: i64, settings: &QuorumSettings) -> usize {
     let mut bytes = log_bytes + snapshots.iter().map(|snapshot| snapshot.bytes).sum::<u64>();
     let candidates = &snapshots[..snapshots.len().saturating_sub(1)];
@@ -218,7 +225,8 @@ fn expired(snapshots: &[SnapshotFile], log_bytes: u64, now_ms: i64, settings: &Q
     candidates.iter().take_while(is_expired).count()
 }
 
-/// Returns the snapshot before the newest two, unless the log starts there or it is the last of its hour. These let the log expire in steps.
+/// Returns the snapshot before the newest two, unless the log starts there or it is the last of its hour.
+/// These let the log expire in steps.
 fn superseded(snapshots: &[SnapshotFile], log_start: i64) -> Option<&SnapshotFile> {
     let [.., old, next, _] = snapshots else { return None };
     (old.end_offset > log_start && old.written_ms / HOUR_MS == next.written_ms / HOUR_MS).then_some(old)

@@ -1,4 +1,5 @@
-//! Requests that change the voters (KIP-853). They wait briefly for the conditions of the change, and explain a refusal.
+//! Requests that change the voters (KIP-853). They wait briefly for the conditions of the change, and explain a
+//! refusal.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ impl Quorum {
     /// Answers AddRaftVoter. The new voter must run and fetch as an observer.
     ///
     /// # Errors
-    /// Only if the quorum has [ended](Quorum::ended). The next leader may still commit the change. A refusal is an error code in the
-    /// response.
+    /// Only if the quorum has [ended](Quorum::ended). The next leader may still commit the change. A refusal is an
+    /// error code in the response.
     pub async fn add_raft_voter(
         &self,
         request: &AddRaftVoterRequest,
@@ -128,7 +129,9 @@ pub(crate) fn describe_voters(voters: &VoterSet) -> String {
 }
 
 fn explain(refusal: VoterRefusal, key: &ReplicaKey, voters: &VoterSet) -> String {
-    let (id, key, voters) = (key.id, describe_key(key), describe_voters(voters));
+    let id = key.id;
+    let key = describe_key(key);
+    let voters = describe_voters(voters);
     match refusal {
         VoterRefusal::NotLeader => "This controller does not lead the metadata quorum.".to_owned(),
         VoterRefusal::InvalidKey => format!("{key} is not a valid voter. It needs a node id and a directory id."),

@@ -26,7 +26,8 @@ pub enum VoterStatus {
     Voter,
     /// This node only copies the log.
     Observer,
-    /// This controller started with an empty disk. It counts for no majority until it has copied the log, or a new cluster has begun.
+    /// This controller started with an empty disk.
+    /// It counts for no majority until it has copied the log, or a new cluster has begun.
     Recovering,
 }
 
@@ -41,7 +42,8 @@ impl VoterStatus {
     }
 }
 
-/// Describes the quorum to the machine. `logged` are the newest voters in the log. Without them, the voters are in the settings.
+/// Describes the quorum to the machine. `logged` are the newest voters in the log.
+/// Without them, the voters are in the settings.
 pub(crate) fn machine_settings(
     settings: &QuorumSettings,
     network: &QuorumNetwork,
@@ -106,7 +108,8 @@ pub(crate) fn is_only_voter(settings: &QuorumSettings, logged: Option<&VoterSet>
 
 /// Fails if another node is a voter.
 pub(crate) fn reject_other_voters(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Result<(), QuorumError> {
-    let (ids, node_id) = (voter_ids(settings, logged), settings.node_id);
+    let ids = voter_ids(settings, logged);
+    let node_id = settings.node_id;
     if ids.iter().all(|id| *id == node_id) {
         return Ok(());
     }
@@ -180,7 +183,8 @@ pub(crate) fn voters_record(voters: &VoterSet) -> VotersRecord {
 pub(crate) fn control_records(leader_id: i32, content: &Content) -> Vec<ControlRecord> {
     match content {
         Content::LeaderChange { voters, granting_voters, voter_set } => {
-            let (voters, granting_voters) = (voters_by_id(voters), voters_by_id(granting_voters));
+            let voters = voters_by_id(voters);
+            let granting_voters = voters_by_id(granting_voters);
             let change = LeaderChangeMessage { version: 0, leader_id, voters, granting_voters };
             let change = ControlRecord::LeaderChange(change);
             std::iter::once(change).chain(voter_set.iter().flat_map(with_version)).collect()

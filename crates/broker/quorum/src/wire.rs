@@ -1,4 +1,5 @@
-//! Translates between Kafka's messages and the messages of the machine (pure). Each API has a file, with both directions.
+//! Translates between Kafka's messages and the messages of the machine (pure).
+//! Each API has a file, with both directions.
 
 mod add_raft_voter;
 mod begin_quorum_epoch;

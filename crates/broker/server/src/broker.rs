@@ -66,7 +66,8 @@ impl Broker {
         topic_id.and_then(|id| self.partitions.served.in_any_role(id, *number)).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Fails with `NOT_LEADER_OR_FOLLOWER` if a client must not read a partition here, because another broker can have a newer state.
+    /// Fails with `NOT_LEADER_OR_FOLLOWER` if a client must not read a partition here, because another broker can have
+    /// a newer state.
     pub(crate) fn check_current(&self, partition: &Partition) -> Result<(), ErrorCode> {
         if !health::refuses_reads(&self.node) {
             return Ok(());
@@ -87,7 +88,8 @@ impl Broker {
         if latest.ok_or(ErrorCode::UnknownTopicOrPartition)?.leader_epoch != known.leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        // The partition has no usable log here: either the log cannot be opened or created, or its log directory is offline.
+        // The partition has no usable log here: either the log cannot be opened or created, or its log directory is
+        // offline.
         let own = known.leading_broker() == Some(self.node.id);
         let is_offline = known.leader == -1 && !self.is_directory_online(known);
         Err(if own || is_offline { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower })

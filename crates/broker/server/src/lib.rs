@@ -1,8 +1,8 @@
 //! The broker: network, API handlers, metadata publisher, coordinators, metrics, startup and shutdown.
 //!
-//! The folders are layers. A numbered folder uses only lower numbers, and never `Broker`: its functions receive the `Node` and the parts
-//! that they need. The other folders use `Broker`, which has a field for each folder with state. The coordinators use only the numbered
-//! folders. `tests/all/layers.rs` checks these rules.
+//! The folders are layers. A numbered folder uses only lower numbers, and never `Broker`: its functions receive the
+//! `Node` and the parts that they need. The other folders use `Broker`, which has a field for each folder with state.
+//! The coordinators use only the numbered folders. `tests/all/layers.rs` checks these rules.
 //!
 //! | layer | folder | contents |
 //! |---|---|---|

@@ -1,4 +1,5 @@
-//! The memory of idle coordinators. This is a separate test binary, because it measures the allocations of the whole process.
+//! The memory of idle coordinators. This is a separate test binary, because it measures the allocations of the whole
+//! process.
 
 #[path = "all/groups_support/mod.rs"]
 mod support;

@@ -1,4 +1,5 @@
-//! The memory of requests and of produced records. This is a separate test binary, because it measures the allocations of the whole process.
+//! The memory of requests and of produced records.
+//! This is a separate test binary, because it measures the allocations of the whole process.
 
 #[path = "all/support/mod.rs"]
 mod support;
@@ -62,7 +63,8 @@ async fn amplification<R: Request>(server: &Server, request: R, version: i16) ->
     let before = MEMORY.current_usage();
     stream.write_all(&frame).await.expect("the broker reads the request");
     stream.shutdown().await.expect("the connection is open");
-    // The end of the connection shows that the broker has released the response, which would otherwise lower the next measurement.
+    // The end of the connection shows that the broker has released the response, which would otherwise lower the next
+    // measurement.
     let is_answered = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.is_ok_and(|bytes| bytes > 0);
     (MEMORY.peak_usage().saturating_sub(before) / frame.len(), is_answered)
 }

@@ -183,7 +183,8 @@ impl Schemas {
         if document.members(0).nth(2).is_some() {
             return None;
         }
-        let (text, payload) = (document.source(document.member(0, "schema")?), document.member(0, "payload")?);
+        let text = document.source(document.member(0, "schema")?);
+        let payload = document.member(0, "payload")?;
         let known = self.known.get(text).cloned();
         if known.is_some() || text == "null" {
             return Some(Envelope { schema: known, is_new: false, payload });
@@ -236,7 +237,9 @@ impl Payload {
 
     fn write_all<T>(&mut self, traits: u16, parts: impl Iterator<Item = T>, write: impl Fn(&mut Payload, T)) {
         self.begin(traits);
-        parts.for_each(|part| write(self, part));
+        for part in parts {
+            write(self, part);
+        }
         self.end();
     }
 
@@ -248,7 +251,8 @@ impl Payload {
     }
 
     fn write_typed(&mut self, schema: &Schema, document: &Document, index: usize) -> Option<()> {
-        let (source, items) = (document.source(index), schema.items.as_deref());
+        let source = document.source(index);
+        let items = schema.items.as_deref();
         match (schema.meaning(), document.token(index).kind) {
             (Meaning::Decimal(scale), _) => self.decimal(&unscaled(document, index)?, scale),
             (Meaning::Logical(Logical::VariableDecimal), Kind::Object) => {

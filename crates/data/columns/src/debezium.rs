@@ -1,4 +1,5 @@
-//! The change events of Debezium: `{"op": …, "after": …}`, or the flat rows that its transform `ExtractNewRecordState` makes of them.
+//! The change events of Debezium: `{"op": …, "after": …}`, or the flat rows that its transform `ExtractNewRecordState`
+//! makes of them.
 
 use std::ops::Range;
 

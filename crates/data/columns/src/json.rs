@@ -34,7 +34,8 @@ pub enum Kind {
     Object,
 }
 
-/// A value. The tokens of its elements follow it. A member of an object has a token for its name and a token for its value.
+/// A value. The tokens of its elements follow it. A member of an object has a token for its name and a token for its
+/// value.
 #[derive(Clone, Copy, Debug)]
 pub struct Token {
     /// Its kind.
@@ -208,7 +209,8 @@ pub(crate) fn is_bare_value(text: &str) -> bool {
 /// Returns the content of a string whose escape sequences the parser has checked.
 fn unescape(quoted: &str) -> String {
     serde_json::from_str(quoted).unwrap_or_else(|_| {
-        let (mut units, mut rest) = (Vec::new(), &quoted[1..quoted.len() - 1]);
+        let mut units = Vec::new();
+        let mut rest = &quoted[1..quoted.len() - 1];
         while let Some((plain, escape)) = rest.split_once('\\') {
             units.extend(plain.encode_utf16());
             let (code, after) = escape.split_at(if escape.starts_with('u') { 5 } else { 1 });
@@ -297,7 +299,8 @@ impl Parser<'_> {
 
     fn container(&mut self, kind: Kind, close: u8, levels_left: usize) -> Parsed<()> {
         let levels_left = levels_left.checked_sub(1).ok_or(TOO_DEEP)?;
-        let (index, start) = (self.tokens.len(), self.at);
+        let index = self.tokens.len();
+        let start = self.at;
         self.tokens.push(Token::plain(kind, start, start, index));
         self.at += 1;
         let mut has_more = self.skip_space() != Some(close);
@@ -414,7 +417,8 @@ mod tests {
 
     #[test]
     fn a_value_with_too_many_tokens_is_an_error() {
-        let (text, mut tokens) = (format!("{{\"a\":[{}0]}}", "0,".repeat(2 * TOKENS_MAX)), Vec::new());
+        let text = format!("{{\"a\":[{}0]}}", "0,".repeat(2 * TOKENS_MAX));
+        let mut tokens = Vec::new();
         assert!(Document::parse(text.as_bytes(), &mut tokens).is_err_and(|why| why.contains("2 million")));
         assert_eq!(tokens.len(), TOKENS_MAX);
     }

@@ -1,6 +1,7 @@
 //! The text of a key, and the keys that a text selects. `docs/erasure.md` has the rules for users.
 //!
-//! The text must never change, because upsert tables identify their stored rows by it. So a selection compares *normal forms*.
+//! The text must never change, because upsert tables identify their stored rows by it.
+//! So a selection compares *normal forms*.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,8 @@ use crate::{Profile, Reader};
 pub type Members = BTreeMap<String, String>;
 
 impl Reader {
-    /// Returns `_key`: the `decoded` text from [`Reader::typed_key`], or else the payload of an envelope, or else the borrowed bytes.
-    /// `None` for a null payload.
+    /// Returns `_key`: the `decoded` text from [`Reader::typed_key`], or else the payload of an envelope, or else the
+    /// borrowed bytes. `None` for a null payload.
     pub fn key_text<'a>(&mut self, key: &'a [u8], decoded: Option<String>, profile: &Profile) -> Option<Cow<'a, [u8]>> {
         match decoded.map(Some).or_else(|| self.unwrap_key(key, profile)) {
             Some(text) => text.map(|text| text.into_bytes().into()),
@@ -24,8 +25,8 @@ impl Reader {
         }
     }
 
-    /// Returns a key or its text without an envelope and without the quotes of a JSON string. An object or an array loses its spaces,
-    /// its needless escapes, its null members and the order of its members. All digits stay.
+    /// Returns a key or its text without an envelope and without the quotes of a JSON string. An object or an array
+    /// loses its spaces, its needless escapes, its null members and the order of its members. All digits stay.
     pub fn normal_key<'a>(&mut self, key: &'a [u8]) -> Cow<'a, [u8]> {
         if !matches!(key.trim_ascii_start().first(), Some(b'{' | b'[' | b'"')) {
             return key.into();
@@ -71,7 +72,8 @@ pub fn object(members: &Members) -> String {
     format!("{{{}}}", Vec::from_iter(members.iter().map(|(name, value)| format!("{name}:{value}"))).join(","))
 }
 
-/// Returns the key that stands for all records and rows with this normal form in an erasure. Other erased keys name only their own bytes.
+/// Returns the key that stands for all records and rows with this normal form in an erasure.
+/// Other erased keys name only their own bytes.
 pub fn wildcard(normal: &[u8]) -> Vec<u8> {
     [b"\xffyeoul.normal.key\xff".as_slice(), normal].concat()
 }

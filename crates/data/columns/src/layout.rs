@@ -15,7 +15,8 @@ use crate::profile::traits::*;
 use crate::profile::{Node, OMITTED_FIELDS, Profile};
 use crate::scalar::Scalar;
 
-/// A list or map is mixed if one value can fill more cells. A list of empty objects needs far more memory in columns than as text.
+/// A list or map is mixed if one value can fill more cells.
+/// A list of empty objects needs far more memory in columns than as text.
 const CELLS_MAX: usize = 4 << 20;
 /// The same for elements with a schema. A batch of OpenTelemetry has 100 leaves, and can have 100,000 attributes.
 const DECLARED_CELLS_MAX: usize = 16 << 20;
@@ -26,7 +27,8 @@ pub enum Type {
     /// A type without nested fields.
     Scalar(Scalar),
     /// `struct<text: string>`, for values without a common type. With a plain string, `price > 10` would compare text.
-    /// It has the name of its field, which is `text` unless queries can know that name from the objects among the values.
+    /// It has the name of its field, which is `text` unless queries can know that name from the objects among the
+    /// values.
     Mixed(String),
     /// Arrays, with the type of their elements.
     List(Box<Type>),
@@ -135,7 +137,8 @@ impl Layout {
 
     /// Returns the layout of a topic.
     pub fn of(profile: &Profile, declarations: &[Declaration]) -> Layout {
-        let (mut fields, absent) = (members(&profile.fields.list), Node::default());
+        let mut fields = members(&profile.fields.list);
+        let absent = Node::default();
         let known = Spellings::of(fields.iter().map(|(name, _)| *name));
         // A name with dots can be a path or a top-level name. The first record with the field decides.
         let declared = declarations.iter().map(|it| &*it.path).filter(|it| !it.contains('.') && known.count(it) == 0);
@@ -170,10 +173,12 @@ impl Layout {
     }
 
     /// Calls `visit` for each member of an object, with the position of its column and the index of its value.
-    /// The members without a column are last. Of these, it visits only the last value of each name, unless that is null.
+    /// The members without a column are last. Of these, it visits only the last value of each name, unless that is
+    /// null.
     #[inline]
     pub fn assign(&self, document: &Document, object: usize, mut visit: impl FnMut(Option<usize>, usize)) {
-        let (mut expected, mut others) = (0, Vec::new());
+        let mut expected = 0;
+        let mut others = Vec::new();
         for index in document.members(object) {
             let is_expected =
                 self.columns.get(expected).is_some_and(|column| document.has_plain_name(index, &column.field));
@@ -186,7 +191,9 @@ impl Layout {
             }
         }
         if !others.is_empty() {
-            last_values(document, others.into_iter()).into_values().for_each(|index| visit(None, index));
+            for index in last_values(document, others.into_iter()).into_values() {
+                visit(None, index);
+            }
         }
     }
 
@@ -195,7 +202,8 @@ impl Layout {
         last_values(document, document.members(object))
     }
 
-    /// Returns a sentence for the fields without a column, for each declaration without a field, and for each doubt about a schema.
+    /// Returns a sentence for the fields without a column, for each declaration without a field, and for each doubt
+    /// about a schema.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let unmatched = self.unmatched.iter().map(|path| {
             format!(
@@ -210,7 +218,8 @@ impl Layout {
             .chain(self.schema_warnings.iter().cloned())
     }
 
-    /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and maps.
+    /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and
+    /// maps.
     pub fn notices(&self) -> BTreeSet<String> {
         let mut notices = BTreeSet::new();
         self.collect_notices("", &mut notices);
@@ -290,7 +299,8 @@ impl<'a> Scope<'a> {
     fn pinned<'n>(&self, fields: &[(&'n str, &Node)]) -> HashSet<&'n str> {
         let names = fields.iter().map(|(name, _)| *name);
         let is_declared = |name: &&str| !self.enter(name, false).0.is_empty();
-        let (declared, mut seen) = (Spellings::of(names.clone().filter(is_declared)), HashSet::new());
+        let declared = Spellings::of(names.clone().filter(is_declared));
+        let mut seen = HashSet::new();
         names
             .filter(|name| seen.insert(name.to_lowercase()) && is_declared(name) && declared.count(name) == 1)
             .collect()
@@ -301,7 +311,8 @@ impl<'a> Scope<'a> {
         let used = Spellings::of(fields.iter().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| *name));
         fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0);
         let pinned = self.pinned(&fields);
-        let (spellings, mut layout) = (Spellings::of(fields.iter().map(|(name, _)| *name)), Layout::default());
+        let spellings = Spellings::of(fields.iter().map(|(name, _)| *name));
+        let mut layout = Layout::default();
         for (field, node) in fields {
             match self.enter(field, spellings.count(field) == 1).kind(node) {
                 Some(kind) => layout.columns.push(Column { field: field.to_owned(), name: field.to_owned(), kind }),
@@ -315,7 +326,9 @@ impl<'a> Scope<'a> {
     /// Returns the type that the last declaration of the field itself gives.
     fn declared(&self, node: &Node) -> Option<Scalar> {
         let mut own = self.0.iter().filter(|(rest, _)| rest.is_none()).map(|(_, rule)| rule);
-        own.clone().for_each(|rule| rule.is_used.set(true));
+        for rule in own.clone() {
+            rule.is_used.set(true);
+        }
         let Declaration { kind, unit_ns, .. } = *own.next_back()?.declaration;
         let is_utc = node.values.has(DATE | TIMESTAMP | TIMESTAMPTZ);
         Some(Scalar { kind, unit_ns, form: node.form, is_utc, has_nan: node.values.has_nan })
@@ -344,7 +357,8 @@ impl<'a> Scope<'a> {
     }
 
     fn repeated(&self, node: &Node, name: &str, wrap: fn(Box<Type>) -> Type) -> Option<Type> {
-        // A path can omit `element` before the field of a struct. In a map, such a path is left from the time when it was a struct.
+        // A path can omit `element` before the field of a struct.
+        // In a map, such a path is left from the time when it was a struct.
         let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
         let scope = Scope(short.filter(|_| name == "element").copied().chain(self.enter(name, false).0).collect());
         let kind = wrap(scope.kind(node.inner.as_ref()?)?.into());

@@ -1,9 +1,10 @@
 //! The columns of a topic with JSON values, for the lake, `yeoul sql` and the console (pure).
 //!
-//! A column holds every value of its field, unless the user has declared its type. `docs/decisions/columns.md` explains the rules.
+//! A column holds every value of its field, unless the user has declared its type.
+//! `docs/decisions/columns.md` explains the rules.
 //!
-//! 1. A [`Reader`] parses each value, and unwraps the envelope of Kafka Connect. A value with a schema becomes a [`Payload`].
-//!    The [`Resolution`] adds the fields that only other versions of the schema have.
+//! 1. A [`Reader`] parses each value, and unwraps the envelope of Kafka Connect. A value with a schema becomes a
+//!    [`Payload`]. The [`Resolution`] adds the fields that only other versions of the schema have.
 //! 2. It adds the value to the topic's [`Profile`]: the kinds of values, digits and names of each field.
 //! 3. The profile and the declarations determine the [`Layout`]: the name and the [`Type`] of each column.
 //! 4. A [`Scalar`] converts a JSON value to a [`Cell`] of its column, and back.

@@ -41,7 +41,9 @@ pub(crate) struct Spellings(HashMap<String, usize>);
 impl Spellings {
     pub fn of<'a>(names: impl Iterator<Item = &'a str>) -> Spellings {
         let mut counts = HashMap::new();
-        names.for_each(|name| *counts.entry(name.to_lowercase()).or_default() += 1);
+        for name in names {
+            *counts.entry(name.to_lowercase()).or_default() += 1;
+        }
         Spellings(counts)
     }
 
@@ -54,8 +56,8 @@ impl Spellings {
 /// Only the `pinned` names stay beside other spellings.
 pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, pinned: &HashSet<&str>, is_top_level: bool) {
     let suffixed = |field: &str| format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
-    let (mut given, taken) =
-        (HashSet::new(), HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase())));
+    let mut given = HashSet::new();
+    let taken = HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase()));
     for index in 0..columns.len() {
         let field = &columns[index].field;
         let is_invalid = field.is_empty() || field.contains(char::is_control) || (is_top_level && is_reserved(field));

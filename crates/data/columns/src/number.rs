@@ -22,13 +22,16 @@ impl Number {
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let (mut digits, mut length, mut zeros) = (0_i128, 0, 0);
+        let mut digits = 0_i128;
+        let mut length = 0;
+        let mut zeros = 0;
         for byte in whole.bytes().chain(fraction.bytes()) {
             match byte {
                 b'0' => zeros += i64::from(length > 0),
                 b'1'..=b'9' if length + zeros < DIGITS_MAX.into() => {
                     digits = digits * 10_i128.pow(zeros as u32 + 1) + i128::from(byte - b'0');
-                    (length, zeros) = (length + zeros + 1, 0);
+                    length = length + zeros + 1;
+                    zeros = 0;
                 }
                 _ => return None,
             }
@@ -73,9 +76,11 @@ pub fn not_finite_name(value: f64) -> Option<&'static str> {
     }
 }
 
-/// Returns the double that a text shows with more digits than it needs, as C's `%.17g` prints 0.1 as `0.10000000000000001`.
+/// Returns the double that a text shows with more digits than it needs, as C's `%.17g` prints 0.1 as
+/// `0.10000000000000001`.
 pub fn verbose_double(text: &str) -> Option<f64> {
-    let (double, number) = (text.parse::<f64>().ok()?, Number::parse(text)?);
+    let double = text.parse::<f64>().ok()?;
+    let number = Number::parse(text)?;
     let precision = usize::try_from(number.length - 1).ok()?;
     (Number::parse(&format!("{double:.precision$e}"))? == number).then_some(double)
 }
@@ -91,7 +96,8 @@ pub fn with_point(integer: &str, scale: u8) -> String {
 /// Like [`with_point`], without zeros at the end of the fraction.
 pub fn shortest(mut integer: i128, mut scale: u8) -> String {
     while scale > 0 && integer % 10 == 0 {
-        (integer, scale) = (integer / 10, scale - 1);
+        integer /= 10;
+        scale -= 1;
     }
     with_point(&integer.to_string(), scale)
 }
@@ -104,7 +110,8 @@ pub fn from_twos_complement(bytes: &[u8]) -> String {
     for (factor, mut carry) in steps.chain([(1, is_negative.into())]) {
         for digit in &mut digits {
             carry += *digit * factor;
-            (*digit, carry) = (carry % 10, carry / 10);
+            *digit = carry % 10;
+            carry /= 10;
         }
         while carry > 0 {
             digits.push(carry % 10);

@@ -1,6 +1,7 @@
 //! A value that has a schema, as ordinary JSON: decimals are numbers, times are ISO 8601, and bytes are base64.
 //!
-//! Each call writes both the text and its token, so the text needs no parsing. The tokens carry the types to the profile.
+//! Each call writes both the text and its token, so the text needs no parsing.
+//! The tokens carry the types to the profile.
 
 use chrono::{Datelike, NaiveDate};
 use config::Primitive;
@@ -73,7 +74,8 @@ impl Payload {
         self.fill(true, write)
     }
 
-    /// Writes an example as the whole row. References can give a schema millions of paths, so it keeps only the levels that fit.
+    /// Writes an example as the whole row. References can give a schema millions of paths, so it keeps only the levels
+    /// that fit.
     pub fn example(&mut self, write: impl Fn(&mut Payload) -> Result<(), String>) -> Result<(), String> {
         for depth in EXAMPLE_DEPTHS {
             self.example_depth = depth;
@@ -100,7 +102,9 @@ impl Payload {
         self.text.clear();
         self.tokens.clear();
         self.open.clear();
-        (self.is_row, self.needs_comma, self.error) = (is_row, false, None);
+        self.is_row = is_row;
+        self.needs_comma = false;
+        self.error = None;
         write(self)?;
         if self.tokens.is_empty() {
             self.null();
@@ -121,7 +125,8 @@ impl Payload {
         }
     }
 
-    /// Whether an example should write null here, because no column could result. This ends the examples of hostile schemas.
+    /// Whether an example should write null here, because no column could result.
+    /// This ends the examples of hostile schemas.
     pub fn is_example_full(&self) -> bool {
         let tokens_max = if self.example_depth == 0 { EXAMPLE_TOKENS_MAX } else { NESTED_EXAMPLE_TOKENS_MAX };
         self.open.len() > self.example_depth + 1 || self.tokens.len() > tokens_max || self.text.len() > 4 << 20
@@ -147,7 +152,8 @@ impl Payload {
 
     #[inline(always)]
     fn token(&mut self, start: usize, kind: Kind, traits: u16, known: Known, value: i64) {
-        let (end, next) = (self.text.len(), self.tokens.len() as u32 + 1);
+        let end = self.text.len();
+        let next = self.tokens.len() as u32 + 1;
         self.tokens.push(Token { kind, traits, known, value, start, end, next });
     }
 
@@ -193,12 +199,16 @@ impl Payload {
     #[inline]
     pub fn end(&mut self) {
         let Some(index) = self.open.pop() else { return };
-        let (next, token) = (self.tokens.len() as u32, &mut self.tokens[index]);
+        let next = self.tokens.len() as u32;
+        let token = &mut self.tokens[index];
         self.text.push(if token.kind == Kind::Array { ']' } else { '}' });
-        (token.end, token.next, self.needs_comma) = (self.text.len(), next, true);
+        token.end = self.text.len();
+        token.next = next;
+        self.needs_comma = true;
     }
 
-    /// Writes a name in a struct or map. Exactly one value must follow. An example can repeat a name, to give it several types.
+    /// Writes a name in a struct or map. Exactly one value must follow.
+    /// An example can repeat a name, to give it several types.
     #[inline]
     pub fn name(&mut self, name: &str) -> &mut Payload {
         self.string(name);
@@ -237,7 +247,9 @@ impl Payload {
 
     /// Writes a nested value of another document, with its types. It fails as [`Payload::check`] does.
     pub(crate) fn copy(&mut self, document: &Document, index: usize) -> Result<(), &'static str> {
-        let (first, start, count) = (document.token(index), self.start(false), self.tokens.len() as u32);
+        let first = document.token(index);
+        let start = self.start(false);
+        let count = self.tokens.len() as u32;
         self.text.push_str(document.source(index));
         self.tokens.extend(document.tokens[index..first.next as usize].iter().map(|token| Token {
             start: token.start - first.start + start,
@@ -251,7 +263,8 @@ impl Payload {
     /// Like [`Payload::name`], but faster.
     #[inline(always)]
     pub fn prepared_name(&mut self, name: &PreparedName) -> &mut Payload {
-        let (start, next) = (self.text.len() + self.needs_comma as usize, self.tokens.len() + 1);
+        let start = self.text.len() + self.needs_comma as usize;
+        let next = self.tokens.len() + 1;
         self.text.push_str(if self.needs_comma { &name.text } else { &name.text[1..] });
         self.tokens.push(Token { traits: FIXED_NAMES, ..Token::plain(name.kind, start, self.text.len() - 1, next) });
         self.needs_comma = false;
@@ -264,7 +277,8 @@ impl Payload {
     }
 
     pub(crate) fn push(&mut self, text: &str, traits: u16) {
-        let (start, index) = (self.start(text.trim_start().starts_with('{')), self.tokens.len());
+        let start = self.start(text.trim_start().starts_with('{'));
+        let index = self.tokens.len();
         self.text.push_str(text);
         match json::append_tokens(&self.text, start, DEPTH_MAX.saturating_sub(self.open.len()), &mut self.tokens) {
             Ok(()) => self.tokens[index].traits = traits,
@@ -275,7 +289,9 @@ impl Payload {
     /// Writes a value from another process: its JSON text, and its [`Document::marks`]. Both may be invalid.
     pub fn marked(&mut self, text: &str, marks: &[u16]) {
         self.json(text);
-        self.tokens.iter_mut().rev().zip(marks.iter().rev()).for_each(|(token, traits)| token.traits = *traits);
+        for (token, traits) in self.tokens.iter_mut().rev().zip(marks.iter().rev()) {
+            token.traits = *traits;
+        }
     }
 
     /// Writes null.
@@ -340,7 +356,8 @@ impl Payload {
         self.token(start, Kind::Text, BINARY, Known::Nothing, 0);
     }
 
-    /// Writes a `decimal(38, scale)` from a big-endian integer in two's complement. Above 420 bytes, it writes the bytes.
+    /// Writes a `decimal(38, scale)` from a big-endian integer in two's complement.
+    /// Above 420 bytes, it writes the bytes.
     pub fn decimal(&mut self, unscaled: &[u8], scale: i32) {
         self.scaled(unscaled, scale, FIXED_SCALE);
     }
@@ -362,7 +379,8 @@ impl Payload {
     }
 
     fn short_decimal(&mut self, value: i64, scale: usize, traits: u16) {
-        let (start, mut buffer) = (self.start(false), itoa::Buffer::new());
+        let start = self.start(false);
+        let mut buffer = itoa::Buffer::new();
         let digits = buffer.format(value.unsigned_abs());
         let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
         self.text.extend((value < 0).then_some('-'));
@@ -373,8 +391,8 @@ impl Payload {
         self.token(start, Kind::Decimal, traits, Known::Unscaled, value);
     }
 
-    /// Writes a `date`, `timestamp` or `timestamptz` from a count of units since 1970. `unit_ns` is a multiple of 1,000.
-    /// Outside the years 1 to 9999, it writes the count, so the column widens.
+    /// Writes a `date`, `timestamp` or `timestamptz` from a count of units since 1970. `unit_ns` is a multiple of
+    /// 1,000. Outside the years 1 to 9999, it writes the count, so the column widens.
     pub fn time(&mut self, kind: Primitive, count: i64, unit_ns: i64) {
         let micros = count.checked_mul(unit_ns / 1000).filter(|it| MILLIS.contains(&it.div_euclid(1000)));
         let date = |it: i64| NaiveDate::from_num_days_from_ce_opt(it.div_euclid(DAY_US) as i32 + DAYS_BEFORE_1970);
@@ -391,7 +409,8 @@ impl Payload {
         self.token(start, Kind::Text, of_time(kind), Known::Time, value);
     }
 
-    /// Writes a `date`, `timestamp` or `timestamptz` from ISO 8601. Nanoseconds stay in `_rest`. Other text is a `string`.
+    /// Writes a `date`, `timestamp` or `timestamptz` from ISO 8601. Nanoseconds stay in `_rest`.
+    /// Other text is a `string`.
     pub fn time_text(&mut self, kind: Primitive, text: &str) {
         self.string(text);
         let fits = Scalar::new(kind, Form::Quoted).time(text, true).is_some();
@@ -400,8 +419,8 @@ impl Payload {
         }
     }
 
-    /// Writes a time of day from a count of units since midnight. A table gets microseconds, because the unit of a field can change.
-    /// Other output gets `HH:MM:SS.ffffff`, or else the count.
+    /// Writes a time of day from a count of units since midnight. A table gets microseconds, because the unit of a
+    /// field can change. Other output gets `HH:MM:SS.ffffff`, or else the count.
     pub fn time_of_day(&mut self, count: i64, unit_ns: i64) {
         let nanos = i128::from(count) * i128::from(unit_ns);
         match i64::try_from(nanos).ok().filter(|it| it % 1000 == 0 && (0..DAY_NS).contains(it)) {
@@ -420,13 +439,14 @@ impl Payload {
     /// `chrono` prints the same text, but far more slowly.
     #[inline]
     fn clock(&mut self, before: char, micros: i64) {
-        let (seconds, fraction) = ((micros / 1_000_000) as u32, (micros % 1_000_000) as u32);
+        let seconds = (micros / 1_000_000) as u32;
+        let fraction = (micros % 1_000_000) as u32;
         self.pairs([before, ':', ':'], [seconds / 3600, seconds / 60 % 60, seconds % 60]);
         if fraction > 0 {
             self.pairs(['.'], [fraction / 10_000]);
             self.pair(fraction / 100 % 100);
             self.pair(fraction % 100);
-            self.text.truncate(self.text.len() - if fraction % 1000 == 0 { 3 } else { 0 });
+            self.text.truncate(self.text.len() - if fraction.is_multiple_of(1000) { 3 } else { 0 });
         }
     }
 

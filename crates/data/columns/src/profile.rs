@@ -21,8 +21,8 @@ const NESTED_NAMES_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
 /// Arrays and objects below this many others are mixed.
 const DEPTH_MAX: usize = 8;
-/// The limits above guess where plain JSON has data in its names. Declared fields have only these limits, which protect the memory.
-/// This one applies to the top level, and to all structs together. Examples can use half of it.
+/// The limits above guess where plain JSON has data in its names. Declared fields have only these limits, which protect
+/// the memory. This one applies to the top level, and to all structs together. Examples can use half of it.
 const DECLARED_NAMES_MAX: usize = 10_000;
 /// A table's metadata needs 4 levels of JSON for each level, and parsers accept 128.
 pub(crate) const DECLARED_DEPTH_MAX: usize = 24;
@@ -157,7 +157,8 @@ impl Values {
     }
 
     fn join(self, other: Values) -> Values {
-        let (whole, scale) = (self.whole.max(other.whole), self.scale.max(other.scale));
+        let whole = self.whole.max(other.whole);
+        let scale = self.scale.max(other.scale);
         Values { traits: self.traits | other.traits, whole, scale, has_nan: self.has_nan || other.has_nan }
     }
 
@@ -238,7 +239,8 @@ impl Node {
     }
 
     fn widen(&mut self, values: Values, walk: &mut Walk) {
-        let (before, names) = (self.values, self.names());
+        let before = self.values;
+        let names = self.names();
         self.merge(Node { values, ..Node::default() });
         walk.names = walk.names.saturating_sub(names - self.names());
         let shape = |values: Values| (values.traits & (KINDS | MAP), values.primitive());
@@ -263,7 +265,9 @@ impl Node {
     }
 
     fn observe_members(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
-        let (object, mut expected, mut elements) = (walk.next_object(), 0, 0);
+        let object = walk.next_object();
+        let mut expected = 0;
+        let mut elements = 0;
         for index in document.members(index) {
             if self.members.covers(expected, object, document, index) {
                 expected += 1;
@@ -464,7 +468,8 @@ pub struct Profile {
 impl Profile {
     /// Adds an object. Calls `changed` with the name of each top-level field that changes the profile.
     pub fn observe(&mut self, document: &Document, changed: &mut dyn FnMut(&str, Change)) {
-        let (object, mut expected) = (self.walk.next_object(), 0);
+        let object = self.walk.next_object();
+        let mut expected = 0;
         for index in document.members(0) {
             if self.fields.covers(expected, object, document, index) {
                 expected += 1;
@@ -533,7 +538,8 @@ impl Profile {
         !self.fields.is_empty()
     }
 
-    /// Whether the values that this process has added may have repeated names, reserved names, or halves of surrogate pairs.
+    /// Whether the values that this process has added may have repeated names, reserved names, or halves of surrogate
+    /// pairs.
     pub fn is_irregular(&self) -> bool {
         let has_reserved_name = self.fields.list.iter().any(|(name, _)| crate::names::is_reserved(name));
         self.walk.is_irregular || has_reserved_name || self.fields.has_replaced_name()

@@ -15,7 +15,8 @@ use crate::profile::{Change, Profile};
 /// A reader forgets the shapes when it has this many.
 const SHAPES_MAX: usize = 10_000;
 
-/// A schema from a registry. `bytes` is a key or value after its schema id. An error is a sentence without the value's content.
+/// A schema from a registry. `bytes` is a key or value after its schema id.
+/// An error is a sentence without the value's content.
 pub trait Typed {
     /// Writes the value.
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
@@ -90,7 +91,8 @@ impl Shape {
         if is_new {
             changed(SCHEMA_ID, Change::Grown);
         }
-        let (mut example, mut after) = (Payload::default(), Vec::new());
+        let mut example = Payload::default();
+        let mut after = Vec::new();
         // Without an example, the values still add their columns.
         if (is_new || outline.is_none() || profile.writers.is_full())
             && let Ok(example) = example.row(|out| schema.example(bytes, out))
@@ -138,10 +140,13 @@ impl Reader {
         }
         let envelope = if profile.keeps_envelopes { None } else { value_schemas.open(&document) };
         if let Some(envelope) = &envelope {
-            let (schema, index) = (envelope.schema.as_deref(), envelope.payload);
+            let schema = envelope.schema.as_deref();
+            let index = envelope.payload;
             if let Some(schema) = schema.filter(|_| envelope.is_new) {
                 let example = payload.unwrapped(schema.is_struct(), |out| out.write_example(schema))?;
-                fields_of(example, profile, after).iter().for_each(|fields| profile.observe(fields, changed));
+                for fields in fields_of(example, profile, after).iter() {
+                    profile.observe(fields, changed);
+                }
             }
             let is_object = schema.is_none_or(Schema::is_struct) && document.token(index).kind == Kind::Object;
             document = payload.unwrapped(is_object, |out| out.write(schema, &document, index))?;
@@ -154,7 +159,8 @@ impl Reader {
         Ok(parsed)
     }
 
-    /// Like [`Reader::value`], for the bytes after a schema id. If they do not match the schema, it fails and the profile stays.
+    /// Like [`Reader::value`], for the bytes after a schema id.
+    /// If they do not match the schema, it fails and the profile stays.
     pub fn typed_value(
         &mut self,
         schema: &dyn Typed,
@@ -189,12 +195,14 @@ impl Reader {
         Ok(Parsed { label: shape.label.clone(), ..parsed? })
     }
 
-    /// Returns the `_key` for the bytes after a schema id: the content of a string, or else JSON. It fails as the schema does.
+    /// Returns the `_key` for the bytes after a schema id: the content of a string, or else JSON.
+    /// It fails as the schema does.
     pub fn typed_key(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<String, String> {
         Ok(self.payload.value(|out| schema.decode(bytes, out))?.text(0).into_owned())
     }
 
-    /// Returns the payload of a key with an envelope: the content of a string, or else JSON. The inner `None` is a null payload.
+    /// Returns the payload of a key with an envelope: the content of a string, or else JSON.
+    /// The inner `None` is a null payload.
     pub fn unwrap_key(&mut self, key: &[u8], profile: &Profile) -> Option<Option<String>> {
         if profile.keeps_envelopes || !key.starts_with(b"{") {
             return None;

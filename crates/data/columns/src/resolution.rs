@@ -140,7 +140,8 @@ impl<'a> Resolver<'a> {
         if !self.writers.is_database {
             versions.reverse();
         }
-        let (mut seen, mut positions) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut positions = Vec::new();
         for (_, other) in versions.into_iter().filter(|(other_id, _)| *other_id != id) {
             self.spend(other.members.len())?;
             if other.is_labeled != record.is_labeled && self.warnings.len() < WARNINGS_MAX {
@@ -190,7 +191,8 @@ impl<'a> Resolver<'a> {
 
     /// Returns `None` above the limits.
     fn rule(&mut self, id: &str, record: &Record<usize>) -> Option<Rule> {
-        let (own, others) = (self.look_up(&record.members)?, self.others(id, record)?);
+        let own = self.look_up(&record.members)?;
+        let others = self.others(id, record)?;
         let sources = self.sources(&own, &others)?;
         let by_name: HashMap<&str, &Member> = own.iter().map(|(_, member)| (member.name.as_str(), *member)).collect();
         // The name of one field can be the alias of another.
@@ -203,7 +205,8 @@ impl<'a> Resolver<'a> {
         }
         // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.
         let mut doubts_renames = record.only_warns || self.writers.is_database;
-        let (mut fills, members) = (BTreeMap::new(), &self.writers.members);
+        let mut fills = BTreeMap::new();
+        let members = &self.writers.members;
         for (at, other) in others {
             let source = other.identities.iter().find_map(|it| sources.get(it.as_str()).copied());
             let has_default = |default: &Constant| !default.is_null() || fills.contains_key(&other.name);
@@ -264,7 +267,8 @@ impl<'a> Completion<'a> {
         out.row(|out| self.write_record(row, 0, out))
     }
 
-    /// Like [`Completion::apply`], but the result has only this top-level field. `None` if the row lacks its source, or is too large.
+    /// Like [`Completion::apply`], but the result has only this top-level field.
+    /// `None` if the row lacks its source, or is too large.
     pub fn field<'p>(self, row: &Document, name: &str, out: &'p mut Payload) -> Option<Document<'p>> {
         let written = out.row(|out| {
             out.begin_struct()?;
@@ -299,7 +303,9 @@ impl<'a> Completion<'a> {
 
     fn write_field(self, row: &Document, object: usize, name: &str, fill: Option<&Fill>, out: &mut Payload) -> Written {
         if let Some(Fill::Default(at)) = fill {
-            self.members[*at].default.iter().for_each(|it| out.name(name).marked(&it.json, &it.marks));
+            if let Some(it) = self.members[*at].default.as_ref() {
+                out.name(name).marked(&it.json, &it.marks);
+            }
             return Ok(());
         }
         let source = self.source(name);
@@ -324,11 +330,14 @@ impl<'a> Completion<'a> {
         }
         if kind == Kind::Array {
             out.begin_array()?;
-            row.elements(at).try_for_each(|at| self.write_value(row, at, nested, &containers, out))?;
+            for at in row.elements(at) {
+                self.write_value(row, at, nested, &containers, out)?;
+            }
         } else {
             out.begin_map()?;
-            row.members(at)
-                .try_for_each(|at| self.write_value(row, at, nested, &containers, out.copy_name(row, at)))?;
+            for at in row.members(at) {
+                self.write_value(row, at, nested, &containers, out.copy_name(row, at))?;
+            }
         }
         out.end();
         Ok(())
@@ -352,7 +361,8 @@ impl<'a> Completion<'a> {
     }
 
     fn records_below(self, field: &str) -> BTreeSet<usize> {
-        let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(self.nested(field)));
+        let mut found = BTreeSet::new();
+        let mut open = Vec::from_iter(self.nested(field));
         while let Some(place) = open.pop() {
             if let Some(rule) = self.rules.get(place.record).filter(|_| found.insert(place.record)) {
                 open.extend(rule.nested.values().flatten());

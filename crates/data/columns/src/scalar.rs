@@ -37,7 +37,8 @@ pub enum Cell<'a> {
     Bytes(Vec<u8>),
 }
 
-/// How a column gives its values back, because a declared type accepts both `19.99` and `"19.99"`. The first value of the field decides.
+/// How a column gives its values back, because a declared type accepts both `19.99` and `"19.99"`.
+/// The first value of the field decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Form {
     /// As strings.
@@ -61,7 +62,8 @@ pub struct Scalar {
     /// Whether a time fits with and without a zone, because a schema of Connect counts it from 1970 in UTC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_utc: bool,
-    /// Whether a `double` accepts the strings `NaN`, `Infinity` and `-Infinity`, because a schema has given such a value.
+    /// Whether a `double` accepts the strings `NaN`, `Infinity` and `-Infinity`, because a schema has given such a
+    /// value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_nan: bool,
 }
@@ -77,7 +79,8 @@ impl Scalar {
 
     /// Converts a value that is not null. `None` if it does not fit.
     ///
-    /// The flag is false if [`Scalar::restore`] cannot give the value back, so that the caller must also keep the original.
+    /// The flag is false if [`Scalar::restore`] cannot give the value back, so that the caller must also keep the
+    /// original.
     #[inline(always)]
     pub fn convert<'a>(&self, document: &Document<'a>, index: usize) -> Option<(Cell<'a>, bool)> {
         if document.token(index).known != Known::Nothing

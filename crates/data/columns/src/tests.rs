@@ -4,7 +4,8 @@ use super::json::Document;
 use super::*;
 
 fn layout(values: &[impl AsRef<str>], declarations: &str) -> Layout {
-    let (mut profile, mut reader) = (Profile::default(), Reader::default());
+    let mut profile = Profile::default();
+    let mut reader = Reader::default();
     let declarations = Declaration::parse_list(declarations).unwrap();
     profile.admit(&declarations);
     for value in values {
@@ -126,10 +127,14 @@ fn a_declared_type_takes_only_exact_values_and_restores_them() {
         ("date", r#""26-03-01""#, None),
     ] {
         let Type::Scalar(scalar) = kind(value, &format!("x:{declared}")) else { panic!("{declared}") };
-        let (text, mut tokens, mut restored) = (format!(r#"{{"x":{value}}}"#), Vec::new(), String::new());
+        let text = format!(r#"{{"x":{value}}}"#);
+        let mut tokens = Vec::new();
+        let mut restored = String::new();
         let cell = scalar.convert(&Document::parse(text.as_bytes(), &mut tokens).unwrap(), 2).map(|(cell, _)| cell);
         assert_eq!(cell.clone().map(|cell| scalar.print(cell)).as_deref(), expected, "{value} as {declared}");
-        cell.into_iter().for_each(|cell| scalar.restore(cell, &mut restored));
+        if let Some(cell) = cell {
+            scalar.restore(cell, &mut restored);
+        }
         assert_eq!(restored, expected.map_or("", |_| value));
     }
 }
@@ -149,7 +154,8 @@ fn the_original_stays_if_another_type_would_read_the_restored_value_differently(
         ("timestamp", r#""n/a""#, "1772359200000", false),
     ] {
         let Type::Scalar(scalar) = kind(&format!("{first} {value}"), &format!("x:{declared}")) else { panic!() };
-        let (text, mut tokens) = (format!(r#"{{"x":{value}}}"#), Vec::new());
+        let text = format!(r#"{{"x":{value}}}"#);
+        let mut tokens = Vec::new();
         let converted = scalar.convert(&Document::parse(text.as_bytes(), &mut tokens).unwrap(), 2);
         assert_eq!(converted.unwrap().1, is_whole, "{value}");
     }

@@ -57,7 +57,8 @@ impl Writers {
         self.by_id.iter().filter(|(_, writer)| writer.owner != Owner::Topic).map(|(id, _)| id.as_str())
     }
 
-    /// Returns what the rows of each schema get from the other schemas. The pointer stays the same until the schemas change.
+    /// Returns what the rows of each schema get from the other schemas.
+    /// The pointer stays the same until the schemas change.
     pub fn resolution(&self) -> &Arc<Resolution> {
         self.resolution.get_or_init(|| Arc::new(Resolution::of(self)))
     }
@@ -81,7 +82,8 @@ impl Writers {
 
     fn store(&mut self, records: &[Record]) -> Option<Vec<Record<usize>>> {
         let mut positions: HashMap<&Member, usize> = self.members.iter().zip(0..).collect();
-        let (mut stored, mut added) = (Vec::new(), Vec::new());
+        let mut stored = Vec::new();
+        let mut added = Vec::new();
         for record in records {
             let members = record.members.iter().map(|member| {
                 *positions.entry(member).or_insert_with(|| {

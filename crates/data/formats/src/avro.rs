@@ -90,7 +90,8 @@ struct Branch {
     id: Id,
     /// Whether the value needs `{"NAME": …}` around it, because another record of the union has the same field names.
     is_labeled: bool,
-    /// Whether a row needs the record's name, because another branch is an object too. That is so for each labeled branch.
+    /// Whether a row needs the record's name, because another branch is an object too.
+    /// That is so for each labeled branch.
     is_named: bool,
 }
 

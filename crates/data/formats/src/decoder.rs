@@ -1,7 +1,7 @@
 //! Finds the schemas of a topic's keys or values, for all readers.
 //!
-//! A zero byte does not prove a schema id: a big-endian `long` between 2^24 and 2^25 starts with the id 1. [`Frame::claim`] therefore
-//! also looks at the subjects of the schema.
+//! A zero byte does not prove a schema id: a big-endian `long` between 2^24 and 2^25 starts with the id 1.
+//! [`Frame::claim`] therefore also looks at the subjects of the schema.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -23,7 +23,8 @@ const ENTRIES_MAX: usize = 4096;
 const CACHED_BYTES_MAX: usize = 16 << 20;
 /// How long a decoder remembers that the registry lacks a schema.
 const MISS_AGE_MAX: Duration = Duration::from_secs(10);
-/// Binary data can resemble millions of ids. In a topic without schemas, a decoder looks up this many, and then none for [`MISS_AGE_MAX`].
+/// Binary data can resemble millions of ids. In a topic without schemas, a decoder looks up this many, and then none
+/// for [`MISS_AGE_MAX`].
 const MISSES_MAX: usize = 100;
 /// A reader of a topic without schemas waits only this long for the registry.
 const SUBJECT_PATIENCE: Duration = Duration::from_secs(2);
@@ -115,7 +116,8 @@ impl<'a> Frame<'a> {
         !self.is_certain && matches!(self.id, SchemaId::Number(_)) && self.payload.len() == 3
     }
 
-    /// Whether the bytes suggest a schema even if no registry confirms it. Registries count their ids from 1 or from 100,001.
+    /// Whether the bytes suggest a schema even if no registry confirms it.
+    /// Registries count their ids from 1 or from 100,001.
     pub fn is_plausible(&self) -> bool {
         self.is_certain || (self.id < SchemaId::Number(1 << 24) && (self.part == Part::Value || !self.fits_long()))
     }
@@ -160,7 +162,8 @@ impl Relation {
     }
 }
 
-/// Whether a schema with these subjects belongs only to other topics, although `topic` has a subject. An outage gives false.
+/// Whether a schema with these subjects belongs only to other topics, although `topic` has a subject.
+/// An outage gives false.
 pub async fn is_misplaced(client: &Client, topic: &str, part: Part, subjects: &[String]) -> bool {
     let names_topics = !subjects.is_empty() && subjects.iter().all(|it| registry::topic_of(it) != it);
     if !names_topics || matches!(Relation::of(topic, part, subjects), Relation::Own | Relation::Similar) {
@@ -254,7 +257,8 @@ impl<S> Decoder<S> {
         }
     }
 
-    /// Calls `read` with the schema and the payload, if the bytes have a schema. It waits only for a schema that is not cached.
+    /// Calls `read` with the schema and the payload, if the bytes have a schema.
+    /// It waits only for a schema that is not cached.
     pub async fn decode<'h, T>(
         &mut self,
         bytes: &[u8],
@@ -291,8 +295,8 @@ impl<S> Decoder<S> {
         self.uses_registry
     }
 
-    /// Whether the topic's consumers need a schema id, by its subject or by earlier records. Only the first call asks the registry, and an
-    /// outage counts as no subject.
+    /// Whether the topic's consumers need a schema id, by its subject or by earlier records. Only the first call asks
+    /// the registry, and an outage counts as no subject.
     pub async fn has_schema(&mut self) -> bool {
         if !self.uses_registry && self.has_live_subject.is_none() {
             let client = self.client.clone().retrying(Duration::ZERO);
@@ -327,7 +331,8 @@ impl<S> Decoder<S> {
             Err(error) => (self.miss(frame, error).await?, 0),
         };
         if self.entries.len() >= ENTRIES_MAX || self.cached_bytes + bytes > CACHED_BYTES_MAX {
-            (self.entries, self.cached_bytes) = (HashMap::new(), 0);
+            self.entries = HashMap::new();
+            self.cached_bytes = 0;
             self.misplaced.retain(|id| *id == frame.id);
         }
         self.cached_bytes += bytes;
@@ -341,7 +346,8 @@ impl<S> Decoder<S> {
             self.uses_registry = has_subject.map_err(|error| Unavailable(error.to_string()))?;
         }
         // A number can resemble the id of another tenant's schema. That must not stop the reader.
-        let (why, is_denied) = (error.to_string(), matches!(error, Error::Denied(_)));
+        let why = error.to_string();
+        let is_denied = matches!(error, Error::Denied(_));
         if is_denied && self.expects_schema(frame) {
             return Err(Unavailable(why));
         }
@@ -363,7 +369,8 @@ impl<S> Decoder<S> {
             Some(Entry::Missing { why, .. }) => return self.undecoded(frame, why.clone()),
             None => return Decoded::Plain,
         };
-        let (id, claim) = (frame.id, frame.claim_as(relation));
+        let id = frame.id;
+        let claim = frame.claim_as(relation);
         if claim == Claim::None || (claim == Claim::Possible && self.has_longs && frame.fits_long()) {
             return Decoded::Plain;
         }

@@ -109,7 +109,8 @@ impl Schema {
         self.language.parsed(normalize)
     }
 
-    /// Returns why this schema cannot read the data of `writer`. Each reason names a field, and a remedy in the `new` schema.
+    /// Returns why this schema cannot read the data of `writer`.
+    /// Each reason names a field, and a remedy in the `new` schema.
     pub fn incompatibilities(&self, writer: &Schema, new: Role) -> Vec<String> {
         self.language.incompatibilities(&*writer.language, new).unwrap_or_else(|| {
             let old = if new == Role::Reader { writer } else { self }.format.name();
@@ -132,7 +133,8 @@ impl Schema {
         self.language.encode(json)
     }
 
-    /// Fails if [`Schema::encode`] would have to choose between several Protobuf messages. The error says how to name one.
+    /// Fails if [`Schema::encode`] would have to choose between several Protobuf messages.
+    /// The error says how to name one.
     pub fn check_single_type(&self, json: &str) -> Result<(), String> {
         self.language.check_single_type(json)
     }

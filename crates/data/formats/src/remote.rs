@@ -1,4 +1,5 @@
-//! The client of a schema registry. It never parses a schema, and it limits the time and the memory that a registry can take.
+//! The client of a schema registry. It never parses a schema, and it limits the time and the memory that a registry can
+//! take.
 
 mod site;
 
@@ -55,7 +56,8 @@ pub struct Registered {
     pub subjects: Vec<String>,
 }
 
-/// A registry: that of a Yeoul cluster, or any registry with Confluent's API. It displays as a noun phrase without a password.
+/// A registry: that of a Yeoul cluster, or any registry with Confluent's API.
+/// It displays as a noun phrase without a password.
 #[derive(Clone, Debug)]
 pub struct Client {
     route: Arc<Route>,
@@ -135,7 +137,8 @@ impl Client {
         Ok(Client::new(if urls == "none" { Route::None } else { Route::Http(Site::list(urls, &settings)?) }))
     }
 
-    /// Returns the registry of a cluster. It uses Kafka's protocol and the login of `cluster`, and connects at the first request.
+    /// Returns the registry of a cluster. It uses Kafka's protocol and the login of `cluster`, and connects at the
+    /// first request.
     pub fn of_cluster(cluster: &Cluster) -> Client {
         let brokers = Brokers { cluster: cluster.share_connections(), connection: None };
         Client::new(Route::Kafka(Box::new(Mutex::new(brokers))))
@@ -155,7 +158,8 @@ impl Client {
         Client { retry_for, ..self }
     }
 
-    /// Fetches a schema with its references and its subjects. If several contexts have the id, the reader's `subject` decides.
+    /// Fetches a schema with its references and its subjects.
+    /// If several contexts have the id, the reader's `subject` decides.
     pub async fn schema(&self, id: SchemaId, subject: &str) -> Result<Registered, Error> {
         let path = format!("/schemas/{}/{id}", if matches!(id, SchemaId::Number(_)) { "ids" } else { "guids" });
         let users = format!("{path}/subjects?deleted=true&subject={}", escaped(subject));
@@ -183,8 +187,11 @@ impl Client {
 
     /// Follows the references depth first, so that each follows its dependencies.
     async fn resolve(&self, root: Version) -> Result<Source, Error> {
-        let (format, mut bytes) = (root.schema_type.unwrap_or_default(), root.bytes());
-        let (mut open, mut names, mut references) = (vec![(String::new(), root)], HashSet::new(), Vec::new());
+        let format = root.schema_type.unwrap_or_default();
+        let mut bytes = root.bytes();
+        let mut open = vec![(String::new(), root)];
+        let mut names = HashSet::new();
+        let mut references = Vec::new();
         while let Some((_, version)) = open.last_mut() {
             let Some(reference) = version.references.as_mut().filter(|it| !it.is_empty()).map(|it| it.remove(0)) else {
                 references.extend(open.pop().map(|(name, version)| (name, version.schema)));
@@ -250,7 +257,8 @@ impl Client {
     /// Returns the id of a schema without references. Registers it if the subject lacks it.
     pub async fn register(&self, subject: &str, source: &Source) -> Result<i32, Error> {
         let body = serde_json::json!({"schema": source.text, "schemaType": source.format}).to_string();
-        // The lookup also works in a registry that is read-only. After a denial, the registration names the permission that suffices.
+        // The lookup also works in a registry that is read-only.
+        // After a denial, the registration names the permission that suffices.
         let found = match self.request(&subject_path(subject), Some(&body)).await {
             Err(Error::Unknown(_) | Error::Denied(_)) => {
                 self.request(&format!("{}/versions", subject_path(subject)), Some(&body)).await

@@ -78,9 +78,9 @@ impl Flags {
     pub fn client_options(&self) -> Result<ClientOptions, String> {
         let properties = self.client_properties()?;
         let unused = properties.iter().filter(|(key, _)| !CLIENT_SETTINGS.iter().any(|start| key.starts_with(start)));
-        unused
-            .filter(|(key, _)| !remote::is_setting(key))
-            .for_each(|(key, _)| tracing::warn!("not supported, ignored: {key}"));
+        for (key, _) in unused.filter(|(key, _)| !remote::is_setting(key)) {
+            tracing::warn!("not supported, ignored: {key}");
+        }
         let name = properties.text(SECURITY_PROTOCOL).unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             format!("security.protocol is `{name}`, but must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
@@ -88,8 +88,8 @@ impl Flags {
         let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
         Ok(ClientOptions {
             client_id: properties.text(CLIENT_ID).unwrap_or("yeoul-lake").to_owned(),
-            // The lake repeats failed requests itself, and reports their errors in the properties of the table. This time also
-            // limits the wait for a response with offsets or leaders.
+            // The lake repeats failed requests itself, and reports their errors in the properties of the table. This
+            // time also limits the wait for a response with offsets or leaders.
             retry_for: Duration::from_secs(3),
             security: Security::new(protocol, LoginKeys::OF_CLIENT, &|key| properties.get(key), modules)
                 .map_err(|why| properties.located(&why))?,

@@ -83,7 +83,8 @@ fn make_room(connections: &mut Vec<(IdleSince, AbortHandle)>) -> bool {
 
 async fn serve_connection(stream: TcpStream, idle_since: IdleSince, workers: Arc<Workers>) -> hyper::Result<()> {
     let _ = stream.set_nodelay(true);
-    let (idle_since, workers) = (&*idle_since, &*workers);
+    let idle_since = &*idle_since;
+    let workers = &*workers;
     let service = service_fn(|request: Request<_>| async move {
         let (request, _) = request.into_parts();
         *idle_since.lock() = None;
@@ -183,7 +184,8 @@ async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, R
             "Give a topic a table with `yeoul configs --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));
     };
-    // Spark refuses to read a column with the name of a metadata column of Iceberg's Java library. Files name columns by id.
+    // Spark refuses to read a column with the name of a metadata column of Iceberg's Java library.
+    // Files name columns by id.
     if header(request, "x-client-version").starts_with("Apache Iceberg") {
         table.rename_partition_column();
     }

@@ -24,7 +24,9 @@ pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), B
         );
     }
     let store = Store::open(location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
-    let (mut folders, mut files, mut bytes) = (Vec::new(), 0, 0);
+    let mut folders = Vec::new();
+    let mut files = 0;
+    let mut bytes = 0;
     for folder in [Kind::Records, Kind::Errors].map(|kind| kind.location(&store, topic)) {
         if let Err(error @ LakeError::OtherCase(_)) = newest_version(&store, &folder).await {
             return Err(format!("the topic {topic} has no table: {error}").into());
@@ -59,7 +61,8 @@ pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), B
     }
 }
 
-/// The tombstone of the topic's table is the first file written and the last file deleted. No lake opens the tables in between.
+/// The tombstone of the topic's table is the first file written and the last file deleted.
+/// No lake opens the tables in between.
 pub async fn drop_tables(store: &Store, topic: &str) -> Result<()> {
     let [records, errors] = [Kind::Records, Kind::Errors].map(|kind| kind.location(store, topic));
     let tombstones = [(fence(store, &records).await?, records), (fence(store, &errors).await?, errors)];

@@ -2,7 +2,8 @@
 //!
 //! 1. Each discovery of topics lists them, before it starts workers.
 //! 2. The writer of a table rewrites the affected files, and commits a mark. See `worker::tables::erasing`.
-//! 3. After the grace, the [`Finisher`] deletes the old files and confirms. It stores nothing, so it repeats this after each start.
+//! 3. After the grace, the [`Finisher`] deletes the old files and confirms.
+//!    It stores nothing, so it repeats this after each start.
 
 #[cfg(test)]
 mod tests;
@@ -38,7 +39,8 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
 const FIRST_RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a silent broker delays a discovery in which a known erasure is missing.
 const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Old metadata can also lack the only broker that knows a new erasure. This age exceeds that delay, and the error of a clock.
+/// Old metadata can also lack the only broker that knows a new erasure.
+/// This age exceeds that delay, and the error of a clock.
 const RECENT_MS: i64 = 2 * 60 * 60_000;
 
 /// The pauses between failed attempts.
@@ -81,7 +83,8 @@ impl Listing {
         let mut erasures = BTreeMap::<String, Vec<Arc<Erasure>>>::new();
         for listed in describe(&broker, Uuid::default()).await?.into_iter().filter(|it| admits(&it.request.topic_name))
         {
-            let (id, topic) = (listed.request.erasure_id, listed.request.topic_name.clone());
+            let id = listed.request.erasure_id;
+            let topic = listed.request.topic_name.clone();
             let erasure = match known.remove(&id) {
                 Some(erasure) => Some(erasure),
                 None => describe(&broker, id).await?.pop().filter(has_hashes).map(|it| Erasure::new(it.request).into()),
@@ -138,10 +141,11 @@ async fn describe(broker: &Connection, erasure_id: Uuid) -> std::result::Result<
     Ok(pages.finish())
 }
 
-/// Deletes the old files of the erasures whose grace has ended. Returns the time at which the grace of each applied erasure ends,
-/// or `None` if the topic has no table.
+/// Deletes the old files of the erasures whose grace has ended. Returns the time at which the grace of each applied
+/// erasure ends, or `None` if the topic has no table.
 pub async fn purge(shared: &Shared, topic: &Topic, grace_ms: i64, now_ms: i64) -> Result<Option<HashMap<String, i64>>> {
-    let (store, mut due) = (&shared.store, None::<HashMap<String, i64>>);
+    let store = &shared.store;
+    let mut due = None::<HashMap<String, i64>>;
     for kind in [Kind::Records, Kind::Errors] {
         let location = kind.location(store, &topic.name);
         let stored = store.all_files(&location).await?;
@@ -203,7 +207,8 @@ struct Failure {
 impl Finisher {
     /// Starts a thread that works after each listing. It needs its own thread because a rewrite blocks.
     pub fn spawn(cluster: Cluster, workers: Arc<Workers>, grace_ms: i64) -> std::io::Result<()> {
-        let (listings, runtime) = (workers.listings.subscribe(), tokio::runtime::Handle::current());
+        let listings = workers.listings.subscribe();
+        let runtime = tokio::runtime::Handle::current();
         let location = without_credentials(workers.shared.store.location());
         let finisher = Finisher {
             cluster,
@@ -224,7 +229,8 @@ impl Finisher {
         while listings.changed().await.is_ok() {
             let Listing { cluster_id, by_topic } = listings.borrow_and_update().clone();
             let listed = by_topic.values().flatten().map(|it| it.request.erasure_id).collect();
-            (self.finished, self.revealed) = (&self.finished & &listed, &self.revealed & &listed);
+            self.finished = &self.finished & &listed;
+            self.revealed = &self.revealed & &listed;
             for (name, mut open) in by_topic {
                 open.retain(|it| {
                     (is_awaited(it) && !self.has_confirmed(it)) || !self.finished.contains(&it.request.erasure_id)
@@ -270,14 +276,16 @@ impl Finisher {
     }
 
     async fn advance(&mut self, topic: &Topic, open: &[DescribedErasure], failure: Option<String>) -> Result<()> {
-        let (shared, now_ms) = (self.workers.shared.clone(), Utc::now().timestamp_millis());
+        let shared = self.workers.shared.clone();
+        let now_ms = Utc::now().timestamp_millis();
         // The volume can appear or vanish during the search for the table.
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let due = purge(&shared, topic, self.grace_ms, now_ms).await?;
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let status = self.workers.get(&topic.name).map(|worker| worker.status.borrow().clone());
         let failure = status.map_or(failure, |it| it.erasure_obstacle.or(it.problem.map(|problem| problem.text)));
-        let (mut needs_rewrite, mut reported) = (false, Ok(()));
+        let mut needs_rewrite = false;
+        let mut reported = Ok(());
         for erasure in open {
             let id = erasure.request.erasure_id;
             let obstacle = match due.as_ref().map(|due| due.get(&id.to_string())) {
@@ -302,7 +310,9 @@ impl Finisher {
 
     /// An empty obstacle confirms the erasure. An obstacle with the location also registers the table.
     async fn report(&mut self, erasure: &DescribedErasure, obstacle: String, names_location: bool) -> Result<()> {
-        let (id, state, confirms) = (erasure.request.erasure_id, table_state(erasure), obstacle.is_empty());
+        let id = erasure.request.erasure_id;
+        let state = table_state(erasure);
+        let confirms = obstacle.is_empty();
         let is_known = self.has_confirmed(erasure)
             || (!confirms
                 && (!names_location || self.revealed.contains(&id))

@@ -1,4 +1,5 @@
-//! The files of an Apache Iceberg table, format version 2 (pure). The specification is <https://iceberg.apache.org/spec/>.
+//! The files of an Apache Iceberg table, format version 2 (pure). The specification
+//! is <https://iceberg.apache.org/spec/>.
 
 mod avro;
 pub mod manifest;

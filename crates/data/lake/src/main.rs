@@ -55,9 +55,11 @@ fn main() -> ExitCode {
     let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
     let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
-    // Other users get no access to new files. The umask still decides about the group, through which other readers get access.
+    // Other users get no access to new files. The umask still decides about the group, through which other readers get
+    // access.
     umask(umask(Mode::RWXO) | Mode::RWXO);
-    // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion permit.
+    // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion
+    // permit.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     if arguments.flags.action.is_none() {
         priority::yield_to_broker(&arguments.flags.bootstrap_server);
@@ -81,7 +83,8 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     if let Some(Action::Drop(flags)) = &flags.action {
         return dropping::run(&location, flags).await;
     }
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
     let options = flags.client_options()?;
     let cluster = Cluster::of(&flags.bootstrap_server, options.clone()).await?;

@@ -6,10 +6,12 @@ use rustix::thread::{sched_getaffinity, sched_setaffinity};
 use tracing::info;
 
 const NICENESS: i32 = 5;
-/// Despite its niceness, a thread of the lake can keep its core until the next timer tick, often for 4 ms. So the lake avoids this core.
+/// Despite its niceness, a thread of the lake can keep its core until the next timer tick, often for 4 ms.
+/// So the lake avoids this core.
 const BROKER_CORE: usize = 0;
 
-/// Applies to this thread and to the threads that it starts later. The lake also works if the system refuses the changes.
+/// Applies to this thread and to the threads that it starts later.
+/// The lake also works if the system refuses the changes.
 pub fn yield_to_broker(bootstrap_servers: &str) {
     let _ = rustix::process::nice(NICENESS);
     if client::bootstrap_addresses(bootstrap_servers).flatten().any(|server| is_local(&server))

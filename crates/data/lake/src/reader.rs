@@ -1,6 +1,7 @@
 //! Reads the committed records of a topic.
 //!
-//! The client's consumer hides leader epochs and its position after transaction markers. The lake needs both, so it sends its own fetches.
+//! The client's consumer hides leader epochs and its position after transaction markers.
+//! The lake needs both, so it sends its own fetches.
 
 mod cursor;
 mod history;
@@ -102,7 +103,9 @@ impl Reader {
             self.refresh().await?;
         }
         let mut by_leader = BTreeMap::<i32, Vec<Partition>>::new();
-        self.partitions.iter().for_each(|partition| by_leader.entry(partition.leader).or_default().push(*partition));
+        for partition in &self.partitions {
+            by_leader.entry(partition.leader).or_default().push(*partition);
+        }
         let mut by_leader = Vec::from_iter(by_leader);
         // The partitions that waited longest come first, because a response and the cursor have limited room.
         by_leader.iter_mut().for_each(|(_, partitions)| partitions.sort_by_key(|it| cursor.turn(it.partition)));
@@ -201,7 +204,9 @@ impl Reader {
                 max_wait_ms: TIER_WAIT_MS,
                 ..self.request(&[], cursor)
             };
-            let (partition, fetch_offset, partition_max_bytes) = (found.partition, found.next, FETCH_BYTES.0 as i32);
+            let partition = found.partition;
+            let fetch_offset = found.next;
+            let partition_max_bytes = FETCH_BYTES.0 as i32;
             let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes, ..Default::default() };
             request.topics[0].partitions.push(wanted);
             let response = leader.call_up_to(&request, self.fetch_version()).await?;
@@ -251,7 +256,8 @@ impl Reader {
         asked: &[Partition],
         cursor: &mut Cursor,
     ) -> Result<()> {
-        let (partition, error) = (data.partition_index, ErrorCode::from(data.error_code));
+        let partition = data.partition_index;
+        let error = ErrorCode::from(data.error_code);
         let position = cursor.position(partition);
         let epoch_in = |all: &[Partition]| all.iter().find(|it| it.partition == partition).map(|it| it.leader_epoch);
         let has_newer_epoch = error == ErrorCode::UnknownLeaderEpoch && Some(position.epoch) > epoch_in(asked);
@@ -267,7 +273,8 @@ impl Reader {
         let range = start.get(&partition).zip(end.get(&partition));
         let (start, end) = range.ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
         if has_newer_epoch || position.offset >= *start {
-            // Either the broker is a former leader, or the cluster has lost records. Only the latter may move the position back.
+            // Either the broker is a former leader, or the cluster has lost records.
+            // Only the latter may move the position back.
             self.cluster.know_leader_epoch(&self.topic.name, partition, position.epoch);
             self.confirm_leaders().await?;
             if epoch_in(&self.partitions) != epoch_in(asked) {

@@ -69,7 +69,8 @@ impl Registrar {
     }
 }
 
-/// Fails if the cluster knows tables in a directory that shows no sign of them, unless it was probably deleted. It needs the permission Read on the topic.
+/// Fails if the cluster knows tables in a directory that shows no sign of them, unless it was probably deleted. It
+/// needs the permission Read on the topic.
 ///
 /// The first table creates the folder of all tables before its registration, and no drop deletes that folder.
 pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) -> Result<()> {
@@ -103,7 +104,8 @@ fn marker(store: &Store) -> String {
     format!("{}/earlier-tables-are-missing", store.location())
 }
 
-/// Returns a location as the cluster knows it: a URL loses its login and its query. Azure's `container@account` is no login.
+/// Returns a location as the cluster knows it: a URL loses its login and its query.
+/// Azure's `container@account` is no login.
 pub fn without_credentials(location: &str) -> String {
     let Some((scheme, rest)) = location.split_once("://") else { return location.to_owned() };
     let login = rest.split('/').next().and_then(|host| host.rsplit_once('@')).filter(|(login, _)| login.contains(':'));
@@ -112,7 +114,8 @@ pub fn without_credentials(location: &str) -> String {
 }
 
 fn registration(topic: &str, location: &str) -> ConfirmErasureRequest {
-    let (new_table, location) = (topic.to_owned(), location.to_owned());
+    let new_table = topic.to_owned();
+    let location = location.to_owned();
     ConfirmErasureRequest { node_id: ErasurePlace::TABLE, new_table, location, ..Default::default() }
 }
 

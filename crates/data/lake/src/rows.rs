@@ -107,9 +107,11 @@ pub fn convert(
     let mut schema = prepare(schema, columns, format, has_errors, rows);
     // Most batches change no profile, and need a single pass. A profile cannot grow for ever with the same rows.
     loop {
-        let (layout, mut changes) = (columns.layout(), Changes::default());
+        let layout = columns.layout();
+        let mut changes = Changes::default();
         let mut shredder = Shredder::new(&schema, &layout, format, columns.is_upsert);
-        let (earlier, has_omitted) = (Arc::clone(columns.profile.writers.resolution()), columns.profile.omits_fields);
+        let earlier = Arc::clone(columns.profile.writers.resolution());
+        let has_omitted = columns.profile.omits_fields;
         let consumed = shredder.add(rows, &mut columns.profile, &mut changes);
         if changes.0.is_empty() {
             let (group, effects, misfits) = shredder.finish(&schema);
@@ -129,7 +131,8 @@ pub fn convert(
     }
 }
 
-/// Returns the schema of the columns, with `_value` if the topic does not contain JSON, and `_key_bytes` if keys have schemas.
+/// Returns the schema of the columns, with `_value` if the topic does not contain JSON, and `_key_bytes` if keys have
+/// schemas.
 fn prepare(schema: &Schema, columns: &Columns, format: Format, has_errors: bool, rows: &[Row]) -> Schema {
     let mut schema = columns.schema(schema);
     let is_raw = || match format {
@@ -154,7 +157,8 @@ fn lacks_json(rows: &[Row]) -> bool {
         && values.all(|(row, value)| !row.has_schema(Part::Value) && Document::parse(value, &mut tokens).is_err())
 }
 
-/// For each top-level field whose profile has changed: the last record that widened it, or else the first that changed it.
+/// For each top-level field whose profile has changed: the last record that widened it, or else the first that changed
+/// it.
 #[derive(Default)]
 struct Changes(HashMap<String, RecordId>);
 

@@ -54,7 +54,10 @@ impl Settings {
             FORMAT => self.format = Format::Auto,
             COLUMNS => self.declarations = value.to_owned(),
             MODE => self.is_upsert = value == "upsert",
-            ENVELOPE => (self.keeps_envelopes, self.is_debezium) = (value == "none", value == "debezium"),
+            ENVELOPE => {
+                self.keeps_envelopes = value == "none";
+                self.is_debezium = value == "debezium";
+            }
             RETENTION => self.retention_ms = value.parse().ok().filter(|millis| *millis >= 0),
             _ => return Err(format!("`{key}` is not a setting of a table. The settings are {}", KEYS.join(", "))),
         }

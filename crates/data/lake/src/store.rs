@@ -1,4 +1,5 @@
-//! The directory or bucket of the lake. Files are addressed by the absolute paths or URLs that Iceberg's metadata contains.
+//! The directory or bucket of the lake. Files are addressed by the absolute paths or URLs that Iceberg's metadata
+//! contains.
 
 mod deleting;
 mod upload;
@@ -30,7 +31,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens a location, and creates it if it is a directory. Credentials come from the provider's environment variables.
+    /// Opens a location, and creates it if it is a directory.
+    /// Credentials come from the provider's environment variables.
     pub fn open(location: &str) -> Result<Store> {
         let location = location.strip_prefix("file://").unwrap_or(location);
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
@@ -48,7 +50,8 @@ impl Store {
         Ok(Store { objects, base: location.clone(), location, was_missing })
     }
 
-    /// Whether this process has created the directory, and its parent has other files now. An absent volume leaves an empty mount point instead.
+    /// Whether this process has created the directory, and its parent has other files now. An absent volume leaves an
+    /// empty mount point instead.
     pub fn is_recreated(&self) -> bool {
         let path = std::path::Path::new(self.location());
         let entries = path.parent().and_then(|parent| parent.read_dir().ok());
@@ -86,7 +89,8 @@ impl Store {
         }
     }
 
-    /// Returns a data file, or `None` if it is missing. In a directory, it blocks the thread and leaves the disk time for a broker.
+    /// Returns a data file, or `None` if it is missing.
+    /// In a directory, it blocks the thread and leaves the disk time for a broker.
     pub async fn get_throttled(&self, path: &str) -> Result<Option<Bytes>> {
         if self.is_bucket() {
             return match self.get(path).await {
@@ -128,7 +132,8 @@ impl Store {
         }
     }
 
-    /// Starts a file with a new name. In a directory, the upload blocks the thread and leaves the disk time for a broker.
+    /// Starts a file with a new name. In a directory, the upload blocks the thread and leaves the disk time for a
+    /// broker.
     pub fn upload(&self, path: &str) -> Result<Upload> {
         if self.is_bucket() {
             let writer = BufWriter::new(self.objects.clone(), self.key(path)?).with_max_concurrency(4);
@@ -158,7 +163,8 @@ impl Store {
         Ok(listed.common_prefixes.iter().filter_map(|prefix| prefix.filename().map(str::to_owned)).collect())
     }
 
-    /// Deletes the temporary files that a crash left in a directory. `object_store` names them `NAME#N`, and hides them.
+    /// Deletes the temporary files that a crash left in a directory.
+    /// `object_store` names them `NAME#N`, and hides them.
     pub fn delete_unfinished(&self, folder: &str, is_abandoned: impl Fn(&str) -> bool) {
         let entries = (!self.is_bucket()).then(|| std::fs::read_dir(folder).ok()).flatten();
         for entry in entries.into_iter().flatten().flatten() {
@@ -187,7 +193,9 @@ mod tests {
         std::fs::create_dir(&other).unwrap();
         let store = Store::open(lake.to_str().unwrap()).unwrap();
         assert!(store.is_recreated());
-        [other, lake].iter().for_each(|path| std::fs::remove_dir(path).unwrap());
+        for path in &[other, lake] {
+            std::fs::remove_dir(path).unwrap();
+        }
         assert!(!store.is_recreated());
     }
 
@@ -195,7 +203,8 @@ mod tests {
     async fn a_throttled_file_has_the_same_name_for_all_readers() {
         let (_folder, store) = directory();
         for size in [0, 1 << 20] {
-            let (path, content) = (format!("{}/t/data/{size}", store.location()), Bytes::from(vec![7; size]));
+            let path = format!("{}/t/data/{size}", store.location());
+            let content = Bytes::from(vec![7; size]);
             assert_eq!(store.get_throttled(&path).await.unwrap(), None);
             store.put_throttled(&path, content.clone()).await.unwrap();
             assert!(

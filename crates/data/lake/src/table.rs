@@ -80,7 +80,8 @@ impl Table {
         }
     }
 
-    /// Adds a snapshot if the current snapshot has an older schema, because some engines read with the schema of the snapshot.
+    /// Adds a snapshot if the current snapshot has an older schema, because some engines read with the schema of the
+    /// snapshot.
     pub fn apply_schema(&mut self, now_ms: i64) {
         if self.metadata.snapshot().is_some_and(|current| current.schema_id != self.metadata.schema().id) {
             self.append(Vec::new(), self.progress(), now_ms);
@@ -236,8 +237,8 @@ impl Table {
         self.names.next_version()
     }
 
-    /// Schedules the deletion of the stored files that earlier writers left unused. Call it after this writer's first commit, which
-    /// prevents all later commits of these writers.
+    /// Schedules the deletion of the stored files that earlier writers left unused. Call it after this writer's first
+    /// commit, which prevents all later commits of these writers.
     pub fn adopt_garbage(&mut self, stored: Vec<String>) {
         let current = self.metadata.snapshot();
         let manifests = self.manifests.iter().map(|manifest| &manifest.path);

@@ -64,9 +64,12 @@ impl Workers {
     pub async fn stop(&self) {
         self.shared.is_exiting.store(true, Ordering::Relaxed);
         let handles = self.all();
-        handles.iter().for_each(|handle| {
-            handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, false))
-        });
+        for handle in handles.iter() {
+            handle.control.send_modify(|control| {
+                control.is_stopping = true;
+                control.is_retired = false;
+            })
+        }
         for mut handle in handles {
             while handle.status.changed().await.is_ok() {}
         }
@@ -133,7 +136,8 @@ impl Supervisor {
 
     /// Never returns. `private` has the client id for the requests that only Yeoul knows.
     pub async fn run(mut self, mut private: Cluster) {
-        let (mut waiting, mut has_resumed) = (Vec::new(), false);
+        let mut waiting = Vec::new();
+        let mut has_resumed = false;
         loop {
             let mut problems = Vec::new();
             match self.find(&mut problems).await {
@@ -158,7 +162,9 @@ impl Supervisor {
                 }
                 Err(error) => problems.push(format!("cannot list the topics: {error}")),
             }
-            problems.iter().filter(|problem| !self.warned.contains(problem)).for_each(|problem| warn!("{problem}"));
+            for problem in problems.iter().filter(|problem| !self.warned.contains(problem)) {
+                warn!("{problem}");
+            }
             self.warned = problems;
             // Dropping a sender ends the wait of its request.
             waiting.clear();
@@ -240,13 +246,15 @@ impl Supervisor {
     }
 
     fn spawn(&mut self, topic: Topic, control: Control) -> std::io::Result<()> {
-        let (shared, cluster) = (self.workers.shared.clone(), self.for_workers.share_connections());
+        let shared = self.workers.shared.clone();
+        let cluster = self.for_workers.share_connections();
         let handle = worker::spawn(shared, cluster, self.registrar.share(), topic, control)?;
         self.workers.handles.lock().insert(handle.topic.name.clone(), handle);
         Ok(())
     }
 
-    /// Registers the tables of deleted and disabled topics, and finishes the widenings that a stop has interrupted there.
+    /// Registers the tables of deleted and disabled topics, and finishes the widenings that a stop has interrupted
+    /// there.
     async fn resume_tables(&mut self, cluster_id: &str) -> Result<(), LakeError> {
         let store = &self.workers.shared.store;
         for name in store.folders(&Kind::Records.folder(store)).await? {
@@ -273,19 +281,24 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Stops a worker. If it needs longer, a later discovery removes it. A successor continues its widening, so new records do not wait.
+    /// Stops a worker. If it needs longer, a later discovery removes it.
+    /// A successor continues its widening, so new records do not wait.
     async fn retire(&self, mut handle: Handle, has_successor: bool) {
         // A long widening must not delay each discovery.
         let is_widening = handle.control.borrow().is_retired && !has_successor;
         let wait_max = if is_widening { Duration::ZERO } else { Duration::from_secs(1) };
-        handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, !has_successor));
+        handle.control.send_modify(|control| {
+            control.is_stopping = true;
+            control.is_retired = !has_successor;
+        });
         if timeout(wait_max, async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
             self.workers.handles.lock().remove(&handle.topic.name);
         }
     }
 }
 
-/// Returns the topic of this cluster's table if a column is hidden, with settings that change no type and delete no row.
+/// Returns the topic of this cluster's table if a column is hidden, with settings that change no type and delete no
+/// row.
 fn unfinished(name: &str, cluster_id: &str, metadata: &Metadata) -> Option<(Topic, Settings)> {
     let properties = Some(&metadata.properties).filter(|all| all.contains_key(WIDENING))?;
     let cluster_id = properties.get(CLUSTER_ID).filter(|stored| *stored == cluster_id)?.clone();
@@ -309,7 +322,8 @@ pub fn is_topic_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && name.len() <= 249 && name.bytes().all(is_allowed)
 }
 
-/// Copies the tables' offsets to a group, so that the usual tools show their lag. The lake never reads these offsets. Never returns.
+/// Copies the tables' offsets to a group, so that the usual tools show their lag. The lake never reads these offsets.
+/// Never returns.
 pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers) {
     let mut reported = Vec::new();
     loop {

@@ -1,4 +1,5 @@
-//! The thread that fills the tables of one topic. It commits at an interval, when a query asks, and when a backfill has collected enough.
+//! The thread that fills the tables of one topic. It commits at an interval, when a query asks, and when a backfill has
+//! collected enough.
 
 mod auditing;
 mod merges;
@@ -37,7 +38,8 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 /// The pause before a table is opened again after an error of the store.
 const REOPEN_PAUSE: Duration = Duration::from_secs(5);
-/// A backfill commits at this interval. Each commit flushes five files, which delays the flushes of a broker on the same disk.
+/// A backfill commits at this interval. Each commit flushes five files, which delays the flushes of a broker on the
+/// same disk.
 const BACKFILL_SPACING: Duration = Duration::from_secs(5);
 
 /// The parts of the lake that all workers use.
@@ -178,7 +180,8 @@ pub fn spawn(
 ) -> std::io::Result<Handle> {
     let (control, requests) = watch::channel(control);
     let (published, status) = watch::channel(Status::default());
-    let (reader, runtime) = (Reader::new(cluster, topic.clone()), tokio::runtime::Handle::current());
+    let reader = Reader::new(cluster, topic.clone());
+    let runtime = tokio::runtime::Handle::current();
     let worker = Worker {
         shared,
         topic: topic.clone(),
@@ -272,7 +275,8 @@ impl Worker {
     }
 
     fn report(&self, error: &LakeError) {
-        let (text, last) = (error.to_string(), Instant::now());
+        let text = error.to_string();
+        let last = Instant::now();
         let first = self.status.borrow().problem.as_ref().map(|problem| problem.first);
         if first.is_none() {
             warn!("{text}");
@@ -292,7 +296,8 @@ impl Worker {
         control.wanted.is_some_and(|wanted| !self.status.borrow().covers(wanted))
     }
 
-    /// Whether a stop or a query waits for a commit. Queries do not wait for the commits in the middle of a long backfill.
+    /// Whether a stop or a query waits for a commit.
+    /// Queries do not wait for the commits in the middle of a long backfill.
     fn is_awaited(&self, is_complete: bool) -> bool {
         let control = self.control.borrow();
         control.is_stopping || (self.is_wanted(&control) && (is_complete || !self.status.borrow().is_backfilling))
@@ -424,7 +429,8 @@ impl Worker {
             self.commit(session, &control.settings, None).await?;
         }
         let is_due = Instant::now() >= session.due || self.is_wanted(control);
-        let (settings, before) = (&control.settings, session.cursor.progress.clone());
+        let settings = &control.settings;
+        let before = session.cursor.progress.clone();
         let read = match session.tables.load_keys().await {
             Ok(true) => self.read(session, settings, is_due).await,
             Ok(false) => return session.tables.keep_ownership().await,
@@ -489,7 +495,8 @@ impl Worker {
 
     /// Empties a full cursor, and estimates whether the remaining records take longer than a query waits.
     async fn backfill(&self, session: &mut Session, settings: &Settings) -> Result<()> {
-        let (began, count) = (session.collecting, session.stage(settings).await?);
+        let began = session.collecting;
+        let count = session.stage(settings).await?;
         if !session.can_defer_commit() {
             self.commit(session, settings, None).await?;
         }

@@ -1,7 +1,7 @@
 //! Reads a table from the store and commits to it.
 //!
-//! A commit creates the next metadata file, and fails if that file exists. A writer starts with an empty commit, so that the next commit
-//! of each earlier writer fails.
+//! A commit creates the next metadata file, and fails if that file exists. A writer starts with an empty commit, so
+//! that the next commit of each earlier writer fails.
 
 #[cfg(test)]
 mod tests;
@@ -85,7 +85,8 @@ async fn read_manifests(store: &Store, snapshot: Option<&Snapshot>) -> Result<Ve
     Ok(manifests)
 }
 
-/// Deletes the versions before the version of a mark, and the files up to that version that no snapshot uses. A writer can continue.
+/// Deletes the versions before the version of a mark, and the files up to that version that no snapshot uses.
+/// A writer can continue.
 pub async fn delete_history(
     store: &Store,
     newest: &Metadata,
@@ -218,7 +219,8 @@ impl Writer {
         result
     }
 
-    /// Writes the completed data files at a rate that suits a broker on the same disk. Otherwise, the commit writes them at full speed.
+    /// Writes the completed data files at a rate that suits a broker on the same disk.
+    /// Otherwise, the commit writes them at full speed.
     pub async fn write_throttled(&mut self) -> Result<()> {
         for (path, content) in std::mem::take(&mut self.unwritten) {
             self.store.put_throttled(&path, content).or_else(|error| self.explain(error)).await?;
@@ -226,7 +228,8 @@ impl Writer {
         Ok(())
     }
 
-    /// A write fails if a successor deletes the unfinished file. This writer must then stand by, instead of taking the table back.
+    /// A write fails if a successor deletes the unfinished file.
+    /// This writer must then stand by, instead of taking the table back.
     async fn explain<T>(&self, error: LakeError) -> Result<T> {
         let next = names::metadata_file(self.table.names.location(), self.versions.back().map_or(1, |last| last + 1));
         Err(if let Ok(true) = self.store.exists(&next).await { LakeError::Conflict } else { error })
@@ -234,7 +237,8 @@ impl Writer {
 
     /// Makes all changes since the last commit visible, atomically.
     pub async fn commit(&mut self, now_ms: i64) -> Result<()> {
-        let (store, unwritten) = (&self.store, std::mem::take(&mut self.unwritten));
+        let store = &self.store;
+        let unwritten = std::mem::take(&mut self.unwritten);
         let written = try_join_all(unwritten.iter().map(|(path, content)| store.put(path, content.clone())));
         written.or_else(|error| self.explain(error)).await?;
         let version = self.table.finish_commit(now_ms);
@@ -263,8 +267,8 @@ impl Writer {
     }
 }
 
-/// Writes the rows of several data files to a new file, and fills the hidden columns. It holds one input in memory at a time.
-/// `kept` is empty, or says for each row of each input whether it stays.
+/// Writes the rows of several data files to a new file, and fills the hidden columns. It holds one input in memory at a
+/// time. `kept` is empty, or says for each row of each input whether it stays.
 pub async fn merge(
     store: &Store,
     schema: &Schema,
@@ -274,7 +278,8 @@ pub async fn merge(
     path: String,
     is_cancelled: impl Fn() -> bool,
 ) -> Result<(DataFile, Misfits)> {
-    let (mut upload, mut misfits) = (store.upload(&path)?, Misfits::new());
+    let mut upload = store.upload(&path)?;
+    let mut misfits = Misfits::new();
     let written = async {
         let mut file = FileWriter::new(schema)?;
         for (index, input) in inputs.iter().enumerate() {

@@ -30,7 +30,8 @@ impl Catalog<'_> {
         self.endpoint("config", TIMEOUT)?.get().await?.success().map(drop)
     }
 
-    /// Returns the last commit of a topic's table, without causing a commit. `None` unless the lake fills the table from this cluster.
+    /// Returns the last commit of a topic's table, without causing a commit.
+    /// `None` unless the lake fills the table from this cluster.
     ///
     /// # Errors
     /// Those of [`Catalog::check`], or the response is not a table.

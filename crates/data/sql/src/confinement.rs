@@ -1,7 +1,8 @@
-//! Confines DuckDB in the kernel, so that even native code in it reaches no other file, no network and no other process.
+//! Confines DuckDB in the kernel, so that even native code in it reaches no other file, no network and no other
+//! process.
 //!
-//! The broker starts its own program under the name [`LAUNCHER`]. That process restricts itself, and then becomes DuckDB.
-//! The broker's process for schemas uses [`limit_process`] and [`isolate_thread`].
+//! The broker starts its own program under the name [`LAUNCHER`]. That process restricts itself, and then becomes
+//! DuckDB. The broker's process for schemas uses [`limit_process`] and [`isolate_thread`].
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -28,7 +29,8 @@ const UNCONFINED: &str = "YEOUL_SQL_UNCONFINED";
 
 /// An unconfined DuckDB starts a thread for each core before it reads its settings.
 const THREAD_BYTES: u64 = 16 << 20;
-/// The limit for data ignores read-only memory. This limit counts all mappings, including the program and unused reservations.
+/// The limit for data ignores read-only memory. This limit counts all mappings, including the program and unused
+/// reservations.
 const ADDRESS_BYTES_MAX: u64 = 4 * MEMORY_BYTES_MAX;
 /// This limit ends a query whose broker is frozen.
 const CPU_SECONDS_MAX: u64 = 60;
@@ -73,7 +75,8 @@ pub fn launch(arguments: &[OsString]) -> ExitCode {
 
 fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
     let [program, directory] = arguments else { return Err("the arguments must be a program and a directory".into()) };
-    let (mut program, directory) = (PathBuf::from(program), Path::new(directory));
+    let mut program = PathBuf::from(program);
+    let directory = Path::new(directory);
     // The signal follows the end of the parent's thread, which waits for this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     limit_resources()?;
@@ -88,7 +91,8 @@ fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
     Err(format!("cannot start {}: {error}", program.display()).into())
 }
 
-/// The broker can have inherited files and sockets without CLOEXEC. Landlock does not restrict files that are already open.
+/// The broker can have inherited files and sockets without CLOEXEC.
+/// Landlock does not restrict files that are already open.
 fn close_inherited_descriptors() -> io::Result<()> {
     let number = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok();
     let descriptors: Vec<RawFd> = fs::read_dir("/proc/self/fd")?.flatten().filter_map(number).collect();
@@ -107,7 +111,8 @@ fn limit_resources() -> io::Result<()> {
     limit(Resource::Fsize, RESULT_BYTES_MAX)
 }
 
-/// Limits a new child of the broker, and closes its inherited files. It becomes the first victim if the machine lacks memory.
+/// Limits a new child of the broker, and closes its inherited files.
+/// It becomes the first victim if the machine lacks memory.
 ///
 /// It fails without `/proc`.
 pub fn limit_process(data_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
@@ -133,7 +138,8 @@ fn limit(resource: Resource, wanted: u64) -> io::Result<()> {
 /// Restricts this thread and the program that replaces it. Returns the native program to start.
 fn confine(program: &Path, directory: &Path) -> Result<PathBuf, String> {
     let program = program::native(program).ok_or_else(|| {
-        let (path, install) = (program.display(), program::INSTALL);
+        let path = program.display();
+        let install = program::INSTALL;
         format!("{path} is not a native program, so the sandbox cannot run it. Replace it with `{install}`")
     })?;
     restrict_files(&program, directory).map_err(|error| {
@@ -164,7 +170,8 @@ fn restrict_files(program: &Path, directory: &Path) -> Result<(), Box<dyn Error>
     if status.ruleset == RulesetStatus::NotEnforced { Err("it is not available".into()) } else { Ok(()) }
 }
 
-/// Returns the shared libraries in `../lib`, where conda installs them. Other files there can be secret, as in `/var/lib`.
+/// Returns the shared libraries in `../lib`, where conda installs them.
+/// Other files there can be secret, as in `/var/lib`.
 fn own_libraries(program: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(program.with_file_name("../lib")).into_iter().flatten().flatten();
     let is_library = |name: &str| name.ends_with(".so") || name.contains(".so.");

@@ -32,7 +32,8 @@ pub struct Writer<'a> {
 impl<'a> Writer<'a> {
     /// Writes the members of an object. Returns the indexes of the values that belong in `_rest`, in ascending order.
     pub fn members(&mut self, layout: &'a Layout, object: usize) -> Vec<usize> {
-        let (mut values, mut rest) = (Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut rest = Vec::new();
         layout.assign(&self.document, object, |position, index| match position {
             Some(position) => values.push((position, index)),
             None => rest.push(index),
@@ -47,7 +48,8 @@ impl<'a> Writer<'a> {
         rest
     }
 
-    /// Writes a member or an element, with nulls for the parts that do not fit. Returns false if `_rest` must keep the original.
+    /// Writes a member or an element, with nulls for the parts that do not fit.
+    /// Returns false if `_rest` must keep the original.
     fn entry(&mut self, key: Option<&str>, step: &'a str, kind: &'a Type, index: usize) -> bool {
         self.out.extend((!self.out.ends_with(['{', '['])).then_some(','));
         if let Some(key) = key {

@@ -1,16 +1,18 @@
 //! Topics as tables in DuckDB's command-line program, for `yeoul sql` and the console.
 //!
-//! The caller reads records, and writes them to files as lines of JSON. DuckDB gets a view for each topic. `docs/decisions/sql.md`
-//! explains why.
+//! The caller reads records, and writes them to files as lines of JSON. DuckDB gets a view for each topic.
+//! `docs/decisions/sql.md` explains why.
 //!
 //! # A query
 //!
-//! 1. `query` (pure) finds the topics in the query. The caller fetches their committed records, in the steps of `window` (pure).
-//! 2. `rows` (pure) turns each record into a line of JSON, and adds it to the profile, which starts from the lake's `catalog`.
-//!    The lines go to temporary files without names. If DuckDB would misread them, `fields` (pure) converts them to the final types.
+//! 1. `query` (pure) finds the topics in the query.
+//!    The caller fetches their committed records, in the steps of `window` (pure).
+//! 2. `rows` (pure) turns each record into a line of JSON, and adds it to the profile, which starts from the lake's
+//!    `catalog`. The lines go to temporary files without names.
+//!    If DuckDB would misread them, `fields` (pure) converts them to the final types.
 //! 3. `yeoul sql` starts the user's DuckDB with the views.
-//! 4. The console takes the same steps with the viewer's permissions. There, `sandbox` locks DuckDB, and `confinement` confines its
-//!    process.
+//! 4. The console takes the same steps with the viewer's permissions.
+//!    There, `sandbox` locks DuckDB, and `confinement` confines its process.
 
 pub mod catalog;
 pub mod confinement;

@@ -26,7 +26,8 @@ const COMPARISONS: [&str; 13] = [
     "summarize",
 ];
 
-/// Returns sentences about renamed and mixed columns, if they are a likely reason for a failure or for an unexpected result.
+/// Returns sentences about renamed and mixed columns, if they are a likely reason for a failure or for an unexpected
+/// result.
 pub fn explain(layout: &Layout, query: &str, has_failed: bool) -> Vec<String> {
     let is_misled = !compared_as_text(layout, query).is_empty() || confuses_spellings(layout, query);
     layout.notices().into_iter().filter(|_| has_failed || is_misled).take(NOTICES_MAX).collect()
@@ -45,7 +46,8 @@ pub fn compared_as_text(layout: &Layout, query: &str) -> BTreeSet<String> {
 
 /// Whether a query uses a name with several spellings, of which DuckDB reads only the declared spelling.
 fn confuses_spellings(layout: &Layout, query: &str) -> bool {
-    let (tokens, all) = (tokens(query), layout.columns_at_any_depth());
+    let tokens = tokens(query);
+    let all = layout.columns_at_any_depth();
     let mut named = all.iter().filter(|it| {
         it.name != it.field && tokens.iter().any(|token| token.unquoted().eq_ignore_ascii_case(&it.field))
     });

@@ -18,7 +18,8 @@ pub fn find() -> Option<PathBuf> {
     directories.map(|directory| directory.join("duckdb")).find(|path| is_executable(path))
 }
 
-/// Returns the program itself if it is native, or else the native program behind the script of the PyPI package duckdb-cli.
+/// Returns the program itself if it is native, or else the native program behind the script of the PyPI package
+/// duckdb-cli.
 pub(crate) fn native(program: &Path) -> Option<PathBuf> {
     let program = fs::canonicalize(program).ok()?;
     let mut start = Vec::new();

@@ -175,7 +175,8 @@ impl Position {
         } else if token.is(&["(", "[", "{"]) {
             // The brackets after PIVOT contain expressions.
             self.expects_table = expected_table && !follows(&["pivot", "unpivot"]);
-            let (lists_tables, ignores_from) = (self.expects_table, follows(&FUNCTIONS_WITH_FROM));
+            let lists_tables = self.expects_table;
+            let ignores_from = follows(&FUNCTIONS_WITH_FROM);
             let inner = Level { lists_tables, ignores_from, defined: defined_table(before), tables: Vec::new() };
             self.outer.push(std::mem::replace(&mut self.level, inner));
         } else if token.is(&[")", "]", "}"]) {
@@ -191,7 +192,8 @@ impl Position {
 
     fn on_word(&mut self, token: &Token, is_first: bool, follows_distinct: bool) {
         if token.is(&["join"]) || (token.is(&["from"]) && !self.level.ignores_from && !follows_distinct) {
-            (self.level.lists_tables, self.expects_table) = (true, true);
+            self.level.lists_tables = true;
+            self.expects_table = true;
         } else if token.is(&AFTER_TABLES) {
             self.level.lists_tables = false;
         } else {
@@ -207,11 +209,13 @@ fn defined_table(before: &[Token]) -> Option<String> {
     words.next().map(|name| name.unquoted().to_owned())
 }
 
-/// Splits a text into its last statement, without the semicolon, and the text before it. Returns `None` if it has no statement.
+/// Splits a text into its last statement, without the semicolon, and the text before it.
+/// Returns `None` if it has no statement.
 pub fn split_last_statement(text: &str) -> Option<(&str, &str)> {
     let tokens = tokens(text);
     let last = tokens.split(|token| token.is(&[";"])).rfind(|statement| !statement.is_empty())?;
-    let (start, end) = (last.first()?.start, last.last()?.end());
+    let start = last.first()?.start;
+    let end = last.last()?.end();
     Some((&text[..start], &text[start..end]))
 }
 

@@ -1,7 +1,8 @@
 //! Turns records into lines of JSON, and collects the columns that these lines need (pure).
 //!
-//! A line has the record's own parts, a tab, and the unchanged fields of its value. The types are known only after the last record.
-//! If [`Rows::finish`] then finds that DuckDB would misread the lines, the caller passes them through [`Rows::convert`].
+//! A line has the record's own parts, a tab, and the unchanged fields of its value. The types are known only after the
+//! last record. If [`Rows::finish`] then finds that DuckDB would misread the lines, the caller passes them through
+//! [`Rows::convert`].
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -119,8 +120,11 @@ impl Rows {
     /// # Errors
     /// Reading or writing fails, or the lines are not from [`Rows::write`].
     pub fn convert(&mut self, lines: &mut impl BufRead, converted: &mut impl Write) -> io::Result<usize> {
-        let (mut line, mut out, mut tokens) = (String::new(), String::new(), Vec::new());
-        let (resolution, mut completed) = (Arc::clone(self.profile.writers.resolution()), Payload::default());
+        let mut line = String::new();
+        let mut out = String::new();
+        let mut tokens = Vec::new();
+        let resolution = Arc::clone(self.profile.writers.resolution());
+        let mut completed = Payload::default();
         let has_fills = !resolution.is_empty();
         while out.len() < 1 << 20 && lines.read_line(&mut line)? > 0 {
             let start = out.len();
@@ -208,7 +212,9 @@ impl Rows {
         }
         self.write_headers(record.headers, lines)?;
         if let Some(object) = object {
-            object.label.iter().try_for_each(|label| write_label(label, lines))?;
+            if let Some(label) = &object.label {
+                write_label(label, lines)?;
+            }
             write_fields(&object.json, lines);
         } else if let Some(value) = record.value {
             self.write_value(value, lines)?;
@@ -259,7 +265,8 @@ fn write_label(label: &Label, lines: &mut Vec<u8>) -> io::Result<()> {
 
 /// `parts` is a line up to its tab.
 fn read_label(parts: &str) -> Option<Label> {
-    let (object, mut tokens) = ([parts, "}"].concat(), Vec::new());
+    let object = [parts, "}"].concat();
+    let mut tokens = Vec::new();
     let parts = Document::parse(object.as_bytes(), &mut tokens).ok()?;
     let text = |name| parts.member(0, name).map(|at| parts.text(at).into_owned());
     Some(Label { id: text(SCHEMA_ID).or_else(|| text(SCHEMA_GUID))?, name: text(SCHEMA_NAME).unwrap_or_default() })
@@ -269,7 +276,9 @@ fn write_fields(object: &str, lines: &mut Vec<u8>) {
     let fields = object[1..object.len() - 1].trim_ascii();
     lines.extend_from_slice(if fields.is_empty() { b"" } else { b"\t," });
     // In valid JSON, a line break can occur only between tokens.
-    fields.split('\n').for_each(|part| lines.extend_from_slice(part.as_bytes()));
+    for part in fields.split('\n') {
+        lines.extend_from_slice(part.as_bytes());
+    }
 }
 
 fn write_bytes(name: &str, bytes: &[u8], lines: &mut Vec<u8>) -> io::Result<Content> {
@@ -304,8 +313,11 @@ mod tests {
                 value: Some(value),
                 headers: std::iter::empty(),
             };
-            let (mut rows, mut lines) = (Rows::default(), Vec::new());
-            (0..2).for_each(|_| rows.write(record.clone(), &mut lines).unwrap());
+            let mut rows = Rows::default();
+            let mut lines = Vec::new();
+            for _ in 0..2 {
+                rows.write(record.clone(), &mut lines).unwrap();
+            }
             if rows.finish() {
                 rows.convert(&mut &*std::mem::take(&mut lines), &mut lines).unwrap();
             }

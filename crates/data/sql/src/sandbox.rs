@@ -28,7 +28,8 @@ const PREVIEW_BYTES_MAX: u64 = 1 << 20;
 const MESSAGE_BYTES_MAX: u64 = 2000;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The permitted table functions. Others, such as `enable_logging` and `enable_profiling`, change settings even if those are locked.
+/// The permitted table functions. Others, such as `enable_logging` and `enable_profiling`, change settings even if
+/// those are locked.
 const TABLE_FUNCTIONS: &str = "'generate_series', 'json_each', 'json_tree', 'range', 'unnest'";
 /// The scalar functions that parse or bind SQL in a string, where the check of the table functions cannot see it.
 const SQL_FUNCTIONS: &str = "'json_deserialize_sql', 'json_serialize_plan', 'json_serialize_sql'";
@@ -135,11 +136,13 @@ impl Job<'_> {
 
     /// Returns the statements that lock DuckDB, and that fail if the query calls a forbidden function.
     ///
-    /// The query is in hexadecimal digits, so DuckDB's shell never sees its text. The function `query` accepts only a single SELECT.
-    /// `.safe_mode` disables the shell's commands and locks the settings. The check of `probe` fails if a version changes the syntax tree.
+    /// The query is in hexadecimal digits, so DuckDB's shell never sees its text. The function `query` accepts only a
+    /// single SELECT. `.safe_mode` disables the shell's commands and locks the settings. The check of `probe` fails if
+    /// a version changes the syntax tree.
     fn preamble(&self) -> String {
         let paths = self.inputs.iter().map(|path| literal(path)).chain([COLUMNS, RESULT].map(|name| self.path(name)));
-        let (paths, query) = (paths.collect::<Vec<_>>().join(", "), HEXLOWER.encode(self.query.as_bytes()));
+        let paths = paths.collect::<Vec<_>>().join(", ");
+        let query = HEXLOWER.encode(self.query.as_bytes());
         format!(
             "SET autoinstall_known_extensions = false; SET autoload_known_extensions = false;
             SET threads = 1; SET memory_limit = '{MEMORY_BYTES_MAX}B'; SET temp_directory = ''; SET TimeZone = 'UTC';
@@ -196,7 +199,9 @@ impl Job<'_> {
     /// Returns the first lines of a file of JSON, and whether it has more lines.
     fn lines<T: DeserializeOwned>(&self, name: &str, count_max: usize) -> io::Result<(Vec<T>, bool)> {
         let file = File::open(self.directory.join(name))?;
-        let (mut unread, mut lines, mut line) = (file.metadata()?.len(), Vec::new(), Vec::new());
+        let mut unread = file.metadata()?.len();
+        let mut lines = Vec::new();
+        let mut line = Vec::new();
         let mut file = BufReader::new(file.take(PREVIEW_BYTES_MAX));
         while lines.len() < count_max && file.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
             lines.push(serde_json::from_slice::<Line<T>>(&line)?.cells);

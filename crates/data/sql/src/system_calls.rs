@@ -1,6 +1,7 @@
 //! The system calls that a confined DuckDB may use. All others fail with ENOSYS.
 //!
-//! The list has no call that opens a socket, starts a thread or a process, reaches another process, or changes the attributes of a file.
+//! The list has no call that opens a socket, starts a thread or a process, reaches another process, or changes the
+//! attributes of a file.
 
 use std::collections::BTreeMap;
 

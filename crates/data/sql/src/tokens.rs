@@ -73,7 +73,8 @@ pub fn is_letter(letter: char) -> bool {
 
 /// Comments can be nested.
 fn comment_length(text: &[u8]) -> usize {
-    let (mut at, mut depth) = (2, 1);
+    let mut at = 2;
+    let mut depth = 1;
     while at < text.len() && depth > 0 {
         (at, depth) = match text[at..] {
             [b'/', b'*', ..] => (at + 2, depth + 1),

@@ -116,7 +116,8 @@ fn selection(rows: &Rows) -> Vec<String> {
 
 /// Only a cast decodes the `\xNN` of bytes. `read_json` does not.
 fn field(column: &Column) -> String {
-    let (name, kind) = (identifier(&column.name), sql_type(&column.kind, "BLOB"));
+    let name = identifier(&column.name);
+    let kind = sql_type(&column.kind, "BLOB");
     if kind.contains("BLOB") { format!("{name}::{kind} AS {name}") } else { name }
 }
 

@@ -1,15 +1,17 @@
 //! Finds the newest records of a topic that fit into a size (pure).
 //!
-//! Kafka has no lookup by size, so the command reads backwards from the end in steps, and measures each step. Steps count the offsets of all
-//! partitions together, and each partition contributes in proportion to its length.
+//! Kafka has no lookup by size, so the command reads backwards from the end in steps, and measures each step. Steps
+//! count the offsets of all partitions together, and each partition contributes in proportion to its length.
 
 use std::ops::Range;
 
 /// The first step measures the size of the records.
 const FIRST_STEP_OFFSETS: u64 = 200;
-/// A step that cannot reach the start is at most this multiple of the window, because a small window gives a rough density.
+/// A step that cannot reach the start is at most this multiple of the window, because a small window gives a rough
+/// density.
 const GROWTH_MAX: u64 = 100;
-/// A step that cannot reach the start aims at this part of the free space, because a step that exceeds the limit is wasted.
+/// A step that cannot reach the start aims at this part of the free space, because a step that exceeds the limit is
+/// wasted.
 const AIM: f64 = 0.95;
 /// The window is full if less than this part of the limit is free.
 const FULL: f64 = 0.01;
@@ -52,7 +54,8 @@ impl Window {
 
     /// Returns the number of offsets to read next, or `None` at the end.
     pub fn next_step(&self) -> Option<u64> {
-        let (left, free) = (self.total - self.offsets, self.bytes_free() as f64);
+        let left = self.total - self.offsets;
+        let free = self.bytes_free() as f64;
         let step = match (self.bytes_max, self.bytes_per_offset) {
             (None, _) => left,
             (_, None) => FIRST_STEP_OFFSETS,
@@ -96,7 +99,8 @@ mod tests {
     /// Reads partitions with these lengths. Returns the window and the number of steps.
     fn read(lengths: &[i64], bytes_max: u64, size: fn(i64) -> u64) -> (Window, usize) {
         let mut window = Window::new(lengths.iter().sum::<i64>().cast_unsigned(), Some(bytes_max));
-        let (mut starts, mut steps) = (lengths.to_vec(), 0);
+        let mut starts = lengths.to_vec();
+        let mut steps = 0;
         while let Some(step) = window.next_step() {
             let parts: Vec<Range<i64>> = lengths.iter().map(|end| window.part(&(0..*end), step)).collect();
             assert_eq!(parts.iter().map(|part| part.end).collect::<Vec<_>>(), starts, "no gap and no overlap");

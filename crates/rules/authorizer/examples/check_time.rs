@@ -1,4 +1,5 @@
-//! Measures the time of a permission check with 10,000 ACLs: `cargo run --release -p yeoul-authorizer --example check_time`.
+//! Measures the time of a permission check with 10,000 ACLs:
+//! `cargo run --release -p yeoul-authorizer --example check_time`.
 
 use std::hint::black_box;
 use std::net::Ipv4Addr;
@@ -22,7 +23,8 @@ fn main() {
     ];
     for (layout, pattern) in layouts {
         let acls = index(pattern);
-        let (allowed, denied) = (nanoseconds(&acls, "user", true), nanoseconds(&acls, "stranger", false));
+        let allowed = nanoseconds(&acls, "user", true);
+        let denied = nanoseconds(&acls, "stranger", false);
         println!("{layout:32} allowed: {allowed:4} ns   denied: {denied:4} ns");
     }
 }
@@ -38,8 +40,11 @@ fn prefix(number: usize) -> (String, PatternType) {
 fn index(pattern: Pattern) -> Index {
     let mut index = Index::default();
     for number in 0..ACLS {
-        let ((name, pattern), principal) = (pattern(number), format!("User:user-{number}"));
-        let (resource, operation, permission) = (ResourceType::Topic, Operation::Write, Permission::Allow);
+        let (name, pattern) = pattern(number);
+        let principal = format!("User:user-{number}");
+        let resource = ResourceType::Topic;
+        let operation = Operation::Write;
+        let permission = Permission::Allow;
         index.insert(&Acl {
             resource,
             name: &name,
@@ -53,7 +58,8 @@ fn index(pattern: Pattern) -> Index {
     index
 }
 
-/// Returns the mean time of a check. The checks visit all ACLs in a scattered order, so that the fastest cache cannot hold them.
+/// Returns the mean time of a check. The checks visit all ACLs in a scattered order, so that the fastest cache cannot
+/// hold them.
 fn nanoseconds(acls: &Index, user: &str, is_allowed: bool) -> u128 {
     let client = |number| (Principal::user(&format!("{user}-{number}")), topic(number));
     let clients: Vec<_> = (0..ACLS).map(|turn| client(turn * 7919 % ACLS)).collect();

@@ -76,7 +76,8 @@ codes! {
 }
 
 codes! {
-    /// How the name in an ACL selects resources. `Match` occurs only in filters: it selects all ACLs that apply to a name.
+    /// How the name in an ACL selects resources. `Match` occurs only in filters: it selects all ACLs that apply to a
+    /// name.
     PatternType {
         Match = 2 "MATCH",
         Literal = 3 "LITERAL",
@@ -140,7 +141,8 @@ impl Operation {
         1 << self.code()
     }
 
-    /// Returns the bits of the operations that an ACL with this operation covers. Only `Allow` implies other operations.
+    /// Returns the bits of the operations that an ACL with this operation covers.
+    /// Only `Allow` implies other operations.
     pub(crate) const fn covered_bits(self, permission: Permission) -> i32 {
         use Operation::*;
         match (self, permission) {

@@ -10,7 +10,8 @@ const SHARDS: usize = 32;
 pub(crate) type NameHashes = BuildHasherDefault<NameHasher>;
 type Shard<V> = HashMap<Arc<str>, V, NameHashes>;
 
-/// A change copies a single shard. A check looks up many prefixes that do not exist, and a trie would follow several pointers for each.
+/// A change copies a single shard. A check looks up many prefixes that do not exist, and a trie would follow several
+/// pointers for each.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ByName<V> {
     /// An empty shard is `None`, so that the order of changes does not affect equality.
@@ -43,8 +44,8 @@ fn shard_of(name: &str) -> usize {
     (NameHashes::new().hash_one(name) >> 32) as usize % SHARDS
 }
 
-/// A hash without a secret, and much faster than SipHash for short names. Only administrators choose the keys, so clients cannot cause
-/// collisions.
+/// A hash without a secret, and much faster than SipHash for short names. Only administrators choose the keys, so
+/// clients cannot cause collisions.
 #[derive(Clone, Default)]
 pub(crate) struct NameHasher(u64);
 
@@ -58,7 +59,9 @@ impl NameHasher {
 impl Hasher for NameHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
-        words.iter().for_each(|word| self.mix(u64::from_le_bytes(*word)));
+        for word in words.iter() {
+            self.mix(u64::from_le_bytes(*word));
+        }
         self.mix(rest.iter().fold(1, |word, byte| word << 8 | u64::from(*byte)));
     }
 

@@ -33,7 +33,8 @@ pub struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// Decides a check for the resource with this name. Checks of the cluster, and checks of any resource, ignore the name.
+    /// Decides a check for the resource with this name.
+    /// Checks of the cluster, and checks of any resource, ignore the name.
     pub fn check(&self, check: Check, name: &str) -> Verdict {
         let on_cluster = |operation| self.decide(ResourceType::Cluster, CLUSTER_NAME, operation);
         if check.or_on_cluster.is_some_and(|operation| on_cluster(operation) == Verdict::Allowed) {
@@ -61,7 +62,8 @@ impl Subject<'_> {
         self.allowed_bits(self.grants(self.acls.of(resource).of_name(name))) & resource.operation_bits()
     }
 
-    /// Whether an ACL allows the operation on a pattern that no denial covers completely (KIP-679). May read all patterns of the type.
+    /// Whether an ACL allows the operation on a pattern that no denial covers completely (KIP-679).
+    /// May read all patterns of the type.
     pub fn is_allowed_on_any(&self, resource: ResourceType, operation: Operation) -> bool {
         let patterns = self.acls.of(resource);
         let is_allowed = |grants| self.allowed_bits(grants) & operation.bit() != 0;

@@ -47,7 +47,8 @@ pub fn is_valid_range(text: &str) -> bool {
 
 fn range(text: &str) -> Option<(IpAddr, u8)> {
     let (first, bits) = text.split_once('/')?;
-    let (first, bits) = (address(first)?, decimal(bits)?);
+    let first = address(first)?;
+    let bits = decimal(bits)?;
     // Clients never have a mapped address, so such a range would silently match nothing.
     (bits <= width(first) && first == first.to_canonical()).then_some((first, bits))
 }

@@ -127,11 +127,13 @@ impl Grants {
     /// Combines the ACLs of some patterns for a client.
     pub(crate) fn of<'a>(patterns: impl Iterator<Item = &'a Principals>, principal: &str, address: IpAddr) -> Grants {
         let mut grants = Grants::default();
-        patterns.for_each(|Principals { entries }| {
+        for Principals { entries } in patterns {
             grants.has_acls = true;
             let of_client = [entries.get(principal), entries.get(WILDCARD_PRINCIPAL)].into_iter().flatten().flatten();
-            of_client.filter(|entry| entry.hosts.contains(address)).for_each(|entry| grants.add(entry));
-        });
+            for entry in of_client.filter(|entry| entry.hosts.contains(address)) {
+                grants.add(entry);
+            }
+        }
         grants
     }
 

@@ -1,7 +1,7 @@
 //! ACLs: their index, the permission checks of each API, and the decision (pure).
 //!
-//! The rules are those of Apache Kafka's `StandardAuthorizer` (KIP-801). The metadata image contains an [`Index`] of all [`Acl`]s. For
-//! each request, the broker builds a [`Subject`] and passes it the constants in [`checks`].
+//! The rules are those of Apache Kafka's `StandardAuthorizer` (KIP-801). The metadata image contains an [`Index`] of
+//! all [`Acl`]s. For each request, the broker builds a [`Subject`] and passes it the constants in [`checks`].
 
 #![warn(clippy::missing_errors_doc)]
 

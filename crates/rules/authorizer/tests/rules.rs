@@ -37,7 +37,9 @@ fn any_acl() -> impl Strategy<Value = Acl<'static>> {
 
 fn index_of<'a>(acls: impl IntoIterator<Item = &'a Acl<'a>>) -> Index {
     let mut index = Index::default();
-    acls.into_iter().for_each(|acl| index.insert(acl));
+    for acl in acls {
+        index.insert(acl);
+    }
     index
 }
 

@@ -20,7 +20,8 @@ use crate::{Context, Decision, RECORDS_MAX, Refusal};
 /// The limit for the ACLs in a response to DeleteAcls. Each of several filters lists the ACLs that it matches.
 const MATCHES_MAX: usize = 10 * RECORDS_MAX;
 
-/// Decides a request for new ACLs. Each ACL has its own result. An ACL that already exists is a success without a record.
+/// Decides a request for new ACLs. Each ACL has its own result.
+/// An ACL that already exists is a success without a record.
 pub fn create_acls(context: &mut Context<'_>, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
     let image = context.image;
     let outcomes: Vec<_> = request.creations.iter().map(|creation| validated(image, creation)).collect();
@@ -108,7 +109,9 @@ fn deletions(
     image: &Image,
     request: &DeleteAclsRequest,
 ) -> Result<(BTreeSet<Uuid>, Vec<DeleteAclsFilterResult>), Refusal> {
-    let (mut ids, mut results, mut matches) = (BTreeSet::new(), Vec::new(), 0);
+    let mut ids = BTreeSet::new();
+    let mut results = Vec::new();
+    let mut matches = 0;
     for filter in &request.filters {
         let result = matching(image, filter_of(filter)).map(|acls| {
             ids.extend(acls.iter().map(|acl| acl.id));

@@ -75,8 +75,8 @@ impl ActiveController {
         }
     }
 
-    /// Decides a registration. `kraft_version` is the level of the quorum protocol. The response has no error message, so the reply also
-    /// contains the refusal for the log.
+    /// Decides a registration. `kraft_version` is the level of the quorum protocol. The response has no error message,
+    /// so the reply also contains the refusal for the log.
     pub fn register_broker(
         &mut self,
         context: &Context<'_>,
@@ -84,7 +84,8 @@ impl ActiveController {
         kraft_version: i16,
         arrival: Arrival,
     ) -> Decision<(BrokerRegistrationResponse, Option<Refusal>)> {
-        let (image, known) = (context.image, context.image.cluster.broker(request.broker_id));
+        let image = context.image;
+        let known = context.image.cluster.broker(request.broker_id);
         let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.now_ms);
         let checked = check_registration(image, &self.cluster_id, request, is_alive)
             .and_then(|()| witness::check_voter(context, request, kraft_version));
@@ -185,9 +186,11 @@ impl ActiveController {
         self.moves.decide(context, request, now_ms)
     }
 
-    /// Notes that the peer closed or reset a connection. If it carried the heartbeats of a Yeoul broker, the session ends in 500 ms.
+    /// Notes that the peer closed or reset a connection.
+    /// If it carried the heartbeats of a Yeoul broker, the session ends in 500 ms.
     ///
-    /// A new heartbeat continues the session. If several brokers disconnect within a second, their sessions keep the full timeout.
+    /// A new heartbeat continues the session. If several brokers disconnect within a second, their sessions keep the
+    /// full timeout.
     pub fn connection_closed(&mut self, connection_id: u64, now_ms: i64) {
         self.sessions.connection_closed(connection_id, now_ms);
     }
@@ -199,7 +202,8 @@ impl ActiveController {
 
     /// Ends the session of a disconnected broker if a new process has its listeners and one of its log directories.
     ///
-    /// Two processes cannot hold them at once. Without this rule, brokers wait for their old sessions after a power failure.
+    /// Two processes cannot hold them at once. Without this rule, brokers wait for their old sessions after a power
+    /// failure.
     pub fn detect_restart(&mut self, image: &Image, request: &BrokerRegistrationRequest) {
         let Some(known) = image.cluster.broker(request.broker_id) else { return };
         let listeners = request.listeners.iter().map(|listener| (&listener.host, listener.port));
@@ -217,7 +221,8 @@ impl ActiveController {
         session_ms.min(self.preferred.due_ms).min(self.unclean.due_ms).max(0)
     }
 
-    /// Fences one broker whose session has ended, and replies with its id. Otherwise runs the periodic elections that are due.
+    /// Fences one broker whose session has ended, and replies with its id.
+    /// Otherwise runs the periodic elections that are due.
     pub fn tick(&mut self, context: &Context<'_>, now_ms: i64) -> Decision<Option<i32>> {
         let dead = self.sessions.first_to_end(context.image).filter(|broker| self.sessions.end_ms(broker) <= now_ms);
         let records = match dead {

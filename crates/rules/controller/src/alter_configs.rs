@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133), with the rules of Apache Kafka.
 //!
-//! A broker checks a request before it forwards it to the controller, and has its own error messages. Requests on a controller listener
-//! skip these checks.
+//! A broker checks a request before it forwards it to the controller, and has its own error messages. Requests on a
+//! controller listener skip these checks.
 
 mod broker;
 mod change;
@@ -59,7 +59,8 @@ pub fn precheck_alter_configs(
     precheck(image, config, &requested, listener)
 }
 
-/// A change of this node's TLS or SASL settings. Only the node itself knows its listeners, and can check the files that the settings name.
+/// A change of this node's TLS or SASL settings. Only the node itself knows its listeners, and can check the files that
+/// the settings name.
 #[derive(Debug)]
 pub struct SecurityChange {
     /// The position of the resource in the request.
@@ -105,7 +106,8 @@ pub fn is_sasl_setting(key: &str) -> bool {
     key.starts_with("sasl.") || of_listener.is_some_and(is_prefixed)
 }
 
-/// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings change.
+/// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings
+/// change.
 pub fn incremental_alter_configs(
     context: &mut Context<'_>,
     request: &IncrementalAlterConfigsRequest,
@@ -236,7 +238,8 @@ fn check_type(requested: &RequestedResource<'_>) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {number}.")))
 }
 
-/// A change of `min.insync.replicas` clears the eligible leader replicas, which were determined with the old value (KIP-966).
+/// A change of `min.insync.replicas` clears the eligible leader replicas, which were determined with the old value
+/// (KIP-966).
 fn cleared_elrs(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let of_min_insync_replicas = |record: &MetadataRecord| match record {
         MetadataRecord::Config(record) if record.name == MIN_INSYNC_REPLICAS.name => Some(cleared_elr(record)),
@@ -245,7 +248,8 @@ fn cleared_elrs(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     records.iter().filter_map(of_min_insync_replicas).collect()
 }
 
-/// A partition without a broker in sync commits nothing, so its ELR stays valid. In Apache Kafka, it loses the ELR and needs an unclean election.
+/// A partition without a broker in sync commits nothing, so its ELR stays valid. In Apache Kafka, it loses the ELR and
+/// needs an unclean election.
 fn restored_elrs(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let names = records.iter().filter_map(|record| match record {
         MetadataRecord::ClearElr(record) => Some(record.topic_name.as_str()),

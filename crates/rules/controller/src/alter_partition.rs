@@ -1,6 +1,7 @@
 //! AlterPartition: a leader changes its in-sync replicas (KIP-497, KIP-841, KIP-903) or ends its recovery (KIP-704).
 //!
-//! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`], and a leader can ask for an [`epoch_renewal`].
+//! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`], and a leader can ask for
+//! an [`epoch_renewal`].
 
 use metadata::{Image, LeaderRecovery, Partition};
 use protocol::messages::alter_partition_request::{
@@ -22,7 +23,8 @@ const RENEWAL: i8 = -2;
 /// A controller registers this feature if it accepts an [`epoch_renewal`]. Its level stays 0.
 pub(crate) const RENEWAL_FEATURE: &str = "yeoul.epoch.renewals";
 
-/// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is stale.
+/// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is
+/// stale.
 pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
     decide_each(context, request, |rules, old, proposal| decide(rules, request.broker_id, old, proposal))
 }
@@ -84,9 +86,11 @@ fn decide(
     Ok(Decision { records: vec![change.into()], reply })
 }
 
-/// Returns the proposal with which a broker leaves the ISR and gives up its leadership. `None` if it is not in the ISR, or the last broker there.
+/// Returns the proposal with which a broker leaves the ISR and gives up its leadership. `None` if it is not in the ISR,
+/// or the last broker there.
 ///
-/// The proposal omits its sender and has the state `RECOVERING`. No Apache Kafka broker sends this, and its controller rejects it.
+/// The proposal omits its sender and has the state `RECOVERING`.
+/// No Apache Kafka broker sends this, and its controller rejects it.
 pub fn withdrawal(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
     let others = partition.isr.iter().filter(|id| **id != broker_id);
     let is_last_broker = partition.brokers_in_sync().eq([broker_id]);
@@ -109,7 +113,8 @@ fn withdraw(
 ) -> Result<Decision<PartitionData>, ErrorCode> {
     let mut change =
         rules.change(proposal.partition_index, old, Cause::Offline(sender)).ok_or(ErrorCode::InvalidRequest)?;
-    // A record with a leader starts a leader epoch. No earlier fetch can then return the sender to the ISR, so it may empty its log.
+    // A record with a leader starts a leader epoch.
+    // No earlier fetch can then return the sender to the ISR, so it may empty its log.
     change.leader = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?.leader;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     let cluster = &rules.image.cluster;
@@ -133,7 +138,8 @@ pub fn can_renew_epochs(image: &Image) -> bool {
     controllers.peek().is_some() && controllers.all(|it| it.features.iter().any(|known| known.name == RENEWAL_FEATURE))
 }
 
-/// Returns the proposal with which a leader ends its epoch, and leads the same ISR in the next one. Apache Kafka rejects its empty ISR.
+/// Returns the proposal with which a leader ends its epoch, and leads the same ISR in the next one.
+/// Apache Kafka rejects its empty ISR.
 pub fn epoch_renewal(number: i32, partition: &Partition) -> Proposal {
     Proposal {
         partition_index: number,
@@ -149,7 +155,8 @@ fn renew_epoch(
     old: &Partition,
     proposal: &Proposal,
 ) -> Result<Decision<PartitionData>, ErrorCode> {
-    let (topic_id, partition_id) = (rules.topic.id, proposal.partition_index);
+    let topic_id = rules.topic.id;
+    let partition_id = proposal.partition_index;
     let change = PartitionChangeRecord { topic_id, partition_id, leader: old.leader, ..Default::default() };
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })

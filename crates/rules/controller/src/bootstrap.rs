@@ -7,10 +7,11 @@ use protocol::messages::{BeginTransactionRecord, EndTransactionRecord, MetadataR
 
 use crate::defaults::first_minimum;
 
-/// Returns the first records of a new cluster: the records from formatting, in one transaction if `metadata.version` allows it.
+/// Returns the first records of a new cluster: the records from formatting, in one transaction if `metadata.version`
+/// allows it.
 ///
-/// With eligible leader replicas, `min.insync.replicas` must be the same for all brokers. The value of the properties file therefore
-/// becomes a setting of the cluster (KIP-966).
+/// With eligible leader replicas, `min.insync.replicas` must be the same for all brokers. The value of the properties
+/// file therefore becomes a setting of the cluster (KIP-966).
 pub fn bootstrap(formatted: Vec<MetadataRecord>, config: &BrokerConfig) -> Vec<MetadataRecord> {
     if formatted.iter().any(precedes_transactions) {
         return formatted;

@@ -1,6 +1,7 @@
 //! Registration and fencing of brokers (KIP-500, KIP-631).
 //!
-//! The public functions serve a single node, which needs no sessions and has no followers that could take its partitions.
+//! The public functions serve a single node, which needs no sessions and has no followers that could take its
+//! partitions.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,9 @@ pub(crate) fn check_registration(
     }
     check_witness(image, request)?;
     check_directories(image, request)?;
-    request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))?;
+    for listener in request.listeners.iter() {
+        check_security_protocol(listener.security_protocol)?;
+    }
     check_features(image, request)
 }
 
@@ -135,8 +138,9 @@ fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), Ref
 
 /// The epochs with which a new process proves that it has all records that the registered incarnation has acknowledged.
 ///
-/// An incarnation that was never unfenced has acknowledged nothing, so the epochs before it count too. Its successor cannot know the
-/// newer epoch if the registration commits late, for example because the quorum needs that successor for its majority.
+/// An incarnation that was never unfenced has acknowledged nothing, so the epochs before it count too.
+/// Its successor cannot know the newer epoch if the registration commits late, for example because the quorum needs
+/// that successor for its majority.
 pub(crate) fn clean_epochs(broker: &RegisterBrokerRecord) -> std::ops::RangeInclusive<i64> {
     let oldest = broker.features.iter().find_map(|it| it.name.strip_prefix(metadata::CLEAN_SINCE)?.parse().ok());
     oldest.unwrap_or(broker.broker_epoch)..=broker.broker_epoch
@@ -190,7 +194,8 @@ pub fn unfence_broker(context: &Context<'_>, broker_id: i32, broker_epoch: i64) 
     if_registered(context.image, broker_id, broker_epoch, |broker| Decision::of(unfence(context, broker)))
 }
 
-/// Fences the broker of a single node. Its partitions keep their leader, because another leader requires a second broker.
+/// Fences the broker of a single node. Its partitions keep their leader, because another leader requires a second
+/// broker.
 pub fn fence_broker(image: &Image, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
     if_registered(image, broker_id, broker_epoch, |broker| Decision::of(fencing(broker, true)))
 }

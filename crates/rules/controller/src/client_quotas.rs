@@ -26,7 +26,8 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
 
-/// Decides a request that sets or removes quotas. Each entity has a single result. An entity with an error does not change.
+/// Decides a request that sets or removes quotas. Each entity has a single result.
+/// An entity with an error does not change.
 ///
 /// # Errors
 /// POLICY_VIOLATION if the request has too many changes for a batch. No entity changes then.
@@ -52,7 +53,8 @@ pub fn alter_client_quotas(
     Ok(Decision { records, reply: AlterClientQuotasResponse { entries, ..Default::default() } })
 }
 
-/// Returns the address that the name of an `ip` entity stands for. Only `localhost` is resolved, so that all nodes agree on the address.
+/// Returns the address that the name of an `ip` entity stands for.
+/// Only `localhost` is resolved, so that all nodes agree on the address.
 pub fn quota_address(name: &str) -> Option<IpAddr> {
     let literal = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
     let address = if name == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { literal.parse().ok() };
@@ -79,7 +81,9 @@ fn entity_text(entity: &QuotaEntity) -> String {
 fn records(image: &Image, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, Refusal> {
     check_entity(entity)?;
     let is_address = entity.iter().any(|(kind, _)| kind == IP);
-    ops.iter().filter(|op| !op.remove).try_for_each(|op| check_value(is_address, op))?;
+    for op in ops.iter().filter(|op| !op.remove) {
+        check_value(is_address, op)?;
+    }
     let is_change = |op: &&OpData| image.quotas.get(entity, &op.key) != (!op.remove).then_some(op.value);
     Ok(ops.iter().filter(is_change).map(|op| record(entity, op)).collect())
 }
@@ -141,8 +145,8 @@ fn result(entity: &QuotaEntity, refusal: Option<&Refusal>) -> altered::EntryData
 /// Returns the quotas of the entities that match all components. A strict filter excludes entities with further types.
 ///
 /// # Errors
-/// UNSUPPORTED_VERSION for an unknown entity type. INVALID_REQUEST for an empty or repeated type, an invalid match, or an IP address
-/// together with another type.
+/// UNSUPPORTED_VERSION for an unknown entity type. INVALID_REQUEST for an empty or repeated type, an invalid match, or
+/// an IP address together with another type.
 pub fn describe_client_quotas(
     image: &Image,
     request: &DescribeClientQuotasRequest,

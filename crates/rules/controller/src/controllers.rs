@@ -35,7 +35,8 @@ pub fn controller_registration(
     request: &ControllerRegistrationRequest,
 ) -> Decision<ControllerRegistrationResponse> {
     if let Err(Refusal { error, message }) = check(image, request) {
-        let (error_code, error_message) = (error.code(), Some(message));
+        let error_code = error.code();
+        let error_message = Some(message);
         return Decision::unchanged(ControllerRegistrationResponse { error_code, error_message, ..Default::default() });
     }
     let record = RegisterControllerRecord {

@@ -1,8 +1,8 @@
 //! The topics in which coordinators store their state.
 //!
-//! The partition for a group or transaction is the hash of its id modulo the partition count. With a different partition count, a
-//! coordinator looks for most groups in the wrong partition. Apache Kafka 4.4.0 allows the change, and loses the offsets of these groups at
-//! its next start.
+//! The partition for a group or transaction is the hash of its id modulo the partition count. With a different
+//! partition count, a coordinator looks for most groups in the wrong partition. Apache Kafka 4.4.0 allows the change,
+//! and loses the offsets of these groups at its next start.
 
 use protocol::ErrorCode;
 

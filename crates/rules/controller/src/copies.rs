@@ -1,7 +1,7 @@
 //! The topics into which Yeoul has copied records: skipped records and dead letters. Receipts of erasures name them.
 //!
-//! Each such topic has a [`ResourceType::COPY`], with a setting for the name of each source. It also gets the sources of its source, so
-//! a copy of a copy stays known after the deletion of the topic between them.
+//! Each such topic has a [`ResourceType::COPY`], with a setting for the name of each source. It also gets the sources
+//! of its source, so a copy of a copy stays known after the deletion of the topic between them.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::Decision;
 use crate::topic_name::validate_topic_name;
 use crate::update_features::obstacle_to_raising;
 
-/// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as `PREFIX*`.
-/// A refusal would stop a share group.
+/// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as
+/// `PREFIX*`. A refusal would stop a share group.
 const SOURCES_MAX: usize = 100;
 
 /// Decides a ConfirmErasure that [is a copy](ConfirmErasureRequest::is_copy). A repetition causes no record.
@@ -55,7 +55,8 @@ pub fn register_copy(
     Decision { records, reply: ConfirmErasureResponse::default() }
 }
 
-/// Returns the records that give a restored topic its sources. Without room, or with an impossible name, it is a copy of all topics.
+/// Returns the records that give a restored topic its sources.
+/// Without room, or with an impossible name, it is a copy of all topics.
 pub(crate) fn import(request: &RestoreTierRequest) -> Vec<MetadataRecord> {
     let settings = request.settings.iter().filter(|it| it.name == ConfigResource::RESTORED_COPY_SOURCE);
     let names = BTreeSet::from_iter(settings.map(|it| it.value.as_str()));

@@ -16,7 +16,8 @@ use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::duplicate_names;
 use crate::{Context, Decision, Refusal};
 
-/// Decides a request for more partitions. Each topic has its own result, but a request for too many partitions is rejected as a whole.
+/// Decides a request for more partitions. Each topic has its own result, but a request for too many partitions is
+/// rejected as a whole.
 ///
 /// Topics that the request contains twice are rejected. Their results come first, once for each name.
 pub fn create_partitions(
@@ -44,8 +45,8 @@ pub fn create_partitions(
     Decision { records, reply: CreatePartitionsResponse { results, ..Default::default() } }
 }
 
-/// Completes a decision for the topics whose keys must keep their order. Their settings precede the partitions in the same batch, so no
-/// coordinator sees a new partition without them.
+/// Completes a decision for the topics whose keys must keep their order. Their settings precede the partitions in the
+/// same batch, so no coordinator sees a new partition without them.
 pub fn store_growths(
     image: &Image,
     request: &CreatePartitionsRequest,
@@ -64,7 +65,8 @@ pub fn store_growths(
         let step = Step { from, to: requested.count, at_ms: now_ms, delay_ms: requested.key_order_delay_ms };
         settings.extend(Growth::of(image, topic).unwrap_or_default().settings_with(topic.id, step).map(
             |(name, value)| {
-                let (resource_type, resource_name) = (ResourceType::TOPIC.0, result.name.clone());
+                let resource_type = ResourceType::TOPIC.0;
+                let resource_name = result.name.clone();
                 MetadataRecord::from(ConfigRecord { resource_type, resource_name, name: name.to_owned(), value })
             },
         ));
@@ -122,7 +124,8 @@ fn add_partitions(
 
 /// Checks the requested partition count and returns the number of additional partitions.
 fn additional(topic: &Topic, requested: &CreatePartitionsTopic) -> Result<usize, Refusal> {
-    let (count, current) = (i64::from(requested.count), topic.partition_count() as i64);
+    let count = i64::from(requested.count);
+    let current = topic.partition_count() as i64;
     let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     if count == current {
         return invalid(format!("Topic already has {current} partition(s)."));

@@ -21,7 +21,8 @@ pub(crate) const PARTITIONS_MAX: usize = 10_000;
 
 /// Decides a request for new topics. Each topic has its own result.
 ///
-/// The results are in the order of the request. As in Kafka, duplicate names and the name of the metadata topic come last.
+/// The results are in the order of the request. As in Kafka, duplicate names and the name of the metadata topic come
+/// last.
 pub fn create_topics(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Decision<CreateTopicsResponse> {
     match decide(context, request) {
         Ok((records, topics)) => {
@@ -43,7 +44,8 @@ fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Cr
     let allowed = |topic: &&CreatableTopic| topic.name != METADATA_TOPIC && !duplicates.contains(&*topic.name);
     let topics: Vec<&CreatableTopic> = request.topics.iter().filter(allowed).collect();
     check_partition_count(&topics, context)?;
-    let (mut records, mut results) = (Vec::new(), Vec::with_capacity(request.topics.len()));
+    let mut records = Vec::new();
+    let mut results = Vec::with_capacity(request.topics.len());
     for topic in topics {
         match create_topic(context, topic, &mut records) {
             Ok(result) => results.push(result),
@@ -154,9 +156,11 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
         return not_default("numPartitions");
     }
     let invalid = |message: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, message);
-    let (mut partitions, mut replication_factor) = (BTreeMap::new(), None);
+    let mut partitions = BTreeMap::new();
+    let mut replication_factor = None;
     for assignment in &topic.assignments {
-        let (number, replicas) = (assignment.partition_index, &assignment.broker_ids);
+        let number = assignment.partition_index;
+        let replicas = &assignment.broker_ids;
         if partitions.contains_key(&number) {
             let message = format!("Found multiple manual partition assignments for partition {number}");
             return Err(invalid(message));
@@ -190,7 +194,8 @@ pub(crate) fn frees_schema_ids(image: &Image, topic: &str, name: &str, value: &s
 }
 
 pub(crate) fn config_record(topic: &str, name: String, value: String) -> MetadataRecord {
-    let (resource_type, resource_name) = (ResourceType::TOPIC.0, topic.to_owned());
+    let resource_type = ResourceType::TOPIC.0;
+    let resource_name = topic.to_owned();
     ConfigRecord { resource_type, resource_name, name, value: Some(value) }.into()
 }
 

@@ -1,5 +1,5 @@
-//! The defaults for replication follow the size of the cluster, unless the file of any node has a value. `docs/decisions/membership.md`
-//! has the reasons.
+//! The defaults for replication follow the size of the cluster, unless the file of any node has a value.
+//! `docs/decisions/membership.md` has the reasons.
 
 use config::keys::broker::*;
 use config::keys::{Key, OfBroker};
@@ -16,7 +16,8 @@ const MINIMUM: FileSetting = (MIN_INSYNC_REPLICAS, "yeoul.min.insync.replicas");
 
 const REPLICAS_MAX: usize = 3;
 
-/// Returns the features with which a node registers the replication settings of its file, each with its lowest and highest level.
+/// Returns the features with which a node registers the replication settings of its file, each with its lowest and
+/// highest level.
 pub fn setting_features(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, i16, i16)> {
     [FACTOR, MINIMUM].into_iter().filter_map(|(key, feature)| Some((feature, 0, in_file(config, key)?.max(0))))
 }
@@ -39,8 +40,9 @@ pub fn default_replication_factor(config: &BrokerConfig, cluster: &Cluster) -> i
     in_any_file(config, cluster, FACTOR).unwrap_or_else(|| replicas_for(cluster, 1))
 }
 
-/// Returns the replication factor of an internal topic without a setting. A waiting client creates such a topic at the first broker,
-/// so it waits for three brokers. Only a combined node that no other machine can join expects a broker for each controller.
+/// Returns the replication factor of an internal topic without a setting. A waiting client creates such a topic at the
+/// first broker, so it waits for three brokers. Only a combined node that no other machine can join expects a broker
+/// for each controller.
 pub fn internal_replication_factor(config: &BrokerConfig, cluster: &Cluster) -> i16 {
     let is_local =
         config.node.roles.controller && config.network.controller_listeners.iter().all(Listener::is_loopback);
@@ -69,11 +71,13 @@ pub(crate) fn end_default_minimum(image: &Image) -> Option<MetadataRecord> {
     image.configs.get(&marker, MIN_INSYNC_REPLICAS.name).is_some().then(|| minimum(marker, None))
 }
 
-/// Raises stored minimums of 1 after a registration. A witness has no task without that, so it also raises final minimums.
+/// Raises stored minimums of 1 after a registration.
+/// A witness has no task without that, so it also raises final minimums.
 ///
 /// The eligible leader replicas stay valid: with a minimum of 1, only a partition without an ISR has any.
 pub(crate) fn raised_minimums(context: &Context<'_>, has_new_witness: bool) -> Vec<MetadataRecord> {
-    let (image, file) = (context.image, &context.config.values().file);
+    let image = context.image;
+    let file = &context.config.values().file;
     // Apache Kafka does not register the value of its file.
     let knows_all_files = image.cluster.nodes_without(WITNESS_VERSION).next().is_none();
     let has_spare = has_new_witness || (knows_all_files && image.cluster.brokers().count() >= REPLICAS_MAX);
@@ -96,6 +100,7 @@ pub(crate) fn raised_minimums(context: &Context<'_>, has_new_witness: bool) -> V
 }
 
 fn minimum(resource: ConfigResource, count: Option<i16>) -> MetadataRecord {
-    let (name, value) = (MIN_INSYNC_REPLICAS.to_string(), count.map(|count| count.to_string()));
+    let name = MIN_INSYNC_REPLICAS.to_string();
+    let value = count.map(|count| count.to_string());
     ConfigRecord { resource_type: resource.resource_type.0, resource_name: resource.name, name, value }.into()
 }

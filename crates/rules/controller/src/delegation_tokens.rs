@@ -1,6 +1,7 @@
 //! Delegation tokens (KIP-48, KIP-373), with the rules of Apache Kafka.
 //!
-//! The metadata contains no secret. The shell derives the HMAC of a token from its id, and finds the id for the HMAC in a request.
+//! The metadata contains no secret. The shell derives the HMAC of a token from its id, and finds the id for the HMAC in
+//! a request.
 
 use config::BrokerConfig;
 use config::keys::broker::{DELEGATION_TOKEN_EXPIRY_TIME_MS, DELEGATION_TOKEN_MAX_LIFETIME_MS};
@@ -27,7 +28,8 @@ pub struct NewToken {
     pub requester: Principal,
     /// Further principals that may renew and expire the token.
     pub renewers: Vec<Principal>,
-    /// The lifetime including renewals. 0 or less stands for `delegation.token.max.lifetime.ms`, which is also the limit.
+    /// The lifetime including renewals. 0 or less stands for `delegation.token.max.lifetime.ms`, which is also the
+    /// limit.
     pub lifetime_max_ms: i64,
 }
 
@@ -45,7 +47,8 @@ pub struct TokenChange<'a> {
 /// Creates a token, and returns its record. `now_ms` is the time since 1970.
 ///
 /// # Errors
-/// UNSUPPORTED_VERSION if `metadata.version` has no tokens. POLICY_VIOLATION if the owner has 5,000 valid tokens, or the cluster 100,000.
+/// UNSUPPORTED_VERSION if `metadata.version` has no tokens.
+/// POLICY_VIOLATION if the owner has 5,000 valid tokens, or the cluster 100,000.
 pub fn create_token(
     context: &mut Context<'_>,
     token: &NewToken,
@@ -68,7 +71,8 @@ pub fn create_token(
     Ok(Decision { records, reply: record })
 }
 
-/// Returns the removals of expired tokens that a new token needs. Expired tokens count, because they stay until the next check.
+/// Returns the removals of expired tokens that a new token needs.
+/// Expired tokens count, because they stay until the next check.
 fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<MetadataRecord>, ErrorCode> {
     let security = &image.security;
     let is_owner_full = security.token_usage_of(owner.as_str()).count >= OWNED_TOKENS_MAX;
@@ -81,11 +85,12 @@ fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<Metada
     if removals.is_empty() { Err(ErrorCode::PolicyViolation) } else { Ok(removals) }
 }
 
-/// Extends a token by at most `delegation.token.expiry.time.ms`, and returns its new expiry. A period of 0 or less stands for that setting.
+/// Extends a token by at most `delegation.token.expiry.time.ms`, and returns its new expiry.
+/// A period of 0 or less stands for that setting.
 ///
 /// # Errors
-/// The first that applies of DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, and DELEGATION_TOKEN_OWNER_MISMATCH for a principal that
-/// may not renew it.
+/// The first that applies of DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, and DELEGATION_TOKEN_OWNER_MISMATCH
+/// for a principal that may not renew it.
 pub fn renew_token(context: &Context<'_>, change: TokenChange<'_>, now_ms: i64) -> Result<Decision<i64>, ErrorCode> {
     let token = find(context.image, change)?;
     check_unexpired(token, now_ms)?;

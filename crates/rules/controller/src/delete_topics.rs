@@ -20,8 +20,8 @@ enum TopicReference {
     Both(String, Uuid),
 }
 
-/// Decides a request to delete topics. Each topic has its own result, in the order of the request. A topic that the request contains twice
-/// is not deleted and has one result.
+/// Decides a request to delete topics. Each topic has its own result, in the order of the request. A topic that the
+/// request contains twice is not deleted and has one result.
 pub fn delete_topics(
     context: &mut Context<'_>,
     request: &DeleteTopicsRequest,
@@ -35,7 +35,8 @@ pub fn delete_topics(
     for topic in &references {
         *counts.entry(topic).or_default() += 1;
     }
-    let (mut records, mut responses) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut responses = Vec::new();
     for topic in &references {
         let Some(count) = counts.remove(topic) else { continue };
         match find(context, topic, count) {

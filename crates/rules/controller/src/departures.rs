@@ -1,7 +1,9 @@
-//! The records for a broker that leaves its partitions: it is fenced, shuts down, is replaced by a new incarnation, or is unregistered.
+//! The records for a broker that leaves its partitions: it is fenced, shuts down, is replaced by a new incarnation, or
+//! is unregistered.
 //!
-//! Each departure ends the leaderships of the broker, so that two processes never lead in the same leader epoch. A partition with one
-//! replica has no follower that could diverge. It keeps its leader and epoch while its broker is away.
+//! Each departure ends the leaderships of the broker, so that two processes never lead in the same leader epoch. A
+//! partition with one replica has no follower that could diverge.
+//! It keeps its leader and epoch while its broker is away.
 
 use metadata::{Image, Index};
 use protocol::ErrorCode;
@@ -51,7 +53,8 @@ pub(crate) fn end_incarnation(
     changes.collect()
 }
 
-/// Removes the registration of a broker. Its replicas stay assigned to it. Its next registration counts as an unclean shutdown.
+/// Removes the registration of a broker. Its replicas stay assigned to it.
+/// Its next registration counts as an unclean shutdown.
 pub fn unregister_broker(
     context: &Context<'_>,
     request: &UnregisterBrokerRequest,
@@ -65,7 +68,8 @@ pub fn unregister_broker(
     {
         Ok(broker) => broker,
         Err(refusal) => {
-            let (error_code, error_message) = (refusal.error.code(), Some(refusal.message));
+            let error_code = refusal.error.code();
+            let error_message = Some(refusal.message);
             return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
         }
     };

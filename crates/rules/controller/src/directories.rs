@@ -29,7 +29,8 @@ pub struct Assignment {
     pub directory: Uuid,
 }
 
-/// Decides AssignReplicasToDirs. Each partition has its own result. A replica in an offline directory leaves the in-sync replicas.
+/// Decides AssignReplicasToDirs. Each partition has its own result.
+/// A replica in an offline directory leaves the in-sync replicas.
 pub fn assign_replicas_to_dirs(
     context: &Context<'_>,
     request: &AssignReplicasToDirsRequest,
@@ -116,9 +117,9 @@ fn loss(image: &Image, partition: &Partition, broker_id: i32, directory: Uuid) -
         .then_some(Cause::UncleanShutdown(broker_id))
 }
 
-/// Sets the online log directories of a broker. Its replicas in other directories lose their leadership and leave the in-sync replicas. If
-/// a partition has no other in-sync replica, this one stays eligible, because it has all acknowledged records. Returns the number of
-/// changed partitions.
+/// Sets the online log directories of a broker. Its replicas in other directories lose their leadership and leave the
+/// in-sync replicas. If a partition has no other in-sync replica, this one stays eligible, because it has all
+/// acknowledged records. Returns the number of changed partitions.
 pub fn set_online_directories(
     context: &Context<'_>,
     broker_id: i32,

@@ -20,7 +20,8 @@ impl DiskHealth {
         DiskHealth { stall_max_ms: session_timeout_ms, probation: Probation::default(), hangs: false }
     }
 
-    /// Whether the broker must give up its partitions. The shell then probes the disks, because nothing else may write to them.
+    /// Whether the broker must give up its partitions.
+    /// The shell then probes the disks, because nothing else may write to them.
     pub fn hangs(&self) -> bool {
         self.hangs
     }

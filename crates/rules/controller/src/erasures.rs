@@ -1,4 +1,5 @@
-//! Erasures of single records: their acceptance, confirmations, completion and expiry. All times are milliseconds since 1970.
+//! Erasures of single records: their acceptance, confirmations, completion and expiry.
+//! All times are milliseconds since 1970.
 
 mod dropping;
 mod room;
@@ -23,7 +24,8 @@ use crate::{Context, Decision, Refusal, coordinator_topics};
 
 /// So long after the completion, a broker that returns from a backup still erases the records again.
 const RETENTION_MS: i64 = 30 * 24 * 3_600_000;
-/// The limit for the named locations of a table. Each is a setting of its [`ResourceType::TABLE`], with its principal as the value.
+/// The limit for the named locations of a table. Each is a setting of its [`ResourceType::TABLE`], with its principal
+/// as the value.
 const LOCATIONS_MAX: usize = 8;
 const LOCATION_BYTES_MAX: usize = 500;
 /// Stands for the locations beyond these limits. No lake confirms it. A refusal would let any reader stop the lake.
@@ -33,7 +35,8 @@ const TEXT_BYTES_MAX: usize = 1000;
 /// The limit for the texts that one confirmation writes. Each of its erasures gets a copy.
 const CONFIRMATION_BYTES_MAX: usize = 1 << 20;
 
-/// Decides EraseRecords of a principal. A repeated request succeeds without records. A request that only validates needs no entries.
+/// Decides EraseRecords of a principal. A repeated request succeeds without records.
+/// A request that only validates needs no entries.
 pub fn erase_records(
     context: &Context<'_>,
     request: &EraseRecordsRequest,
@@ -41,7 +44,8 @@ pub fn erase_records(
     now_ms: i64,
 ) -> Decision<EraseRecordsResponse> {
     accept(context, request, requester, now_ms).unwrap_or_else(|Refusal { error, message }| {
-        let (error_code, error_message) = (error.code(), Some(message));
+        let error_code = error.code();
+        let error_message = Some(message);
         Decision::unchanged(EraseRecordsResponse { error_code, error_message, ..Default::default() })
     })
 }
@@ -75,11 +79,14 @@ fn accept(
 fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
     check_form(request)?;
     let topic = find_topic(image, request)?;
-    request.entries.iter().try_for_each(|entry| check_entry(topic, entry))?;
+    for entry in request.entries.iter() {
+        check_entry(topic, entry)?;
+    }
     Ok(topic)
 }
 
-/// Returns for each partition the highest offset that a future record could match. The broker must check that it exists.
+/// Returns for each partition the highest offset that a future record could match.
+/// The broker must check that it exists.
 ///
 /// An entry of an earlier epoch cannot match a future record, and an entry of a key ends its epoch.
 ///
@@ -125,7 +132,8 @@ pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<M
     accept(context, &request, Requester::administrator(&old.principal), old.time_ms).map(|decision| decision.records)
 }
 
-/// Ends the current leader epoch of each key's partition. Otherwise an offset beyond the log's end would match later records of the key.
+/// Ends the current leader epoch of each key's partition.
+/// Otherwise an offset beyond the log's end would match later records of the key.
 ///
 /// Without a leading broker, the partition accepts no records before its next epoch.
 fn new_epochs(topic: &Topic, entries: &[ErasureEntry]) -> impl Iterator<Item = MetadataRecord> {
@@ -138,7 +146,8 @@ fn new_epochs(topic: &Topic, entries: &[ErasureEntry]) -> impl Iterator<Item = M
 }
 
 fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseRecordsResponse {
-    let (configs, resource) = (&context.image.configs, ConfigResource::topic(&request.topic_name));
+    let configs = &context.image.configs;
+    let resource = ConfigResource::topic(&request.topic_name);
     let overrides = configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     EraseRecordsResponse {
         raised_feature: context.image.features.level(ERASURE_VERSION) == 0,
@@ -165,7 +174,9 @@ fn missing_locations(image: &Image, topic: &str, place: &ErasurePlace) -> Vec<St
 
 /// Without a principal, the record removes the registration.
 fn location_record(topic: &str, location: &str, principal: Option<&str>) -> MetadataRecord {
-    let (resource_name, name, value) = (topic.to_owned(), location.to_owned(), principal.map(cut));
+    let resource_name = topic.to_owned();
+    let name = location.to_owned();
+    let value = principal.map(cut);
     ConfigRecord { resource_type: ResourceType::TABLE.0, resource_name, name, value }.into()
 }
 
@@ -187,13 +198,16 @@ fn new_location<'a>(
 }
 
 fn refused(Refusal { error, message }: Refusal) -> Decision<ConfirmErasureResponse> {
-    let (error_code, error_message) = (error.code(), Some(message));
+    let error_code = error.code();
+    let error_message = Some(message);
     Decision::unchanged(ConfirmErasureResponse { error_code, error_message, ..Default::default() })
 }
 
-/// Decides a ConfirmErasure with `new_table`. All pending and later erasures of topics with this name then wait for this location.
+/// Decides a ConfirmErasure with `new_table`. All pending and later erasures of topics with this name then wait for
+/// this location.
 ///
-/// Replies with `UNSUPPORTED_VERSION` while the cluster cannot erase, because Apache Kafka drops the record from its snapshots.
+/// Replies with `UNSUPPORTED_VERSION` while the cluster cannot erase, because Apache Kafka drops the record from its
+/// snapshots.
 pub fn register_table(
     image: &Image,
     config: &BrokerConfig,
@@ -216,7 +230,8 @@ pub fn register_table(
 
 /// Answers a ConfirmErasure with `new_table` and `skips_table`, which registers nothing.
 ///
-/// Replies with `DUPLICATE_RESOURCE` if any table has this location. A lake that finds no tables there then knows that its volume is missing.
+/// Replies with `DUPLICATE_RESOURCE` if any table has this location.
+/// A lake that finds no tables there then knows that its volume is missing.
 pub fn find_location(image: &Image, location: &str) -> ConfirmErasureResponse {
     let mut registered = image.configs.of_type(ResourceType::TABLE).flat_map(|table| image.configs.of(table));
     let error =
@@ -293,7 +308,8 @@ fn find_topic<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a
 }
 
 fn check_entry(topic: &Topic, entry: &ErasureEntry) -> Result<(), Refusal> {
-    let (name, ErasureEntry { partition, offset, leader_epoch, .. }) = (&topic.name, entry);
+    let name = &topic.name;
+    let ErasureEntry { partition, offset, leader_epoch, .. } = entry;
     let (error, message) = match topic.partition(*partition) {
         None => (ErrorCode::UnknownTopicOrPartition, format!("Topic {name} has no partition {partition}.")),
         Some(_) if !(0..i64::MAX).contains(offset) => {
@@ -370,7 +386,8 @@ fn tier_place(record: &ErasureRecord) -> ErasurePlace {
     ErasurePlace { node_id: ErasurePlace::TIER, state: ErasurePlace::PENDING, pending_partitions, ..Default::default() }
 }
 
-/// Returns the partitions whose leaders must still erase in the tier. If there is none, the caretaker of the store must confirm.
+/// Returns the partitions whose leaders must still erase in the tier.
+/// If there is none, the caretaker of the store must confirm.
 ///
 /// `None` if the erasure does not wait for the tier, or while a broker can still upload the records.
 pub fn partitions_to_rewrite<'a>(image: &Image, erasure: &'a Erasure) -> Option<&'a [i32]> {
@@ -380,14 +397,16 @@ pub fn partitions_to_rewrite<'a>(image: &Image, erasure: &'a Erasure) -> Option<
     (!can_upload).then_some(if is_tiered { &tier.pending_partitions } else { &[] })
 }
 
-/// Returns the tier's place after a report, if it changes. A folder stays clean, so the report of a former leader counts too.
+/// Returns the tier's place after a report, if it changes.
+/// A folder stays clean, so the report of a former leader counts too.
 fn tier_after(
     image: &Image,
     erasure: &Erasure,
     request: &ConfirmErasureRequest,
     reported: &ErasurePlace,
 ) -> Option<ErasurePlace> {
-    let (known, open) = (erasure.places.get(&ErasurePlace::TIER)?, partitions_to_rewrite(image, erasure)?);
+    let known = erasure.places.get(&ErasurePlace::TIER)?;
+    let open = partitions_to_rewrite(image, erasure)?;
     if request.tier_partitions.is_empty() && !reported.is_pending() {
         return open.is_empty().then(|| ErasurePlace { keeps_versions: request.keeps_versions, ..reported.clone() });
     }
@@ -408,7 +427,8 @@ fn change(record: &ErasureRecord, places: Vec<ErasurePlace>, completed_ms: Optio
     ErasureChangeRecord { erasure_id: record.erasure_id, places, completed_ms: completed_ms.unwrap_or(-1) }.into()
 }
 
-/// Decides ConfirmErasure. Repetitions and expired erasures cause no record. The receipt names the principal if it skips the table.
+/// Decides ConfirmErasure. Repetitions and expired erasures cause no record.
+/// The receipt names the principal if it skips the table.
 ///
 /// A skip with a `location` also removes that registration from the topic of the first erasure.
 pub fn confirm_erasure(
@@ -431,7 +451,8 @@ fn confirmation(
     let reported = reported_place(image, request, requester.principal, now_ms);
     let ids = BTreeSet::from_iter(&request.erasure_ids);
     let erasures = Vec::from_iter(ids.into_iter().filter_map(|id| image.erasures.get(*id)));
-    let (mut records, mut text_bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut text_bytes = 0;
     for erasure in &erasures {
         let place = match reported.node_id {
             ErasurePlace::TABLE => table_after(image, erasure, reported.clone(), &request.location),
@@ -474,7 +495,8 @@ fn reveals_table(reported: &ErasurePlace, location: &str) -> bool {
     reported.node_id == ErasurePlace::TABLE && reported.is_pending() && !location.is_empty()
 }
 
-/// Returns the table's place after the report of one location, if it changes. It is erased when all registered locations have confirmed.
+/// Returns the table's place after the report of one location, if it changes. It is erased when all registered
+/// locations have confirmed.
 fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, location: &str) -> Option<ErasurePlace> {
     let known = erasure.places.get(&ErasurePlace::TABLE);
     place.confirmed_locations = known.map(|it| it.confirmed_locations.clone()).unwrap_or_default();
@@ -547,7 +569,8 @@ fn is_news(erasure: &Erasure, reported: &ErasurePlace) -> bool {
         // A broker checks again at each start, because a restored disk has the records again.
         Some(_) if reported.is_pending() => reported.node_id != ErasurePlace::TABLE,
         Some(known) => known.state == ErasurePlace::NOT_CHECKED && reported.state == ErasurePlace::ERASED,
-        // A table can lack its registration, and a broker can join with an old disk. Their obstacles show that a copy may exist.
+        // A table can lack its registration, and a broker can join with an old disk.
+        // Their obstacles show that a copy may exist.
         None => reported.state != ErasurePlace::NOT_CHECKED,
     }
 }
@@ -632,7 +655,8 @@ pub fn describe_erasure(
 
 /// Any reader of the topic can register a location, so no command in the text contains one.
 fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace, shows_paths: bool) -> ErasurePlace {
-    let (topic, id) = (&record.topic_name, record.erasure_id);
+    let topic = &record.topic_name;
+    let id = record.erasure_id;
     let missing = missing_locations(image, topic, &place);
     let names =
         if shows_paths { cut(&missing.join("`, `")) } else { "(hidden without Describe on the cluster)".to_owned() };

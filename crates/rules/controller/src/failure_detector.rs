@@ -5,8 +5,8 @@
 //! 3. The peers probe the suspect. Their pings say whether they miss it.
 //! 4. The broker is silent if the controller and all its peers miss it.
 //!
-//! Brokers also probe a controller that does not respond, so its successor has the evidence at once. The rules count rounds and not time.
-//! A pause of this node therefore counts as one round, however long it lasts.
+//! Brokers also probe a controller that does not respond, so its successor has the evidence at once. The rules count
+//! rounds and not time. A pause of this node therefore counts as one round, however long it lasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,15 +30,18 @@ const PROBE_ROUNDS: u32 = 5;
 const SILENT_ROUNDS: u32 = 7;
 /// If the quorum has no new leader after these rounds, it returns to its own timeouts.
 const ELECTION_ROUNDS_MAX: u32 = 16;
-/// With more suspects, the controller's own network is the likely cause. The limit also keeps the number of probes linear.
+/// With more suspects, the controller's own network is the likely cause.
+/// The limit also keeps the number of probes linear.
 const SUSPECTS_MAX: usize = 3;
 
-/// Returns the feature for the registrations of this node, with its levels. `None` if the operator has chosen a session timeout.
+/// Returns the feature for the registrations of this node, with its levels.
+/// `None` if the operator has chosen a session timeout.
 pub fn ping_feature(config: &BrokerConfig) -> Option<(&'static str, i16, i16)> {
     (!config.values().is_set(BROKER_SESSION_TIMEOUT_MS)).then_some((FEATURE, 0, 1))
 }
 
-/// Whether the cluster has several brokers and a third node, and all its nodes have registered the [feature](ping_feature).
+/// Whether the cluster has several brokers and a third node, and all its nodes have registered the
+/// [feature](ping_feature).
 pub fn uses_pings(image: &Image) -> bool {
     let cluster = &image.cluster;
     // Neither of two machines can replace the other early, so neither must count as isolated early.
@@ -56,7 +59,8 @@ pub struct FailureDetector {
     node_id: i32,
     /// The last known leader of the quorum.
     controller: Option<i32>,
-    /// The rounds since the last message. The controller counts them for all unfenced brokers, and other nodes for the controller.
+    /// The rounds since the last message. The controller counts them for all unfenced brokers, and other nodes for the
+    /// controller.
     quiet_rounds: BTreeMap<i32, u32>,
     /// On the controller: the peers of each suspect.
     suspects: BTreeMap<i32, BTreeSet<i32>>,
@@ -84,7 +88,9 @@ impl FailureDetector {
     /// Counts a round.
     pub fn next_round(&mut self, image: &Image) {
         let counts = self.quiet_rounds.values_mut().chain(self.probes.values_mut());
-        counts.for_each(|rounds| *rounds = rounds.saturating_add(1));
+        for rounds in counts {
+            *rounds = rounds.saturating_add(1);
+        }
         self.review(image);
     }
 
@@ -115,7 +121,8 @@ impl FailureDetector {
         self.quiet_rounds.entry(node_id).and_modify(|rounds| *rounds = 0);
     }
 
-    /// Handles a ping with the brokers that its sender misses. Returns the brokers to probe, or `None` unless this node is the controller.
+    /// Handles a ping with the brokers that its sender misses.
+    /// Returns the brokers to probe, or `None` unless this node is the controller.
     pub fn received(&mut self, sender: i32, missed: &[i32]) -> Option<Vec<i32>> {
         self.controller.filter(|id| *id == self.node_id)?;
         self.heard(sender);
@@ -180,8 +187,8 @@ impl FailureDetector {
     }
 }
 
-/// The brokers that share an ISR with a suspect. If that is only the controller's node, one cut link would look like silence, so a third
-/// broker or the witness joins.
+/// The brokers that share an ISR with a suspect. If that is only the controller's node, one cut link would look like
+/// silence, so a third broker or the witness joins.
 fn peers(image: &Image, suspect: i32, controller: i32) -> BTreeSet<i32> {
     let partitions = image.topics.indexed(Index::Broker(suspect)).filter(|(.., it)| it.isr.contains(&suspect));
     let mut peers = BTreeSet::new();

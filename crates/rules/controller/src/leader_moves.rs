@@ -1,7 +1,8 @@
 //! MoveLeader: a replica asks for another leader. This is not part of Kafka's protocol.
 //!
-//! The request is an AlterPartition with the [`MoveReason`] in place of the leader recovery state. Its ISR has at most the successor. It needs no
-//! permission and no connection of its own. A controller of Apache Kafka answers INVALID_REQUEST, because the ISR lacks the leader.
+//! The request is an AlterPartition with the [`MoveReason`] in place of the leader recovery state. Its ISR has at most
+//! the successor. It needs no permission and no connection of its own. A controller of Apache Kafka answers
+//! INVALID_REQUEST, because the ISR lacks the leader.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +45,9 @@ pub fn moves_leaders(request: &AlterPartitionRequest) -> bool {
     proposals.next().is_some_and(|first| MoveReason::from_code(first.leader_recovery_state).is_some())
 }
 
-/// The uptimes at which partitions have left an unreachable or unfit leader, by topic id, partition number and whether the
-/// leader has named its successor. Such a move has its own limit, because the repair of a damaged leader waits for it.
+/// The uptimes at which partitions have left an unreachable or unfit leader, by topic id, partition number and whether
+/// the leader has named its successor. Such a move has its own limit, because the repair of a damaged leader waits for
+/// it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecentMoves(BTreeMap<(Uuid, i32, bool), i64>);
 

@@ -1,11 +1,12 @@
 //! The rules of the active controller, as pure functions.
 //!
-//! A decision reads the [`Image`] and a request. It returns the records to append, and the response to send once they are committed. Settings
-//! and randomness come from the [`Context`].
+//! A decision reads the [`Image`] and a request. It returns the records to append, and the response to send once they
+//! are committed. Settings and randomness come from the [`Context`].
 //!
 //! # The shell of the active controller
-//! The shell has the metadata log, the clock and the connections. It creates an [`ActiveController`] when this node leads the quorum and
-//! has applied all earlier records. It drops the controller when the leadership ends, and then answers NOT_CONTROLLER.
+//! The shell has the metadata log, the clock and the connections. It creates an [`ActiveController`] when this node
+//! leads the quorum and has applied all earlier records.
+//! It drops the controller when the leadership ends, and then answers NOT_CONTROLLER.
 //!
 //! | input | when the shell calls it |
 //! |---|---|
@@ -21,31 +22,37 @@
 //!
 //! The shell must guarantee:
 //! - It makes one decision at a time, on an image with the records of all earlier decisions.
-//! - The records of a decision are one batch or one transaction. If the log rejects them, the shell answers with an error and pauses
-//!   before the next tick.
+//! - The records of a decision are one batch or one transaction. If the log rejects them, the shell answers with an
+//!   error and pauses before the next tick.
 //! - It sends a reply only after all earlier records are committed, even if the decision has no records.
 //! - It passes all received heartbeats before a tick. Otherwise a slow controller fences live brokers.
 //! - It reports a closed connection after the last heartbeat on that connection.
 //!
-//! A change of a broker's state and a periodic election read all partitions once. Other heartbeats and ticks read no partition.
+//! A change of a broker's state and a periodic election read all partitions once.
+//! Other heartbeats and ticks read no partition.
 //!
 //! # The shell of a broker
-//! The shell calls [`Lifecycle::next_request`] at [`Lifecycle::next_request_ms`], and acts on the [`BrokerState`] after each input.
-//! - It watches the idle heartbeat connection, and calls [`Lifecycle::disconnected`] at once. The controller waits only 500 ms.
+//! The shell calls [`Lifecycle::next_request`] at [`Lifecycle::next_request_ms`], and acts on the [`BrokerState`] after
+//! each input.
+//! - It watches the idle heartbeat connection, and calls [`Lifecycle::disconnected`] at once.
+//!   The controller waits only 500 ms.
 //! - It stores [`Lifecycle::broker_epoch`] in all log directories before it calls [`Lifecycle::recovered`].
-//! - The next process sends that epoch as `previous_broker_epoch` only if no log directory can have lost an acknowledged record.
-//!   After a crash, this requires complete journals and no topic that acknowledges from memory. Otherwise it sends -1.
-//! - It tells clients that a partition has no leader if the leader is fenced. A partition with one replica keeps its fenced leader.
+//! - The next process sends that epoch as `previous_broker_epoch` only if no log directory can have lost an
+//!   acknowledged record. After a crash, this requires complete journals and no topic that acknowledges from memory.
+//!   Otherwise it sends -1.
+//! - It tells clients that a partition has no leader if the leader is fenced.
+//!   A partition with one replica keeps its fenced leader.
 //! - A leader in the state `Recovering` ends its recovery with AlterPartition.
 //!
 //! # A single node
-//! A single node has no sessions and no followers. It calls the steps of a registration directly, so that they share one flush:
-//! [`controller_registration`], [`fence_broker`], [`register_broker`], [`set_online_directories`], [`cordon_directories`], [`unfence_broker`].
-//! A cluster must not call them, because they do not end the leader epochs of the previous process.
+//! A single node has no sessions and no followers. It calls the steps of a registration directly, so that they share
+//! one flush: [`controller_registration`], [`fence_broker`], [`register_broker`], [`set_online_directories`],
+//! [`cordon_directories`], [`unfence_broker`]. A cluster must not call them, because they do not end the leader epochs
+//! of the previous process.
 //!
 //! # Tests
-//! `tests/all/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences. `tests/all/brokers` has scenarios
-//! and random schedules with the invariants of KIP-966.
+//! `tests/all/apache_kafka` replays a recording of Apache Kafka's controller, and lists the intended differences.
+//! `tests/all/brokers` has scenarios and random schedules with the invariants of KIP-966.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -10,7 +10,8 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid};
 
-/// The pause after a failed request, and between heartbeats that wait for a change. Several attempts fit into the controller's 500 ms.
+/// The pause after a failed request, and between heartbeats that wait for a change.
+/// Several attempts fit into the controller's 500 ms.
 const RETRY_MS: i64 = 100;
 
 /// The state of a broker process, as in Kafka's metric `BrokerState`.
@@ -100,11 +101,12 @@ impl Lifecycle {
         (!self.is_in_flight && !has_ended).then_some(if self.has_news { 0 } else { self.due_ms })
     }
 
-    /// Returns the request that is due. `metadata_offset` is the offset of the last record in the broker's image, inclusive.
-    /// The records of an open metadata transaction do not count.
+    /// Returns the request that is due. `metadata_offset` is the offset of the last record in the broker's image,
+    /// inclusive. The records of an open metadata transaction do not count.
     pub fn next_request(&mut self, metadata_offset: i64, now_ms: i64) -> Option<LifecycleRequest> {
         self.next_request_ms().filter(|due_ms| *due_ms <= now_ms)?;
-        (self.is_in_flight, self.has_news) = (true, false);
+        self.is_in_flight = true;
+        self.has_news = false;
         // A heartbeat follows each repeated registration, so that the session survives if the controller rejects them.
         let repeats = self.lacks_directories && self.follows_heartbeat && self.state == BrokerState::Running;
         let broker_epoch = self.broker_epoch.filter(|_| !repeats);
@@ -123,7 +125,8 @@ impl Lifecycle {
         }))
     }
 
-    /// Handles the response to a registration. The broker repeats a rejected registration for `initial.broker.registration.timeout.ms`.
+    /// Handles the response to a registration. The broker repeats a rejected registration for
+    /// `initial.broker.registration.timeout.ms`.
     pub fn registration_answered(&mut self, response: &BrokerRegistrationResponse, now_ms: i64) {
         match ErrorCode::from(response.error_code) {
             ErrorCode::None => {
@@ -134,7 +137,8 @@ impl Lifecycle {
         }
     }
 
-    /// Handles the response to a heartbeat. Like Apache Kafka, the broker retries after each error, because the controller may be stale.
+    /// Handles the response to a heartbeat. Like Apache Kafka, the broker retries after each error, because the
+    /// controller may be stale.
     pub fn heartbeat_answered(&mut self, response: &BrokerHeartbeatResponse, now_ms: i64) {
         if response.error_code != ErrorCode::None.code() {
             return self.retry(ErrorCode::from(response.error_code), now_ms);
@@ -158,18 +162,20 @@ impl Lifecycle {
 
     /// The logs are open, so the controller may unfence the broker.
     pub fn recovered(&mut self) {
-        (self.is_recovered, self.has_news) = (true, true);
+        self.is_recovered = true;
+        self.has_news = true;
     }
 
-    /// The image shows that another broker started its controlled shutdown, or that this broker was registered or fenced.
+    /// The image shows that another broker started its controlled shutdown, or that this broker was registered or
+    /// fenced.
     ///
     /// In these cases the controller waits for a heartbeat of this broker.
     pub fn brokers_changed(&mut self) {
         self.has_news = true;
     }
 
-    /// Reads this broker's registration. Below `metadata.version` 3.7-IV2, the controller stores no log directories in it. After an
-    /// upgrade, the broker therefore registers again, and keeps its epoch (KIP-858).
+    /// Reads this broker's registration. Below `metadata.version` 3.7-IV2, the controller stores no log directories in
+    /// it. After an upgrade, the broker therefore registers again, and keeps its epoch (KIP-858).
     pub fn read_registration(&mut self, image: &Image) {
         let known = image.cluster.broker(self.registration.broker_id);
         self.lacks_directories = image.features.metadata_version().has_directories()
@@ -208,12 +214,15 @@ impl Lifecycle {
     }
 
     fn succeed(&mut self, due_ms: i64) {
-        (self.is_in_flight, self.has_failed_request, self.due_ms) = (false, false, due_ms);
+        self.is_in_flight = false;
+        self.has_failed_request = false;
+        self.due_ms = due_ms;
     }
 
     fn retry(&mut self, error: ErrorCode, now_ms: i64) {
         self.due_ms = if self.has_failed_request { now_ms + RETRY_MS } else { now_ms };
-        (self.is_in_flight, self.has_failed_request) = (false, true);
+        self.is_in_flight = false;
+        self.has_failed_request = true;
         if self.state == BrokerState::Starting && self.broker_epoch.is_none() && now_ms >= self.register_by_ms {
             self.state = BrokerState::Failed(error);
         }

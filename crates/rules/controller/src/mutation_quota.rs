@@ -1,7 +1,7 @@
 //! Applies `controller_mutation_rate` (KIP-599) to a decision about topics.
 //!
-//! Each function calls `admit` with the number of partitions of each valid topic, in the order of the response. If `admit` returns false,
-//! the topic fails with THROTTLING_QUOTA_EXCEEDED, and its records are removed.
+//! Each function calls `admit` with the number of partitions of each valid topic, in the order of the response. If
+//! `admit` returns false, the topic fails with THROTTLING_QUOTA_EXCEEDED, and its records are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,8 @@ pub fn limit_created_partitions(
         let Some((topic, count)) = image.topics.by_name(&result.name).zip(counts.get(&*result.name)) else { continue };
         if !admit(usize::try_from(*count).unwrap_or(0).saturating_sub(topic.partition_count())) {
             rejected.insert(topic.id);
-            (result.error_code, result.error_message) = (EXCEEDED.code(), Some(MESSAGE.to_owned()));
+            result.error_code = EXCEEDED.code();
+            result.error_message = Some(MESSAGE.to_owned());
         }
     }
     remove_records(&mut decision.records, &rejected);
@@ -64,7 +65,8 @@ pub fn limit_deleted_topics(
     for result in decision.reply.responses.iter_mut().filter(|result| result.error_code == 0) {
         if image.topics.by_id(result.topic_id).is_some_and(|topic| !admit(topic.partition_count())) {
             rejected.insert(result.topic_id);
-            (result.error_code, result.error_message) = (EXCEEDED.code(), Some(MESSAGE.to_owned()));
+            result.error_code = EXCEEDED.code();
+            result.error_message = Some(MESSAGE.to_owned());
         }
     }
     remove_records(&mut decision.records, &rejected);

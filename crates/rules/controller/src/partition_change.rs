@@ -1,7 +1,9 @@
-//! Computes every change of a partition: its leader, in-sync replicas (ISR) and eligible leader replicas (ELR, KIP-966).
+//! Computes every change of a partition: its leader, in-sync replicas (ISR) and eligible leader replicas (ELR,
+//! KIP-966).
 //!
-//! The high watermark rises only while the ISR has `min.insync.replicas` members. A replica that leaves a smaller ISR therefore has all
-//! committed records. It stays eligible until the ISR is large enough again, or until its broker reports an unclean shutdown.
+//! The high watermark rises only while the ISR has `min.insync.replicas` members. A replica that leaves a smaller ISR
+//! therefore has all committed records. It stays eligible until the ISR is large enough again, or until its broker
+//! reports an unclean shutdown.
 //!
 //! A witness can replace the second broker in the ISR. `docs/decisions/witness.md` numbers its rules.
 
@@ -70,7 +72,8 @@ pub(crate) struct TopicRules<'a> {
 
 impl<'a> TopicRules<'a> {
     pub(crate) fn new(context: &Context<'a>, topic: &'a Topic) -> TopicRules<'a> {
-        let (image, config) = (context.image, context.config);
+        let image = context.image;
+        let config = context.config;
         TopicRules {
             image,
             config,
@@ -100,8 +103,8 @@ impl<'a> TopicRules<'a> {
         (new != *old).then(|| self.record(number, old, new))
     }
 
-    /// Ends a reassignment when its new replicas are in sync (KIP-455). Unlike in Apache Kafka, it also waits while the partition needs an
-    /// old replica for `min.insync.replicas`.
+    /// Ends a reassignment when its new replicas are in sync (KIP-455). Unlike in Apache Kafka, it also waits while the
+    /// partition needs an old replica for `min.insync.replicas`.
     fn complete_reassignment(&self, new: &mut Partition) {
         let target = new.target_replicas();
         let awaited =
@@ -147,13 +150,16 @@ impl<'a> TopicRules<'a> {
             new.elr.retain(|id| *id != leader);
             if new.isr.is_empty() {
                 new.isr.push(leader);
-                // The ELR can date from a higher `min.insync.replicas`. If the leader commits alone, the other replicas fall behind.
+                // The ELR can date from a higher `min.insync.replicas`.
+                // If the leader commits alone, the other replicas fall behind.
                 if self.has_min_isr(new) {
                     new.elr.clear();
                 }
             }
         } else if let Some(leader) = self.unclean_leader(new, cause) {
-            (new.leader, new.isr, new.elr) = (leader, vec![leader], Vec::new());
+            new.leader = leader;
+            new.isr = vec![leader];
+            new.elr = Vec::new();
             new.leader_recovery = LeaderRecovery::Recovering;
         } else {
             new.leader = NO_LEADER;
@@ -178,7 +184,8 @@ impl<'a> TopicRules<'a> {
             .filter(|id| is_complete(id) && self.is_available(new, *id, cause) && cause != Cause::UncleanElection)
     }
 
-    /// Finds a leader that may lack committed records. If no replica is known to have them all, the last leader is the best guess.
+    /// Finds a leader that may lack committed records.
+    /// If no replica is known to have them all, the last leader is the best guess.
     fn unclean_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
         let mut available = new.replicas.iter().copied().filter(|id| self.is_available(new, *id, cause));
         let is_last_leader = |id: &i32| new.isr.is_empty() && new.elr.is_empty() && new.last_known_elr == [*id];
@@ -199,7 +206,8 @@ impl<'a> TopicRules<'a> {
         }
     }
 
-    /// As in Apache Kafka, the last known ELR holds only the last leader. Without the feature, the last member stays in the ISR instead.
+    /// As in Apache Kafka, the last known ELR holds only the last leader.
+    /// Without the feature, the last member stays in the ISR instead.
     fn remember_last_leader(&self, old: &Partition, new: &mut Partition) {
         if new.leading_broker().is_some() {
             new.last_known_elr.clear();
@@ -281,8 +289,8 @@ pub(crate) fn initial_min_insync_replicas(context: &Context<'_>, overrides: &con
     in_sync_min(context.image, text.and_then(i32::from_text))
 }
 
-/// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka starts with an empty
-/// ELR. The loss of a single disk can then require an unclean election.
+/// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka
+/// starts with an empty ELR. The loss of a single disk can then require an unclean election.
 pub(crate) fn set_initial_elrs(image: &Image, partitions: &mut [Partition], min_insync_replicas: usize) {
     for new in partitions.iter_mut().filter(|new| new.isr.len() < min_insync_replicas && image.features.elr_enabled()) {
         new.elr = sorted_difference(&new.replicas, &new.isr);
@@ -294,14 +302,22 @@ fn requested(image: &Image, old: &Partition, cause: Cause<'_>) -> Partition {
     let mut new = old.clone();
     match cause {
         Cause::Offline(broker_id) | Cause::UncleanShutdown(broker_id) => new.isr.retain(|id| *id != broker_id),
-        Cause::Proposal(isr, recovery) => (new.isr, new.leader_recovery) = (isr.to_vec(), recovery),
+        Cause::Proposal(isr, recovery) => {
+            new.isr = isr.to_vec();
+            new.leader_recovery = recovery;
+        }
         Cause::Directory(broker_id, directory) => new.directories = with_directory(old, broker_id, directory),
         Cause::EmptyLeader(broker_id) => {
-            (new.leader, new.isr, new.leader_recovery) = (broker_id, vec![broker_id], LeaderRecovery::Recovering);
+            new.leader = broker_id;
+            new.isr = vec![broker_id];
+            new.leader_recovery = LeaderRecovery::Recovering;
             new.directories = with_directory(old, broker_id, DirectoryId::UNASSIGNED);
         }
         Cause::Move(MoveReason::Unfit, leader) => new.leader = leader,
-        Cause::Move(_, leader) => (new.leader, new.isr) = (leader, vec![leader]),
+        Cause::Move(_, leader) => {
+            new.leader = leader;
+            new.isr = vec![leader];
+        }
         Cause::Reassignment(target) => start_reassignment(image, old, &mut new, target),
         Cause::Cancellation => keep_replicas(&mut new, old.original_replicas()),
         // Rule 3: an eligible broker then leads, if one is available.
@@ -316,7 +332,8 @@ fn with_directory(partition: &Partition, broker_id: i32, directory: Uuid) -> Vec
     partition.replicas.iter().map(of_replica).collect()
 }
 
-/// Adds the new replicas, and puts the replicas to remove at the end. The target replaces that of a running reassignment.
+/// Adds the new replicas, and puts the replicas to remove at the end.
+/// The target replaces that of a running reassignment.
 fn start_reassignment(image: &Image, old: &Partition, new: &mut Partition, target: &[i32]) {
     new.removing_replicas = sorted_difference(&old.replicas, target);
     new.adding_replicas = sorted_difference(target, &old.replicas);
@@ -343,7 +360,8 @@ fn complete_by_election(new: &mut Partition) {
     }
 }
 
-/// An unclean cancellation can remove the last leader while all other replicas are offline. The partition then waits for its first replica.
+/// An unclean cancellation can remove the last leader while all other replicas are offline.
+/// The partition then waits for its first replica.
 fn replace_removed_last_leader(new: &mut Partition) {
     let isr = (new.leader == NO_LEADER).then_some(&mut new.isr);
     for awaited in isr.into_iter().chain([&mut new.last_known_elr]) {
@@ -359,7 +377,9 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
     }
     let witness = new.isr.iter().copied().find(|id| !new.replicas.contains(id) && replicas.len() > 1);
     new.isr.retain(|id| replicas.contains(id) || witness == Some(*id));
-    (new.replicas, new.adding_replicas, new.removing_replicas) = (replicas, Vec::new(), Vec::new());
+    new.replicas = replicas;
+    new.adding_replicas = Vec::new();
+    new.removing_replicas = Vec::new();
 }
 
 fn has_two_brokers(partition: &Partition) -> bool {

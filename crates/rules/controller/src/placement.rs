@@ -8,16 +8,19 @@ use protocol::{ErrorCode, Uuid};
 
 use crate::{Context, Refusal};
 
-/// Returns the replicas of new partitions, distributed over brokers and racks. The first replica of each partition becomes the leader.
+/// Returns the replicas of new partitions, distributed over brokers and racks.
+/// The first replica of each partition becomes the leader.
 ///
-/// The active brokers lead in turn, from a random start. As in Apache Kafka, another rack matters more than an active broker: a fence
-/// is temporary, but the placement stays. Brokers that are shutting down or fully cordoned get no replicas.
+/// The active brokers lead in turn, from a random start. As in Apache Kafka, another rack matters more than an active
+/// broker: a fence is temporary, but the placement stays.
+/// Brokers that are shutting down or fully cordoned get no replicas.
 pub(crate) fn place_replicas(
     context: &mut Context<'_>,
     partitions: usize,
     replication_factor: i16,
 ) -> Result<Vec<Vec<i32>>, Refusal> {
-    let (active, fenced) = (usable_brokers(context.image, false), usable_brokers(context.image, true));
+    let active = usable_brokers(context.image, false);
+    let fenced = usable_brokers(context.image, true);
     let refused = |why: &str| {
         let message = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
@@ -25,16 +28,19 @@ pub(crate) fn place_replicas(
     if active.is_empty() {
         return refused("All brokers are currently fenced, or have all their log directories cordoned.");
     }
-    let (registered, wanted) = (active.len() + fenced.len(), usize::from(replication_factor.unsigned_abs()));
+    let registered = active.len() + fenced.len();
+    let wanted = usize::from(replication_factor.unsigned_abs());
     if wanted > registered {
         return refused(&format!(
             "The target replication factor of {replication_factor} cannot be reached because only {registered} \
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
-    let (draw, count) = ((context.random)(), active.len() as u64);
+    let draw = (context.random)();
+    let count = active.len() as u64;
     // In a large cluster, most topics end within their first round.
-    let (start, first_round) = ((draw % count) as usize, (draw / count % (count - 1).max(1)) as usize);
+    let start = (draw % count) as usize;
+    let first_round = (draw / count % (count - 1).max(1)) as usize;
     let replicas = |partition: usize| {
         let mut brokers = rotated(&active, start + partition);
         // Each round gives a leader other followers, so that its partitions move to different brokers when it fails.
@@ -106,8 +112,8 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
     }
 }
 
-/// Creates a partition with these replicas. The active ones are in sync, and the first of them leads. Returns `None` without an active
-/// replica.
+/// Creates a partition with these replicas. The active ones are in sync, and the first of them leads. Returns `None`
+/// without an active replica.
 pub(crate) fn new_partition(image: &Image, replicas: Vec<i32>) -> Option<Partition> {
     let isr: Vec<i32> = replicas.iter().copied().filter(|id| image.cluster.is_active(*id)).collect();
     let directories = match image.features.metadata_version().has_directories() {

@@ -10,8 +10,8 @@ use crate::brokers::check_epoch;
 /// Number of ids in a block.
 pub const PRODUCER_ID_BLOCK_SIZE: i32 = 1000;
 
-/// Allocates the next block of ids to a broker. Returns STALE_BROKER_EPOCH if the broker is not registered with this epoch.
-/// The time is in milliseconds since 1970.
+/// Allocates the next block of ids to a broker. Returns STALE_BROKER_EPOCH if the broker is not registered with this
+/// epoch. The time is in milliseconds since 1970.
 pub fn allocate_producer_ids(
     image: &Image,
     request: &AllocateProducerIdsRequest,
@@ -24,7 +24,8 @@ pub fn allocate_producer_ids(
     if let Err(refusal) = check_epoch(image, request.broker_id, request.broker_epoch) {
         return refused(refusal.error);
     }
-    // The tier remembers producers that metadata from an old copy has forgotten. Their ids would make new records pass for duplicates.
+    // The tier remembers producers that metadata from an old copy has forgotten.
+    // Their ids would make new records pass for duplicates.
     let lowest = image.tiers.id().map_or(0, |_| now_ms.saturating_mul(PRODUCER_ID_BLOCK_SIZE.into()));
     let producer_id_start = image.producer_ids.next_producer_id.max(lowest);
     let Some(next_producer_id) = producer_id_start.checked_add(i64::from(PRODUCER_ID_BLOCK_SIZE)) else {

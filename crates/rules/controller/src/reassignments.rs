@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
 //!
-//! During a reassignment, a partition has its old and its new replicas. The change of the ISR that adds the last new replica also removes
-//! the old replicas.
+//! During a reassignment, a partition has its old and its new replicas. The change of the ISR that adds the last new
+//! replica also removes the old replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +76,8 @@ fn decide(
     requested: &ReassignablePartition,
     may_change_factor: bool,
 ) -> Result<Option<PartitionChangeRecord>, Refusal> {
-    let (image, number) = (context.image, requested.partition_index);
+    let image = context.image;
+    let number = requested.partition_index;
     let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
     let known = image
         .topics

@@ -22,18 +22,22 @@ const LOST_ELECTIONS_MAX: i32 = 1000;
 /// Higher numbers would leave no room for new ones.
 const ID_OR_OFFSET_MAX: i64 = i64::MAX / 2;
 
-/// Returns the generation of all restored topics of a cluster. So its folders differ from those of a lost cluster with the same id.
+/// Returns the generation of all restored topics of a cluster.
+/// So its folders differ from those of a lost cluster with the same id.
 pub fn restored_generation(tier_id: Uuid) -> i64 {
     (u128::from_be_bytes(tier_id.0) % (1 << 52)) as i64 + (1 << 32)
 }
 
 /// Drops the lost cluster's defaults that this broker shares. The others become settings of the topic.
 pub fn without_shared_defaults(request: &RestoreTierRequest, config: &BrokerConfig) -> RestoreTierRequest {
-    let (mut request, defaults) = (request.clone(), describe_topic(config, &Overrides::new()));
+    let mut request = request.clone();
+    let defaults = describe_topic(config, &Overrides::new());
     request.settings.retain(|it| {
         !(it.is_inherited && defaults.iter().any(|own| own.name == it.name && own.value.as_ref() == Some(&it.value)))
     });
-    request.settings.iter_mut().for_each(|it| it.is_inherited = false);
+    for it in request.settings.iter_mut() {
+        it.is_inherited = false;
+    }
     request
 }
 
@@ -89,18 +93,20 @@ pub struct MetadataLog {
     pub last_batch_ms: Option<i64>,
 }
 
-/// Separates a cluster from the changes that only its store still has: after a start from old directories, or a recovery of the quorum.
+/// Separates a cluster from the changes that only its store still has: after a start from old directories, or a
+/// recovery of the quorum.
 ///
 /// A broker asks before its first backup. The number of backup folders differs for each start from the same copy.
 ///
-/// A new tier id gives the metadata backups their own folder. New leader epochs tell new records from the lost ones in the tail backups, and new
-/// producer ids keep them from passing for duplicates.
+/// A new tier id gives the metadata backups their own folder. New leader epochs tell new records from the lost ones in
+/// the tail backups, and new producer ids keep them from passing for duplicates.
 pub(crate) fn leave_lost_changes(
     context: &mut Context<'_>,
     backup: &NewestBackup,
     log: MetadataLog,
 ) -> Vec<MetadataRecord> {
-    let (image, steps) = (context.image, i32::from(backup.backup_folders));
+    let image = context.image;
+    let steps = i32::from(backup.backup_folders);
     // An old copy repeats the lost offsets and epochs, but at other times.
     let is_lost = backup.end_offset > log.end_offset
         || log.last_batch_ms.is_some_and(|own| backup.last_batch_ms >= 0 && own != backup.last_batch_ms)
@@ -143,7 +149,9 @@ fn create(
     request: &RestoreTierRequest,
     reply: &RestoreTierResponse,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
-    let (image, name, topic_id) = (context.image, &request.topic_name, request.topic_id);
+    let image = context.image;
+    let name = &request.topic_name;
+    let topic_id = request.topic_id;
     check_identity(image, name, topic_id)?;
     if !(1..=PARTITIONS_MAX).contains(&request.partitions.len()) || !request.partitions.iter().all(is_valid) {
         return invalid("The number of partitions, an offset or a leader epoch is out of range.");

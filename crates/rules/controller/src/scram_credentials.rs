@@ -19,7 +19,8 @@ use crate::{Decision, RECORDS_MAX, Refusal};
 
 type Change = Result<MetadataRecord, Refusal>;
 
-/// Decides a request that sets or deletes credentials. Each user has a single result, and may occur only once in the request.
+/// Decides a request that sets or deletes credentials.
+/// Each user has a single result, and may occur only once in the request.
 ///
 /// # Errors
 /// POLICY_VIOLATION if the request has too many changes for a batch. No user changes then.
@@ -98,7 +99,8 @@ fn altered(user: &str, refusal: Option<&Refusal>) -> AlterUserScramCredentialsRe
     }
 }
 
-/// Returns the mechanisms and iterations of the requested users, or of all users if the request names none. The results are ordered by user.
+/// Returns the mechanisms and iterations of the requested users, or of all users if the request names none.
+/// The results are ordered by user.
 pub fn describe_scram_credentials(
     image: &Image,
     request: &DescribeUserScramCredentialsRequest,

@@ -39,7 +39,8 @@ impl Session {
     fn ended(broker_epoch: i64) -> Session {
         Session {
             broker_epoch,
-            // The epoch is the first offset of the decision with the registration, and brokers apply a decision as a whole.
+            // The epoch is the first offset of the decision with the registration, and brokers apply a decision as a
+            // whole.
             registration_offset: broker_epoch,
             metadata_offset: -1,
             shutdown_offset: None,
@@ -55,7 +56,8 @@ impl Session {
     }
 }
 
-/// The sessions by broker id. Only the image says whether a broker is fenced, so a decision that the log rejects can be made again.
+/// The sessions by broker id. Only the image says whether a broker is fenced, so a decision that the log rejects can be
+/// made again.
 #[derive(Clone, Debug)]
 pub(crate) struct Sessions {
     by_broker: BTreeMap<i32, Session>,
@@ -90,7 +92,8 @@ impl Sessions {
     ) {
         let expires_ms = now_ms + self.timeout_ms;
         let session = self.of(broker.broker_id, broker.broker_epoch);
-        // A slow controller can read the last heartbeat of an abandoned connection after the first heartbeat of its successor.
+        // A slow controller can read the last heartbeat of an abandoned connection after the first heartbeat of its
+        // successor.
         let connection = session.connection.filter(|known| known.id > connection.id).unwrap_or(connection);
         *session =
             Session { metadata_offset, expires_ms, connection: Some(connection), reconnect_by_ms: None, ..*session };
@@ -98,7 +101,8 @@ impl Sessions {
 
     pub(crate) fn end(&mut self, broker_id: i32) {
         if let Some(session) = self.by_broker.get_mut(&broker_id) {
-            (session.expires_ms, session.connection) = (i64::MIN, None);
+            session.expires_ms = i64::MIN;
+            session.connection = None;
         }
     }
 
@@ -115,7 +119,9 @@ impl Sessions {
         session.reconnect_by_ms = reconnects.then_some(now_ms + RECONNECT_MS);
         if self.by_broker.values().filter(|session| is_recent(session)).count() > 1 {
             let running = self.by_broker.values_mut().filter(|session| session.end_ms() > now_ms);
-            running.for_each(|session| session.reconnect_by_ms = None);
+            for session in running {
+                session.reconnect_by_ms = None;
+            }
         }
     }
 

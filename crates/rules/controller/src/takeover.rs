@@ -6,7 +6,8 @@ use protocol::messages::FeatureLevelRecord;
 use crate::Decision;
 use crate::partition_change::NO_LEADER;
 
-/// Lets `min.insync.replicas` apply again when the other machine votes and is in sync, or has left the cluster. Replies whether it did.
+/// Lets `min.insync.replicas` apply again when the other machine votes and is in sync, or has left the cluster.
+/// Replies whether it did.
 pub fn end_takeover(image: &Image, is_only_voter: bool) -> Decision<bool> {
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
     let lacks_vote = is_only_voter && image.cluster.brokers().nth(1).is_some();

@@ -63,15 +63,16 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
     }
 }
 
-/// Returns the record of an existing topic's [`switch`]. The metadata can have forgotten the topic's earlier folders: after a recovery, a
-/// restore, or without the feature. So a new generation is random.
+/// Returns the record of an existing topic's [`switch`]. The metadata can have forgotten the topic's earlier folders:
+/// after a recovery, a restore, or without the feature. So a new generation is random.
 pub(crate) fn switch_record(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
     let generation =
         context.image.tiers.generation(topic_id).unwrap_or_else(|| (context.random)().cast_signed() & i64::MAX);
     TierTopicRecord { topic_id, generation, is_tiered }.into()
 }
 
-/// Checks that all nodes can read the pointers, and that the running brokers have a store. The controller itself needs none.
+/// Checks that all nodes can read the pointers, and that the running brokers have a store.
+/// The controller itself needs none.
 pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
     let cluster = &context.image.cluster;
     if !cluster.brokers().any(|broker| cluster.has_tier_store(broker.broker_id)) {
@@ -135,7 +136,8 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     (!is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0)).then(|| pending.to_owned())
 }
 
-/// Returns the folders to delete at this time, each in the state to commit afterwards. The time is in milliseconds since 1970.
+/// Returns the folders to delete at this time, each in the state to commit afterwards.
+/// The time is in milliseconds since 1970.
 pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
     let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
     due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, ..*it })
@@ -228,7 +230,8 @@ fn next_pointer(old: &TierPointer, request: &CommitTierRequest) -> Result<TierPo
     if !keeps_manifest && (request.previous_manifest != old.manifest || new.end < old.end) {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    let (start, kept) = (old.start.max(new.start), if keeps_manifest { old } else { new }.clone());
+    let start = old.start.max(new.start);
+    let kept = if keeps_manifest { old } else { new }.clone();
     Ok(match start > kept.end {
         true => TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept },
         false => TierPointer { start, ..kept },

@@ -13,8 +13,8 @@ pub(crate) const NAME_LEN_MAX: usize = 249;
 /// Checks a topic name.
 ///
 /// # Errors
-/// INVALID_TOPIC_EXCEPTION with Kafka's message, if the name is empty, `.`, `..` or too long, or has other characters than ASCII letters,
-/// digits, `.`, `_` and `-`.
+/// INVALID_TOPIC_EXCEPTION with Kafka's message, if the name is empty, `.`, `..` or too long, or has other characters
+/// than ASCII letters, digits, `.`, `_` and `-`.
 pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let fault = match name {
@@ -32,8 +32,8 @@ pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {fault}")))
 }
 
-/// Rejects a name that differs from an existing one only in dots and underscores, because metrics could not distinguish them. An equal name
-/// is not a collision.
+/// Rejects a name that differs from an existing one only in dots and underscores, because metrics could not distinguish
+/// them. An equal name is not a collision.
 pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), Refusal> {
     if !name.contains(['.', '_']) {
         return Ok(());
@@ -48,10 +48,12 @@ pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), Refusal
     }
 }
 
-/// Checks that a new topic gets its own directories on each broker. `pending` are the earlier records of the same request.
+/// Checks that a new topic gets its own directories on each broker.
+/// `pending` are the earlier records of the same request.
 ///
 /// # Errors
-/// INVALID_TOPIC_EXCEPTION if a broker's disk ignores case, and the name differs only in case from another topic or an internal one.
+/// INVALID_TOPIC_EXCEPTION if a broker's disk ignores case, and the name differs only in case from another topic or an
+/// internal one.
 pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -> Result<(), Refusal> {
     let mut brokers = image.cluster.brokers_and_witness();
     let Some(broker) = brokers.find(|it| it.features.iter().any(|feature| feature.name == IGNORES_CASE)) else {

@@ -1,4 +1,5 @@
-//! UpdateFeatures (KIP-584, KIP-778, KIP-1022), with the rules of Apache Kafka. All updates of a request succeed or none.
+//! UpdateFeatures (KIP-584, KIP-778, KIP-1022), with the rules of Apache Kafka.
+//! All updates of a request succeed or none.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +59,8 @@ impl Update<'_> {
     }
 }
 
-/// Decides a request for feature levels. `version` is the version of the request. `kraft_version` is the level of the quorum protocol,
-/// which is not part of the metadata.
+/// Decides a request for feature levels. `version` is the version of the request. `kraft_version` is the level of the
+/// quorum protocol, which is not part of the metadata.
 pub fn update_features(
     context: &Context<'_>,
     request: &UpdateFeaturesRequest,
@@ -71,8 +72,9 @@ pub fn update_features(
         .feature_updates
         .iter()
         .map(|requested| {
-            let (feature, level, upgrade_type) =
-                (requested.feature.as_str(), requested.max_version_level, requested.upgrade_type);
+            let feature = requested.feature.as_str();
+            let level = requested.max_version_level;
+            let upgrade_type = requested.upgrade_type;
             (feature, Update { feature, level, upgrade_type })
         })
         .collect();
@@ -231,7 +233,8 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
 
 /// A voter that has not registered may be unable to read the new level (KIP-919).
 fn check_voters_registered(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refusal> {
-    let (node, image) = (&context.config.node, context.image);
+    let node = &context.config.node;
+    let image = context.image;
     let mut others = node.voters.iter().map(|voter| voter.id).filter(|id| *id != node.id);
     match others.find(|id| image.cluster.controller(*id).is_none()) {
         Some(id) if image.features.metadata_version().has_controller_registrations() => {
@@ -267,8 +270,8 @@ fn check_kraft_version(update: &Update<'_>, current: i16) -> Result<(), Refusal>
     }
 }
 
-/// Whether a request raises `kraft.version` from its current level. The quorum then has to move the voters to the log, because this level is
-/// not part of the metadata.
+/// Whether a request raises `kraft.version` from its current level. The quorum then has to move the voters to the log,
+/// because this level is not part of the metadata.
 pub fn raises_kraft_version(request: &UpdateFeaturesRequest, current: i16) -> bool {
     let mut updates = request.feature_updates.iter().filter(|update| update.feature == KRAFT_VERSION);
     !request.validate_only && updates.any(|update| update.max_version_level > current)
@@ -289,12 +292,14 @@ fn check_dependencies(version: MetadataVersion, update: &Update<'_>) -> Result<(
     Ok(())
 }
 
-/// With eligible leader replicas, `min.insync.replicas` is a setting of the cluster and cannot be set for a broker (KIP-966).
+/// With eligible leader replicas, `min.insync.replicas` is a setting of the cluster and cannot be set for a broker
+/// (KIP-966).
 fn elr_safety(context: &Context<'_>, updates: &BTreeMap<&str, Update<'_>>) -> Vec<MetadataRecord> {
     if updates.get(ELIGIBLE_LEADER_REPLICAS).is_none_or(|update| update.level == 0) {
         return Vec::new();
     }
-    let (configs, cluster) = (&context.image.configs, ConfigResource::all_brokers());
+    let configs = &context.image.configs;
+    let cluster = ConfigResource::all_brokers();
     let record = |resource: &ConfigResource, value: Option<String>| {
         MetadataRecord::from(ConfigRecord {
             resource_type: resource.resource_type.0,

@@ -1,4 +1,5 @@
-//! The membership of a witness. `partition_change` has its rules for partitions, and `docs/decisions/witness.md` the reasons.
+//! The membership of a witness. `partition_change` has its rules for partitions, and `docs/decisions/witness.md` the
+//! reasons.
 
 use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
 use protocol::ErrorCode;
@@ -14,7 +15,8 @@ pub(crate) fn is_witness(request: &BrokerRegistrationRequest) -> bool {
     request.features.iter().any(|feature| metadata::marks_witness(&feature.name, feature.min_supported_version))
 }
 
-/// Checks that a registration fits to the witness of the cluster. The response has no message, so a rejected node calls this too.
+/// Checks that a registration fits to the witness of the cluster.
+/// The response has no message, so a rejected node calls this too.
 ///
 /// # Errors
 /// INVALID_REGISTRATION, or UNSUPPORTED_VERSION for Apache Kafka. The message has the remedy.
@@ -89,7 +91,8 @@ pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), Refusal
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-/// The feature is enabled while a witness is registered. It keeps out the nodes that would take the witness for a broker.
+/// The feature is enabled while a witness is registered.
+/// It keeps out the nodes that would take the witness for a broker.
 pub(crate) fn feature_record(has_witness: bool) -> MetadataRecord {
     FeatureLevelRecord { name: WITNESS_VERSION.to_owned(), feature_level: has_witness.into() }.into()
 }

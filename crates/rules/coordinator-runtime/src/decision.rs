@@ -2,7 +2,8 @@
 
 use crate::{ReplicatedState, Token};
 
-/// The result of a decision: records, replies, messages and timer changes. The state fills it and the runtime executes it.
+/// The result of a decision: records, replies, messages and timer changes.
+/// The state fills it and the runtime executes it.
 pub struct Decision<S: ReplicatedState> {
     pub(crate) records: Vec<S::Record>,
     pub(crate) replies: Vec<(Token, S::Reply)>,
@@ -44,7 +45,8 @@ impl<S: ReplicatedState> Decision<S> {
         self.messages.push(message);
     }
 
-    /// Returns a request that the state has kept. The runtime passes it to the state again, right after it has applied this decision.
+    /// Returns a request that the state has kept. The runtime passes it to the state again, right after it has applied
+    /// this decision.
     pub fn resume(&mut self, token: Token, request: S::Request) {
         self.resumed.push((token, request));
     }

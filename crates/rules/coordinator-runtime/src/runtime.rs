@@ -72,7 +72,8 @@ pub struct Runtime<S: ReplicatedState> {
 }
 
 impl<S: ReplicatedState> Runtime<S> {
-    /// Creates a runtime in the loading state. Call [`replay`](Self::replay) for each record of the log, then [`loaded`](Self::loaded).
+    /// Creates a runtime in the loading state. Call [`replay`](Self::replay) for each record of the log, then
+    /// [`loaded`](Self::loaded).
     pub fn new(state: S) -> Self {
         Runtime {
             state,
@@ -120,7 +121,8 @@ impl<S: ReplicatedState> Runtime<S> {
         self.state = state;
     }
 
-    /// Applies a record of the log while loading, in log order. Ignored after that, because the leader applies its own records.
+    /// Applies a record of the log while loading, in log order.
+    /// Ignored after that, because the leader applies its own records.
     pub fn replay(&mut self, record: &S::Record) {
         debug_assert!(self.live.is_none(), "a leader's records come from its own decisions");
         if self.live.is_none() {
@@ -128,8 +130,8 @@ impl<S: ReplicatedState> Runtime<S> {
         }
     }
 
-    /// Ends loading. The log was replayed up to `log_end_offset` (exclusive). If some of it is not committed yet, replies wait for the high
-    /// watermark as after the leader's own batches.
+    /// Ends loading. The log was replayed up to `log_end_offset` (exclusive). If some of it is not committed yet,
+    /// replies wait for the high watermark as after the leader's own batches.
     pub fn loaded(&mut self, now: Now, log_end_offset: i64) {
         self.await_commit_of(log_end_offset - 1);
         let mut decision = std::mem::take(&mut self.decision);
@@ -159,7 +161,8 @@ impl<S: ReplicatedState> Runtime<S> {
         self.decision = decision;
     }
 
-    /// Reports that a batch was appended, but is not committed yet. `last_offset` is inclusive. Ignores batches that were rolled back.
+    /// Reports that a batch was appended, but is not committed yet. `last_offset` is inclusive.
+    /// Ignores batches that were rolled back.
     pub fn appended(&mut self, correlation: u64, last_offset: i64) {
         if let Ok(at) = self.pending.binary_search_by_key(&correlation, |batch| batch.correlation) {
             self.pending[at].last_offset = Some(last_offset);
@@ -184,8 +187,8 @@ impl<S: ReplicatedState> Runtime<S> {
         self.release();
     }
 
-    /// Fails the replies that wait for a commit, because the followers take too long. The batches stay in the log and can still be committed.
-    /// Reads get the reply of [`ReplicatedState::read_stalled`] instead, if there is one.
+    /// Fails the replies that wait for a commit, because the followers take too long. The batches stay in the log and
+    /// can still be committed. Reads get the reply of [`ReplicatedState::read_stalled`] instead, if there is one.
     pub fn commit_timed_out(&mut self, error: ErrorCode) {
         self.is_stalled = self.live.is_some() && !self.pending.is_empty();
         if self.is_stalled && self.committed.is_none() {
@@ -279,7 +282,9 @@ impl<S: ReplicatedState> Runtime<S> {
     fn reverted_state(&self) -> Option<S> {
         let inverses: Vec<_> = self.pending.iter().map(|batch| batch.inverses.as_ref()).collect::<Option<_>>()?;
         let mut state = self.state.clone();
-        inverses.into_iter().flatten().rev().for_each(|inverse| state.revert(inverse));
+        for inverse in inverses.into_iter().flatten().rev() {
+            state.revert(inverse);
+        }
         Some(state)
     }
 
@@ -300,7 +305,8 @@ impl<S: ReplicatedState> Runtime<S> {
         let is_committed = |batch: &mut Pending<S>| batch.last_offset.is_some_and(|last| last < self.high_watermark);
         while let Some(Pending { replies, messages, .. }) = self.pending.pop_front_if(is_committed) {
             self.is_stalled = false;
-            // The next timeout needs the copy if later batches have lost their inverses. Batches after a waiting reply still have them.
+            // The next timeout needs the copy if later batches have lost their inverses.
+            // Batches after a waiting reply still have them.
             if !replies.is_empty() || self.pending.is_empty() {
                 self.committed = None;
             }

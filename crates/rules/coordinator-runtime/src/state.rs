@@ -19,9 +19,9 @@ pub struct Token(pub u64);
 
 /// A state machine that is replicated by a log.
 ///
-/// It has two parts. `self` follows from the log: only [`apply`](Self::apply) changes it, and decisions can only read it.
-/// [`Live`](Self::Live) is what only the leader knows, such as waiting requests and the times of heartbeats. Decisions change it, records
-/// do not, and it is lost with the leadership.
+/// It has two parts. `self` follows from the log: only [`apply`](Self::apply) changes it, and decisions can only read
+/// it. [`Live`](Self::Live) is what only the leader knows, such as waiting requests and the times of heartbeats.
+/// Decisions change it, records do not, and it is lost with the leadership.
 pub trait ReplicatedState: Clone {
     /// A record of the log.
     type Record;
@@ -50,7 +50,8 @@ pub trait ReplicatedState: Clone {
     /// Starts to lead a loaded state: creates the leader's state, sets its timers, and repeats unfinished messages.
     fn lead(&self, now: Now, decision: &mut Decision<Self>) -> Self::Live;
 
-    /// Decides on a request. The reply is part of this decision, or the leader's state keeps the token for a later decision.
+    /// Decides on a request. The reply is part of this decision, or the leader's state keeps the token for a later
+    /// decision.
     fn decide(
         &self,
         live: &mut Self::Live,
@@ -63,8 +64,8 @@ pub trait ReplicatedState: Clone {
     /// Whether the request changes nothing, so that [`read_stalled`](Self::read_stalled) may answer it.
     fn is_read(request: &Self::Request) -> bool;
 
-    /// Answers a read while commits are stalled. `committed` is `None` if the runtime does not know the committed state. Returns `None` if
-    /// the request must wait.
+    /// Answers a read while commits are stalled. `committed` is `None` if the runtime does not know the committed
+    /// state. Returns `None` if the request must wait.
     fn read_stalled(committed: Option<&Self>, live: &Self::Live, request: &Self::Request) -> Option<Self::Reply>;
 
     /// Decides what to do after a timer has expired.

@@ -62,7 +62,9 @@ impl ReplicatedState for Ledger {
         match request {
             LedgerRequest::Add(numbers) => {
                 let seen: Vec<u32> = self.0.iter().chain(&numbers).copied().collect();
-                numbers.into_iter().for_each(|number| decision.append(number));
+                for number in numbers {
+                    decision.append(number);
+                }
                 for waiting in live.drain(..) {
                     decision.cancel_timer(waiting);
                     decision.resume(waiting, LedgerRequest::Read);
@@ -231,7 +233,9 @@ impl Shell {
             return;
         }
         self.runtime.reset(Ledger::default());
-        self.log.iter().for_each(|record| self.runtime.replay(record));
+        for record in &self.log {
+            self.runtime.replay(record);
+        }
         assert_eq!(self.runtime.state().0, self.log);
         self.runtime.loaded(self.now(), self.log.len() as i64);
         self.loading = false;

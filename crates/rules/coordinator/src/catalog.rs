@@ -34,8 +34,8 @@ impl Catalog {
         self.image.configs.of_group(group_id).get(key)
     }
 
-    /// Hashes the existing topics among these sorted names (KIP-1101). Apache Kafka computes the same number, so a group does not rebalance
-    /// when it moves between the two brokers.
+    /// Hashes the existing topics among these sorted names (KIP-1101). Apache Kafka computes the same number, so a
+    /// group does not rebalance when it moves between the two brokers.
     pub fn metadata_hash<'a>(&self, names: impl Iterator<Item = &'a String>) -> i64 {
         let topics = names.filter_map(|name| self.image.topics.by_name(name));
         let hashes: Vec<u8> = topics.flat_map(|topic| self.topic_hash(topic).to_le_bytes()).collect();

@@ -37,8 +37,8 @@ pub(crate) trait AnyGroup {
     /// The number of members.
     fn size(&self) -> usize;
 
-    /// The topics to which a member subscribes. Empty if the protocol has no subscriptions, and `None` if they are unknown or
-    /// more than [`TOPICS_MAX`](crate::collision::TOPICS_MAX).
+    /// The topics to which a member subscribes. Empty if the protocol has no subscriptions, and `None` if they are
+    /// unknown or more than [`TOPICS_MAX`](crate::collision::TOPICS_MAX).
     fn subscription(&self, _member_id: &str) -> Option<Vec<String>> {
         Some(Vec::new())
     }
@@ -113,7 +113,9 @@ impl<G: AnyGroup> Kind for BTreeMap<Arc<str>, G> {
     }
 
     fn delete(&mut self, group_id: &str, context: &mut Context) {
-        self.remove(group_id).inspect(|group| group.delete(context));
+        if let Some(group) = self.remove(group_id) {
+            group.delete(context);
+        }
     }
 }
 
@@ -150,10 +152,13 @@ impl LiveGroups {
 
     /// Removes a group, if it exists, and appends its tombstones. Its offsets stay.
     pub(crate) fn remove_group(&mut self, group_id: &str, context: &mut Context) {
-        self.kinds_mut().for_each(|kind| kind.delete(group_id, context));
+        for kind in self.kinds_mut() {
+            kind.delete(group_id, context);
+        }
     }
 
-    /// Returns the error for a request to a group that does not exist with this type. Kafka calls an unknown group by different nouns.
+    /// Returns the error for a request to a group that does not exist with this type.
+    /// Kafka calls an unknown group by different nouns.
     pub(crate) fn no_such_group(&self, group_id: &str, wanted: GroupType, noun: &str) -> Rejection {
         let message = match self.find(group_id) {
             Some(_) => format!("Group {group_id} is not a {} group.", wanted.name()),

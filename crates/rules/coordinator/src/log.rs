@@ -11,11 +11,13 @@ use crate::{Record, Settings};
 /// Maximum size of a decompressed batch.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
-/// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). There is one batch unless the uncompressed records
-/// exceed `batch_bytes_max`, as deletions of a large group can. `now_ms` is the time in milliseconds since 1970.
+/// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). There is one batch
+/// unless the uncompressed records exceed `batch_bytes_max`, as deletions of a large group can.
+/// `now_ms` is the time in milliseconds since 1970.
 ///
 /// # Errors
-/// If one record cannot be encoded, for example because a name has more than 32,767 bytes. There is no batch for the others then.
+/// If one record cannot be encoded, for example because a name has more than 32,767 bytes.
+/// There is no batch for the others then.
 pub fn to_batches(records: &[Record], now_ms: i64, settings: &Settings) -> Result<Vec<Bytes>, EncodeError> {
     let new_builder = || builder_for(records.first(), settings.compression);
     fill_batches(records.iter().map(Record::encode), now_ms, settings.batch_bytes_max, new_builder)
@@ -83,7 +85,8 @@ impl Loader {
     /// Replays the next batch.
     ///
     /// # Errors
-    /// If the batch or one of its records is damaged. The records before the damage are replayed, and later batches may still be readable.
+    /// If the batch or one of its records is damaged.
+    /// The records before the damage are replayed, and later batches may still be readable.
     pub fn feed<S: ReplicatedState<Record: LogRecord>>(
         &mut self,
         coordinator: &mut Runtime<S>,
@@ -152,8 +155,11 @@ mod tests {
             let header = BatchHeader::parse(&batches[0]).unwrap();
             assert_eq!(header.compression(), Ok(compression));
 
-            let (mut coordinator, mut loader) = (loading(), Loader::new());
-            batches.iter().for_each(|batch| loader.feed(&mut coordinator, batch).unwrap());
+            let mut coordinator = loading();
+            let mut loader = Loader::new();
+            for batch in batches.iter() {
+                loader.feed(&mut coordinator, batch).unwrap();
+            }
             assert!((0..50).all(|partition| offset(&coordinator, partition) == Some(7)));
             assert_eq!(loader.broken_records(), 0);
         }
@@ -166,7 +172,8 @@ mod tests {
             let batch = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, 0).transactional();
             batch.append(9, Some(&key), value.as_deref(), &[]).build()
         };
-        let (mut coordinator, mut loader) = (loading(), Loader::new());
+        let mut coordinator = loading();
+        let mut loader = Loader::new();
         let log = [
             transactional(1, commit(0, 10)),
             transactional(2, commit(1, 20)),
@@ -174,7 +181,9 @@ mod tests {
             end_txn_marker(9, 2, 0, false, 3),
             transactional(2, commit(2, 30)),
         ];
-        log.iter().for_each(|batch| loader.feed(&mut coordinator, batch).unwrap());
+        for batch in log.iter() {
+            loader.feed(&mut coordinator, batch).unwrap();
+        }
         assert_eq!([0, 1, 2].map(|partition| offset(&coordinator, partition)), [Some(10), None, None]);
     }
 
@@ -185,7 +194,8 @@ mod tests {
             .append(9, None, Some(b"x"), &[])
             .append(9, Some(b"\0\x0b\0\x01g"), None, &[])
             .build();
-        let (mut coordinator, mut loader) = (loading(), Loader::new());
+        let mut coordinator = loading();
+        let mut loader = Loader::new();
         assert_eq!(loader.feed(&mut coordinator, &batch), Ok(()));
         assert_eq!(loader.broken_records(), 1);
         assert!(loader.feed(&mut coordinator, &batch.slice(..40)).is_err());

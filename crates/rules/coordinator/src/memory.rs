@@ -1,7 +1,7 @@
 //! Estimates the memory of groups, so that the broker can limit it.
 //!
-//! Before a request, the broker sets the [room](GroupCoordinatorState::set_room) of its sender. A rule checks the room before it enlarges
-//! a group. After each input, the broker counts the [`Resized`] groups. Loading checks nothing.
+//! Before a request, the broker sets the [room](GroupCoordinatorState::set_room) of its sender. A rule checks the room
+//! before it enlarges a group. After each input, the broker counts the [`Resized`] groups. Loading checks nothing.
 //!
 //! An estimate includes the indexes and the timers of the leader, and the unused parts of tree nodes.
 
@@ -71,7 +71,9 @@ impl GroupCoordinatorState {
                 Record::Group { group_id, .. } | Record::Offset { group_id, .. } => resized.note(group_id),
                 Record::Consumer(id, _) | Record::Share(id, _) | Record::Streams(id, _) => resized.note(id),
                 Record::Marker(producer, _) => {
-                    self.keys_of_transaction(producer.id).for_each(|key| resized.note(&key.group_id));
+                    for key in self.keys_of_transaction(producer.id) {
+                        resized.note(&key.group_id);
+                    }
                 }
             }
         }
@@ -99,7 +101,8 @@ pub(crate) fn metadata_bytes(value: &GroupMetadataValue) -> usize {
 }
 
 impl Context<'_> {
-    /// Uses the room for new targets, of which each element needs `bytes`. Without room, the next heartbeat runs the assignor again.
+    /// Uses the room for new targets, of which each element needs `bytes`.
+    /// Without room, the next heartbeat runs the assignor again.
     pub fn take_target_room(
         &self,
         old_sizes: impl Iterator<Item = usize>,

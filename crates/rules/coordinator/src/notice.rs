@@ -19,7 +19,8 @@ pub enum Notice {
     DroppedOut(Arc<str>, Box<Dropout>),
     /// A commit has moved offsets of a group backward.
     Rewound(Arc<str>, Box<Rewind>),
-    /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
+    /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`.
+    /// The group keeps its assignment.
     TooLarge(Arc<str>),
     /// The new assignment of a group omits this many partitions. 0 means that the coordinator has released them all.
     Withheld(Arc<str>, usize),
@@ -27,7 +28,8 @@ pub enum Notice {
     Skipped(Arc<str>, Arc<str>, i32, i64),
     /// A group lacks offset 0 for the new partitions of this topic, because the memory for groups is full.
     NoStartOffsets(Arc<str>, Arc<str>),
-    /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).
+    /// The broker must initialize partitions of a share group, and report the outcome with
+    /// [`ShareRequest`](crate::ShareRequest).
     ShareState(StateChange),
     /// Two applications use a group, or may do so.
     Collision(Arc<str>, Box<GroupIdCollision>),
@@ -172,7 +174,8 @@ impl Rebalance {
         Rebalance { reason: reason.filter(|reason| !reason.is_empty()).map(printable), ..self }
     }
 
-    /// Whether the responsible member has exceeded `max.poll.interval.ms`. `could_exceed` says whether it was a member for that long.
+    /// Whether the responsible member has exceeded `max.poll.interval.ms`.
+    /// `could_exceed` says whether it was a member for that long.
     ///
     /// Such a member leaves by itself. Java says why, but only with the classic protocol.
     pub(crate) fn exceeds_poll_interval(&self, could_exceed: bool) -> bool {

@@ -36,8 +36,8 @@ pub struct Caller {
     pub connection: u64,
     /// Whether the sender is a tool, whose commit without a member is a reset of offsets.
     pub is_admin: bool,
-    /// The round-trip time of the connection if the client is librdkafka, otherwise 0. librdkafka uses the heartbeat interval as its
-    /// request timeout.
+    /// The round-trip time of the connection if the client is librdkafka, otherwise 0. librdkafka uses the heartbeat
+    /// interval as its request timeout.
     pub librdkafka_round_trip_ms: u32,
     /// 128 random bits, different for each request. 0 in a commit.
     pub random: u128,
@@ -71,7 +71,8 @@ pub enum Request {
         /// The message.
         request: LeaveGroupRequest,
     },
-    /// Returns [`Reply::ConsumerGroupHeartbeat`]. Before, the broker calls [`validate_heartbeat`](crate::validate_heartbeat).
+    /// Returns [`Reply::ConsumerGroupHeartbeat`]. Before, the broker calls
+    /// [`validate_heartbeat`](crate::validate_heartbeat).
     ConsumerGroupHeartbeat {
         /// The sender.
         caller: Caller,
@@ -83,7 +84,8 @@ pub enum Request {
         /// The group id.
         group_id: String,
     },
-    /// Internal request with the result for the regular expression of a [`Reply::ConsumerGroupHeartbeat`]. Returns [`Reply::RegexResolved`].
+    /// Internal request with the result for the regular expression of a [`Reply::ConsumerGroupHeartbeat`]. Returns
+    /// [`Reply::RegexResolved`].
     RegexResolved {
         /// The group id.
         group_id: String,
@@ -96,7 +98,8 @@ pub enum Request {
     },
     /// Returns [`Reply::Share`].
     Share(ShareRequest),
-    /// Returns [`Reply::StreamsGroupHeartbeat`]. Before, the broker calls [`validate_streams_heartbeat`](crate::validate_streams_heartbeat).
+    /// Returns [`Reply::StreamsGroupHeartbeat`]. Before, the broker calls
+    /// [`validate_streams_heartbeat`](crate::validate_streams_heartbeat).
     StreamsGroupHeartbeat {
         /// The request's version.
         version: i16,
@@ -110,8 +113,8 @@ pub enum Request {
         /// The group id.
         group_id: String,
     },
-    /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topic ids to names (from version 10 on) or names to ids (older
-    /// versions), and answers for unknown topics itself.
+    /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topic ids to names (from version 10 on) or names to
+    /// ids (older versions), and answers for unknown topics itself.
     OffsetCommit {
         /// The request's version.
         version: i16,
@@ -120,15 +123,16 @@ pub enum Request {
         /// The message.
         request: OffsetCommitRequest,
     },
-    /// Returns [`Reply::OffsetFetch`]; see [`offset_fetch_groups`](crate::offset_fetch_groups). The broker resolves topics as for
-    /// OffsetCommit.
+    /// Returns [`Reply::OffsetFetch`]; see [`offset_fetch_groups`](crate::offset_fetch_groups). The broker resolves
+    /// topics as for OffsetCommit.
     OffsetFetch {
         /// The group and its partitions.
         request: OffsetFetchRequestGroup,
         /// Whether partitions with pending offsets get `UNSTABLE_OFFSET_COMMIT` (KIP-447).
         require_stable: bool,
     },
-    /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topics as for OffsetCommit, and verifies the transaction.
+    /// Returns [`Reply::OffsetCommit`]. Before, the broker resolves topics as for OffsetCommit, and verifies the
+    /// transaction.
     TxnOffsetCommit {
         /// The version of the TxnOffsetCommit request.
         version: i16,
@@ -139,8 +143,8 @@ pub enum Request {
         /// The result of [`txn_offset_commit_request`](crate::txn_offset_commit_request).
         request: OffsetCommitRequest,
     },
-    /// Moves a group forward to these offsets, also while it has members. Returns [`Reply::OffsetCommit`]. The broker resolves topics as
-    /// for OffsetCommit.
+    /// Moves a group forward to these offsets, also while it has members. Returns [`Reply::OffsetCommit`]. The broker
+    /// resolves topics as for OffsetCommit.
     ///
     /// | error of a partition | meaning |
     /// |---|---|
@@ -148,10 +152,11 @@ pub enum Request {
     /// | `REBALANCE_IN_PROGRESS` | a skip waits for a member or a transaction. Repeat the request, because a new coordinator forgets it |
     /// | `INCONSISTENT_GROUP_PROTOCOL` | the members are no plain consumers |
     Skip(OffsetCommitRequest),
-    /// Internal request before the metadata with new partitions: commits offset 0 for them in each group that reads their topic. Returns
-    /// [`Reply::TopicsGrown`].
+    /// Internal request before the metadata with new partitions: commits offset 0 for them in each group that reads
+    /// their topic. Returns [`Reply::TopicsGrown`].
     TopicsGrown(Vec<Growth>),
-    /// Ends a transaction in all groups of the partition. Returns [`Reply::WriteMarker`]. Before, the broker checks the marker's epochs.
+    /// Ends a transaction in all groups of the partition. Returns [`Reply::WriteMarker`].
+    /// Before, the broker checks the marker's epochs.
     WriteMarker(Producer, EndTxn),
     /// Returns [`Reply::OffsetDelete`].
     OffsetDelete(OffsetDeleteRequest),
@@ -178,7 +183,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns the sender of a request to join a group or to stay in it, and whether it joins. `None` for a classic heartbeat.
+    /// Returns the sender of a request to join a group or to stay in it, and whether it joins.
+    /// `None` for a classic heartbeat.
     pub(crate) fn member(&self) -> Option<(&Caller, bool)> {
         let (caller, epoch) = match self {
             Request::JoinGroup { caller, .. } => (caller, 0),

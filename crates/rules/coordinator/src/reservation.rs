@@ -23,7 +23,8 @@ pub struct Reservation<'a> {
     pub owner: &'a str,
     /// `yeoul.group.allowed.client.ids`: patterns with `*`, separated by commas.
     pub client_ids: &'a str,
-    /// `yeoul.group.allowed.principals`: patterns with `*`, separated by semicolons, because the names in certificates contain commas.
+    /// `yeoul.group.allowed.principals`: patterns with `*`, separated by semicolons, because the names in certificates
+    /// contain commas.
     pub principals: &'a str,
     /// `yeoul.group.allowed.hosts`: addresses and CIDR ranges, separated by commas.
     pub hosts: &'a str,
@@ -60,7 +61,8 @@ impl<'a> Reservation<'a> {
         (!owner.is_empty()).then_some(Reservation { owner, client_ids, principals, hosts })
     }
 
-    /// Returns the name of the first setting that a client does not match. An unknown client id or principal is not checked.
+    /// Returns the name of the first setting that a client does not match.
+    /// An unknown client id or principal is not checked.
     pub fn mismatch(&self, client_id: Option<&str>, principal: Option<&str>, host: &str) -> Option<&'static str> {
         let address = || host.trim_start_matches('/').parse::<IpAddr>().ok();
         let passes = [

@@ -13,7 +13,8 @@ pub(crate) struct Sessions {
     members: BTreeMap<Arc<str>, Session>,
 }
 
-/// The deadlines of a member, as uptimes. A heartbeat leaves the timer unchanged. If the timer fires early, it is set again.
+/// The deadlines of a member, as uptimes. A heartbeat leaves the timer unchanged.
+/// If the timer fires early, it is set again.
 #[derive(Debug, Default)]
 struct Session {
     heartbeat_by_ms: Option<i64>,
@@ -68,7 +69,8 @@ impl Sessions {
         }
     }
 
-    /// Handles the timer of a member. Returns a cause if the member has missed a deadline: then the group must remove it.
+    /// Handles the timer of a member. Returns a cause if the member has missed a deadline: then the group must remove
+    /// it.
     pub fn timer_fired(&mut self, id: &Arc<str>, context: &mut Context) -> Option<Cause> {
         let cause = self.members.get(id)?.expired(context.now.uptime_ms);
         if cause.is_none() {
@@ -84,7 +86,8 @@ impl Sessions {
             presence.joined_ms.get_or_insert(context.now.wall_ms);
         }
         if presence.principal.is_none() && (is_join || caller.principal.is_some()) {
-            (presence.principal, presence.client_software) = (caller.principal.clone(), caller.client_software.clone());
+            presence.principal = caller.principal.clone();
+            presence.client_software = caller.client_software.clone();
             context.identified = Some(self.group_id.clone());
         }
     }
@@ -100,7 +103,9 @@ impl Sessions {
 
     /// Cancels all timers, before the group is deleted.
     pub fn cancel_timers(&self, context: &mut Context) {
-        self.ids().for_each(|id| context.cancel_timer(self.timer(id)));
+        for id in self.ids() {
+            context.cancel_timer(self.timer(id));
+        }
     }
 
     fn timer(&self, id: &Arc<str>) -> Timer {

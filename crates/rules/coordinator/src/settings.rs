@@ -3,7 +3,8 @@
 use config::{ConsumerGroups, GroupNames, ShareGroups, StreamsGroups};
 use protocol::compression::Compression;
 
-/// Limits and delays of groups, with the names of Kafka's broker settings. The broker fills them from its configuration.
+/// Limits and delays of groups, with the names of Kafka's broker settings.
+/// The broker fills them from its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `group.initial.rebalance.delay.ms`: time that an empty group waits for more members.

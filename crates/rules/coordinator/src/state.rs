@@ -151,8 +151,8 @@ impl GroupCoordinatorState {
         self.settings.names.clone_from(&config.group_names);
     }
 
-    /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group checks its subscriptions
-    /// at its next heartbeat.
+    /// Replaces the cluster metadata. If topics, their sizes or permissions may have changed, each consumer group
+    /// checks its subscriptions at its next heartbeat.
     pub fn set_image(&mut self, image: Arc<Image>, affects_subscriptions: bool) {
         self.catalog.image = image;
         self.catalog.version += u64::from(affects_subscriptions);
@@ -164,7 +164,8 @@ impl GroupCoordinatorState {
     }
 
     fn context<'a>(&'a self, now: Now, decision: &'a mut Decision<Self>) -> Context<'a> {
-        let (room, lacked_room) = (self.room.into(), false.into());
+        let room = self.room.into();
+        let lacked_room = false.into();
         Context {
             settings: &self.settings,
             catalog: &self.catalog,
@@ -358,7 +359,9 @@ impl ReplicatedState for GroupCoordinatorState {
             Inverse::Share(group_id, record) => self.apply_share(group_id, record),
             Inverse::Streams(group_id, record) => self.apply_streams(group_id, record),
             Inverse::Offsets(states) => {
-                states.iter().for_each(|(key, state)| self.set_offset_state(key, state.clone()))
+                for (key, state) in states.iter() {
+                    self.set_offset_state(key, state.clone());
+                }
             }
         }
     }
@@ -390,7 +393,9 @@ impl ReplicatedState for GroupCoordinatorState {
         }
         live.repeat_recent_growths(&mut context);
         live.restore_withheld(&mut context);
-        self.groups.keys().for_each(|group_id| live.schedule_review(group_id, &mut context));
+        for group_id in self.groups.keys() {
+            live.schedule_review(group_id, &mut context);
+        }
         context.set_timer(Timer::Retention, self.settings.offsets_retention_check_interval_ms);
         live
     }
@@ -447,15 +452,21 @@ impl ReplicatedState for GroupCoordinatorState {
         match &timer {
             Timer::Session { group, member } => live.session_timer_fired(group, member, &mut context),
             Timer::Join { group } => {
-                live.groups.get_mut(group).into_iter().for_each(|group| group.join_timer_fired(&mut context));
+                if let Some(group) = live.groups.get_mut(group) {
+                    group.join_timer_fired(&mut context);
+                }
                 live.streams_delay_ended(group, &mut context);
             }
             Timer::Sync { group } => {
-                live.groups.get_mut(group).into_iter().for_each(|group| group.sync_timer_fired(&mut context));
+                if let Some(group) = live.groups.get_mut(group) {
+                    group.sync_timer_fired(&mut context);
+                }
             }
             Timer::Withheld { group } => {
                 live.resized.note(group);
-                live.reassignable(group).into_iter().for_each(|group| crate::withholding::review(group, &mut context));
+                if let Some(group) = live.reassignable(group) {
+                    crate::withholding::review(group, &mut context);
+                }
             }
             Timer::Collision { group } => live.review_collision(group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
@@ -489,7 +500,8 @@ impl LiveGroups {
         self.has_distinct_ids() && self.groups.values().all(Group::is_consistent)
     }
 
-    /// Whether each consumer group equals its stored state, has a single type, and has a single holder for each partition; for tests.
+    /// Whether each consumer group equals its stored state, has a single type, and has a single holder for each
+    /// partition; for tests.
     pub fn matches(&self, state: &GroupCoordinatorState) -> bool {
         let is_only_consumer =
             |id: &str| !self.groups.contains_key(id) && state.group(id).is_some_and(|saved| saved.metadata.is_none());
@@ -522,7 +534,8 @@ impl LiveGroups {
 
     fn join(&mut self, joining: Joining, context: &mut Context) {
         let request = &joining.request;
-        let (min_ms, max_ms) = (context.settings.session_timeout_min_ms, context.settings.session_timeout_max_ms);
+        let min_ms = context.settings.session_timeout_min_ms;
+        let max_ms = context.settings.session_timeout_max_ms;
         if request.group_id.is_empty() {
             return joining.refuse(&request.member_id, ErrorCode::InvalidGroupId, context);
         }
@@ -552,8 +565,8 @@ impl LiveGroups {
         }
     }
 
-    /// Creates a group. Its first record precedes the first member; if no member joins, retention removes the group. It replaces an
-    /// empty group of another kind.
+    /// Creates a group. Its first record precedes the first member; if no member joins, retention removes the group. It
+    /// replaces an empty group of another kind.
     fn join_new_group(&mut self, joining: Joining, context: &mut Context) {
         let id: Arc<str> = joining.request.group_id.as_str().into();
         self.remove_group(&id, context);

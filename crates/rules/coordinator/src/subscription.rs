@@ -23,8 +23,8 @@ pub(crate) fn encode_assignment(assignment: &ConsumerProtocolAssignment, subscri
     writer.into_bytes()
 }
 
-/// Returns the topics of a subscription (ConsumerProtocolSubscription), or `None` if the bytes are invalid. Later versions only append
-/// fields to version 0.
+/// Returns the topics of a subscription (ConsumerProtocolSubscription), or `None` if the bytes are invalid. Later
+/// versions only append fields to version 0.
 pub(crate) fn subscribed_topics(metadata: Bytes) -> Option<Vec<String>> {
     let mut reader = Reader::new(metadata);
     let version = reader.i16().ok()?;

@@ -36,7 +36,8 @@ pub struct MemberSummary {
     pub client_software: Option<Arc<str>>,
     /// The principal. The log does not store it.
     pub principal: Option<Arc<str>>,
-    /// The time of the member's last request, in milliseconds since 1970. A member that waits for a rebalance has the largest value.
+    /// The time of the member's last request, in milliseconds since 1970.
+    /// A member that waits for a rebalance has the largest value.
     pub heard_ms: Option<i64>,
     /// The time at which the member joined, in milliseconds since 1970. The log does not store it.
     pub joined_ms: Option<i64>,

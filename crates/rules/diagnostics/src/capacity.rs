@@ -5,11 +5,12 @@ use crate::Capacity;
 /// A member must read this much faster than producers write to its partitions. Otherwise the backlog stays.
 pub(crate) const HEADROOM: f64 = 1.05;
 
-/// Returns the change that lets each member keep up. `topics` has the produced messages a second of each partition, and `current` is the
-/// number of partitions of the topic with the largest lag.
+/// Returns the change that lets each member keep up. `topics` has the produced messages a second of each partition, and
+/// `current` is the number of partitions of the topic with the largest lag.
 pub(crate) fn capacity(topics: &[Vec<f64>], members: usize, member_per_second: f64, current: usize) -> Capacity {
     let load = |members| busiest(topics, members) * HEADROOM / member_per_second;
-    let (mut too_few, mut enough) = (members, topics.iter().map(Vec::len).max().unwrap_or(0));
+    let mut too_few = members;
+    let mut enough = topics.iter().map(Vec::len).max().unwrap_or(0);
     if enough <= members || load(enough) > 1.0 {
         let factor = (load(enough.max(1)).ceil() as usize).max(2);
         return Capacity::Partitions { needed: current.saturating_mul(factor), current };
@@ -21,11 +22,14 @@ pub(crate) fn capacity(topics: &[Vec<f64>], members: usize, member_per_second: f
     Capacity::Members { needed: enough }
 }
 
-/// Returns the messages a second of the busiest member. The range assignor, which most clients use, divides each topic by itself.
+/// Returns the messages a second of the busiest member.
+/// The range assignor, which most clients use, divides each topic by itself.
 fn busiest(topics: &[Vec<f64>], members: usize) -> f64 {
     let mut loads = vec![0.0; members];
     for rates in topics {
-        let (each, extra, mut rest) = (rates.len() / members, rates.len() % members, rates.iter());
+        let each = rates.len() / members;
+        let extra = rates.len() % members;
+        let mut rest = rates.iter();
         for (index, load) in loads.iter_mut().enumerate().take(rates.len()) {
             *load += rest.by_ref().take(each + usize::from(index < extra)).sum::<f64>();
         }

@@ -1,4 +1,5 @@
-//! The causes of lag, with the figures that their remedies need. [`Sample::diagnosis`](crate::Sample::diagnosis) has the rules.
+//! The causes of lag, with the figures that their remedies need.
+//! [`Sample::diagnosis`](crate::Sample::diagnosis) has the rules.
 
 use std::sync::Arc;
 

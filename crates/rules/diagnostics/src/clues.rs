@@ -70,7 +70,9 @@ impl Clues {
             hot.key.take_if(|_| !(may.detail)(Detail::Keys(topic)));
         }
         if !(may.detail)(Detail::Quotas) {
-            clues.delays.values_mut().flatten().for_each(|delay| delay.quota = None);
+            for delay in clues.delays.values_mut().flatten() {
+                delay.quota = None;
+            }
         }
         clues
     }
@@ -83,7 +85,8 @@ impl HotKey {
 
     /// Returns the most frequent key, or `None` if no message has a key. `keys` has an element for each message.
     pub fn of<K: AsRef<[u8]> + Ord>(keys: impl Iterator<Item = Option<K>>) -> Option<HotKey> {
-        let (mut counts, mut counted) = (BTreeMap::<K, u32>::new(), 0);
+        let mut counts = BTreeMap::<K, u32>::new();
+        let mut counted = 0;
         for key in keys.take(HotKey::COUNTED_MAX).inspect(|_| counted += 1).flatten() {
             *counts.entry(key).or_default() += 1;
         }

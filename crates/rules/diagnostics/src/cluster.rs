@@ -133,7 +133,8 @@ impl Sample {
 
     /// Returns the produced bytes a second during the last 24 hours, oldest first. The last point is the current rate.
     ///
-    /// The points are averages of half hours. In the first two hours, they are the rates of single samples, unless topics are hidden.
+    /// The points are averages of half hours. In the first two hours, they are the rates of single samples, unless
+    /// topics are hidden.
     pub fn produced_history(&self) -> Vec<Point> {
         self.line(|history| &history.produced, |traffic| traffic.produced_bytes_per_second)
     }
@@ -159,8 +160,9 @@ impl Sample {
         self.topics.iter().filter(|topic| !topic.is_internal)
     }
 
-    /// Returns the sample without the resources that a viewer may not describe. Sums, lags, histories and problems cover only the rest.
-    /// Checks each topic and each group once, and copies nothing if the viewer may describe everything.
+    /// Returns the sample without the resources that a viewer may not describe. Sums, lags, histories and problems
+    /// cover only the rest. Checks each topic and each group once, and copies nothing if the viewer may describe
+    /// everything.
     pub fn visible_to(self: &Arc<Self>, may: Permissions<'_>) -> Arc<Sample> {
         let topics: Vec<_> = self.topics.iter().filter(|topic| (may.topic)(&topic.name)).cloned().collect();
         let mut groups: Vec<_> = self.groups.iter().filter(|group| (may.group)(&group.id)).cloned().collect();
@@ -277,6 +279,8 @@ fn readers(groups: &[Arc<Group>]) -> HashMap<Arc<str>, Vec<(u32, u32)>> {
         }
     }
     let lag = |(group, topic): &(u32, u32)| groups[*group as usize].topics[*topic as usize].progress.lag;
-    readers.values_mut().for_each(|of_topic| of_topic.sort_by_key(|reader| std::cmp::Reverse(lag(reader).rank())));
+    for of_topic in readers.values_mut() {
+        of_topic.sort_by_key(|reader| std::cmp::Reverse(lag(reader).rank()));
+    }
     readers
 }

@@ -1,4 +1,5 @@
-//! A group id collision: a coordinator's finding that two applications use the same group, and the commands that separate them.
+//! A group id collision: a coordinator's finding that two applications use the same group, and the commands that
+//! separate them.
 
 use std::fmt;
 
@@ -97,8 +98,12 @@ impl Side {
 impl fmt::Display for Side {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} (client {} on {}", self.label(), self.client_id, self.hosts.join(" and "))?;
-        self.principal.iter().chain(&self.library).try_for_each(|text| write!(formatter, ", {text}"))?;
-        self.topics.iter().try_for_each(|topic| write!(formatter, ", topic {topic}"))?;
+        for text in self.principal.iter().chain(&self.library) {
+            write!(formatter, ", {text}")?;
+        }
+        for topic in &self.topics {
+            write!(formatter, ", topic {topic}")?;
+        }
         formatter.write_str(")")
     }
 }
@@ -116,7 +121,8 @@ pub struct NameReport {
     pub has_offsets: bool,
     /// The topics of these offsets that the caller may describe.
     pub topics: Vec<String>,
-    /// The owner, the client ids, the principals and the hosts of the reservation. Empty if the caller may not read the group's settings.
+    /// The owner, the client ids, the principals and the hosts of the reservation.
+    /// Empty if the caller may not read the group's settings.
     pub reservation: Vec<Option<String>>,
     /// The recent skips in the topics that the caller may describe.
     pub skips: Vec<Skip>,
@@ -162,7 +168,8 @@ impl GroupIdCollision {
 
     /// Returns the flag and the value of a condition that only the first application meets.
     fn condition(&self) -> Option<(&'static str, String)> {
-        let (first, second) = (&self.first, &self.second);
+        let first = &self.first;
+        let second = &self.second;
         if first.principal != second.principal && second.principal.is_some() && first.principal.is_some() {
             return Some(("--principal", first.principal.clone()?));
         }
@@ -215,7 +222,8 @@ mod tests {
     use super::*;
 
     fn side(name: Option<&str>, client_id: &str, host: &str) -> Side {
-        let (name, client_id) = (name.map(str::to_owned), client_id.to_owned());
+        let name = name.map(str::to_owned);
+        let client_id = client_id.to_owned();
         Side { name, client_id, hosts: vec![host.to_owned()], ..Side::default() }
     }
 

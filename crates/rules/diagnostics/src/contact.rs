@@ -1,5 +1,5 @@
-//! The nodes that answer the broker that takes a sample. The metadata cannot show this: without an active controller it stops changing,
-//! and lists dead brokers as leaders.
+//! The nodes that answer the broker that takes a sample. The metadata cannot show this: without an active controller it
+//! stops changing, and lists dead brokers as leaders.
 
 use protocol::messages::describe_quorum_response::PartitionData;
 use schemars::JsonSchema;
@@ -13,11 +13,13 @@ const CAUGHT_UP_MS: i64 = 5_000;
 pub struct Contact {
     /// The controllers.
     pub quorum: Quorum,
-    /// The active brokers that accept no connection, ordered by id. A silent broker that accepts one is busy, or is another program.
+    /// The active brokers that accept no connection, ordered by id.
+    /// A silent broker that accepts one is busy, or is another program.
     pub unreachable: Vec<i32>,
 }
 
-/// The state of the controllers. The lists are ordered by id, and empty if the voters are unknown or hidden from the viewer.
+/// The state of the controllers. The lists are ordered by id, and empty if the voters are unknown or hidden from the
+/// viewer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Quorum {
     /// The broker cannot follow the elections, because its own disk hangs.

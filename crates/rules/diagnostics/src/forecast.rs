@@ -76,7 +76,8 @@ pub(crate) fn size_limit(read: &GroupTopic, topic: &Topic) -> Option<(i64, u64)>
 
 /// Uses the sums of the topic, because a member that finishes a partition reads its other partitions faster.
 fn catch_up_ms(read: &GroupTopic, worst: &GroupPartition) -> Option<i64> {
-    let (consumed, produced) = (worst.consumed_per_second?, worst.produced_per_second?);
+    let consumed = worst.consumed_per_second?;
+    let produced = worst.produced_per_second?;
     if consumed <= produced * FASTER {
         return None;
     }
@@ -95,6 +96,7 @@ fn trend(read: &GroupTopic, lag_ms: i64, now_ms: i64) -> Option<f64> {
 }
 
 fn growth_by_rates(worst: &GroupPartition) -> Option<f64> {
-    let (consumed, produced) = (worst.consumed_per_second?, worst.produced_per_second?);
+    let consumed = worst.consumed_per_second?;
+    let produced = worst.produced_per_second?;
     (produced > 0.0).then(|| 1.0 - consumed / produced)
 }

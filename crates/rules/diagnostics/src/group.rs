@@ -216,7 +216,8 @@ impl Group {
         self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
     }
 
-    /// Returns the lag in milliseconds during the last 24 hours, oldest first. The last point is at `now_ms`, the time of the sample.
+    /// Returns the lag in milliseconds during the last 24 hours, oldest first.
+    /// The last point is at `now_ms`, the time of the sample.
     pub fn lag_history(&self, now_ms: i64) -> Vec<Point> {
         let mut line = combined(self.topics.iter().flat_map(|topic| topic.history.day.points()), f64::max);
         let first = self.topics.iter().filter_map(|topic| topic.history.first).min_by_key(|first| first.at_ms);
@@ -273,7 +274,8 @@ impl GroupTopic {
     }
 }
 
-/// Returns the sum over the partitions with a committed offset. An unknown part makes the sum unknown, because it can have any size.
+/// Returns the sum over the partitions with a committed offset.
+/// An unknown part makes the sum unknown, because it can have any size.
 pub(crate) fn messages_behind<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Option<u64> {
     let counts = partitions
         .filter(|read| read.committed_offset.is_some() || read.is_unanswered)

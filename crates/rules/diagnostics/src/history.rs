@@ -21,7 +21,8 @@ pub(crate) type Day = Series<{ 30 * MINUTE_MS }, 48>;
 /// The last hour, in steps of 5 minutes.
 pub(crate) type Hour = Series<{ 5 * MINUTE_MS }, 13>;
 
-/// A value for each of the last `STEPS` multiples of `STEP_MS`. Samples share the values, and a series of zeros allocates nothing.
+/// A value for each of the last `STEPS` multiples of `STEP_MS`.
+/// Samples share the values, and a series of zeros allocates nothing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Series<const STEP_MS: i64, const STEPS: usize> {
     /// The newest step, counted from 1970.
@@ -37,7 +38,8 @@ impl<const STEP_MS: i64, const STEPS: usize> Series<STEP_MS, STEPS> {
         now_ms / STEP_MS > before_ms / STEP_MS
     }
 
-    /// Returns the series with a value for the step of `now_ms`. Skipped steps are unknown. Ignores a time before the newest step.
+    /// Returns the series with a value for the step of `now_ms`. Skipped steps are unknown.
+    /// Ignores a time before the newest step.
     pub(crate) fn with(&self, now_ms: i64, value: Option<f64>) -> Self {
         let step = u32::try_from(now_ms / STEP_MS).unwrap_or(0);
         if step <= self.newest || (self.len == 0 && value.is_none()) {

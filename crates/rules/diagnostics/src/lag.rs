@@ -61,7 +61,8 @@ impl Lag {
         self.ms().is_some_and(|ms| ms > BEHIND_MS)
     }
 
-    /// Returns the lag that stands for all of these: the largest. An unknown lag hides a small one, because it may be larger.
+    /// Returns the lag that stands for all of these: the largest.
+    /// An unknown lag hides a small one, because it may be larger.
     pub(crate) fn worst(lags: impl Iterator<Item = Lag>) -> Lag {
         let worst = lags.max_by_key(|lag| lag.rank());
         worst.unwrap_or(Lag::Unknown { reason: Reason::NoCommittedOffset })

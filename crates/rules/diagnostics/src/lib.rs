@@ -2,8 +2,8 @@
 //!
 //! A [`Merger`] turns the [`Layout`] of the cluster and a [`Reading`] from each broker into the next [`Sample`].
 //!
-//! Times are milliseconds since 1970, and durations are milliseconds. `None` means that a figure is unknown; it never means 0.
-//! [`Sample::visible_to`] restricts a sample, with all its sums and problems, to the permissions of a viewer.
+//! Times are milliseconds since 1970, and durations are milliseconds. `None` means that a figure is unknown; it never
+//! means 0. [`Sample::visible_to`] restricts a sample, with all its sums and problems, to the permissions of a viewer.
 
 #![warn(clippy::missing_errors_doc)]
 

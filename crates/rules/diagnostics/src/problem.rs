@@ -419,7 +419,8 @@ pub(crate) fn is_absent(sample: &Sample, id: i32) -> bool {
 
 fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
-    let (mut brokers, partitions) = (sample.contact.unreachable.clone(), sample.totals.health.stalled);
+    let mut brokers = sample.contact.unreachable.clone();
+    let partitions = sample.totals.health.stalled;
     brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
     problems.extend(sample.witness_problem());
     // After a takeover, a plain start does not bring the other machine back.
@@ -430,7 +431,8 @@ fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
         problems.extend(broker.condition.is_isolated.then_some(Problem::BrokerIsolated { broker: broker.id }));
     }
     let all = sample.contact.quorum.controllers();
-    let (voters, up_to_date) = (all.len(), all.iter().filter(|voter| voter.is_up_to_date).count());
+    let voters = all.len();
+    let up_to_date = all.iter().filter(|voter| voter.is_up_to_date).count();
     let is_recovering = |id| sample.broker(id).is_some_and(|broker| broker.condition.is_recovering_controller);
     let down =
         all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id) && !is_recovering(voter.id));
@@ -525,7 +527,9 @@ fn budget_exhausted(broker: &Broker) -> Option<Problem> {
 }
 
 fn of_disk(disk: &Disk, owner: &Broker) -> Option<Problem> {
-    let (broker, path, partitions) = (disk.broker, disk.path.clone(), disk.partitions);
+    let broker = disk.broker;
+    let path = disk.path.clone();
+    let partitions = disk.partitions;
     Some(match disk.state.clone() {
         DiskState::Failed { error, since_ms } => Problem::DiskFailed { broker, path, error, since_ms, partitions },
         DiskState::Full => Problem::DiskFull { broker, path, partitions },
@@ -575,7 +579,9 @@ fn loss(group: &Group, now_ms: i64) -> Option<Problem> {
     };
     let read = group.topics.iter().max_by_key(size)?;
     let is_abandoned = group.members.is_empty() && group.committed_ms().is_none_or(|at_ms| at_ms < now_ms - DAY_MS);
-    let (group, topic, lag) = (group.id.clone(), read.topic.clone(), read.progress.lag);
+    let group = group.id.clone();
+    let topic = read.topic.clone();
+    let lag = read.progress.lag;
     match read.progress.forecast {
         Forecast::LostMessages { messages } => {
             Some(Problem::LostMessages { group, topic, messages, since_ms: read.lost_since_ms, is_abandoned })

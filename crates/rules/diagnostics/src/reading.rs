@@ -180,7 +180,8 @@ pub struct Skip {
     pub topic: String,
     /// The number of the partition.
     pub partition: i32,
-    /// The committed offset that the group had reached by itself when the skip ended. `None` before that, or without a commit.
+    /// The committed offset that the group had reached by itself when the skip ended.
+    /// `None` before that, or without a commit.
     pub from_offset: Option<i64>,
     /// The next offset to read.
     pub to_offset: i64,
@@ -193,8 +194,8 @@ pub struct WithheldPartition {
     pub topic: Arc<str>,
     /// The number of the partition.
     pub partition: i32,
-    /// After a growth that keeps the order of keys: the old partition that the group must read first, and the end of the growth's delay.
-    /// `None` during a skip.
+    /// After a growth that keeps the order of keys: the old partition that the group must read first, and the end of
+    /// the growth's delay. `None` during a skip.
     pub parent: Option<(i32, i64)>,
 }
 
@@ -232,7 +233,8 @@ pub struct ShareOffset {
 impl ShareOffset {
     /// Returns the offset at which a consumer group has the same number of messages left.
     ///
-    /// The stored start offset cannot serve, because it can stay below the last acknowledged messages until the next acknowledgement.
+    /// The stored start offset cannot serve, because it can stay below the last acknowledged messages until the next
+    /// acknowledgement.
     pub fn position(&self) -> Option<i64> {
         Some(self.start_offset?.saturating_add(self.complete_count.max(0).into()))
     }

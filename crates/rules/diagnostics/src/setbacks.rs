@@ -1,12 +1,14 @@
-//! The events that set a group back: members that drop out, and commits that move backward. They happen between two samples, so the
-//! broker of the coordinator remembers them. The log does not store them, so a new coordinator starts without any.
+//! The events that set a group back: members that drop out, and commits that move backward. They happen between two
+//! samples, so the broker of the coordinator remembers them.
+//! The log does not store them, so a new coordinator starts without any.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{Client, DAY_MS, MINUTE_MS, Rebalance, RewoundPartition};
 
-/// A member that stayed longer than this did not drop out: a deployment replaces such members. Older dropouts are forgotten.
+/// A member that stayed longer than this did not drop out: a deployment replaces such members.
+/// Older dropouts are forgotten.
 pub const DROPOUT_WINDOW_MS: i64 = 30 * MINUTE_MS;
 const DROPOUTS_MAX: usize = 16;
 /// The limit for the memory of a [`SetbackBook`].
@@ -51,7 +53,8 @@ pub struct Setbacks {
     pub rewind: Option<Rewind>,
 }
 
-/// The setbacks of the groups that a broker coordinates. If its memory is full, it forgets the groups with the oldest setbacks.
+/// The setbacks of the groups that a broker coordinates.
+/// If its memory is full, it forgets the groups with the oldest setbacks.
 #[derive(Debug, Default)]
 pub struct SetbackBook {
     groups: BTreeMap<Arc<str>, Setbacks>,
@@ -64,8 +67,8 @@ impl SetbackBook {
         self.groups.get(group).filter(|setbacks| setbacks.last_ms() >= now_ms.saturating_sub(DAY_MS))
     }
 
-    /// Adds a dropout, and forgets those outside [`DROPOUT_WINDOW_MS`]. Members that ran at the same time count once, because a single
-    /// deployment ends all of them.
+    /// Adds a dropout, and forgets those outside [`DROPOUT_WINDOW_MS`]. Members that ran at the same time count once,
+    /// because a single deployment ends all of them.
     pub fn note_dropout(&mut self, group: Arc<str>, dropout: Dropout) {
         let now_ms = dropout.event.at_ms;
         self.change(group, now_ms, |Setbacks { dropouts, .. }| {
@@ -77,7 +80,8 @@ impl SetbackBook {
         });
     }
 
-    /// Adds a rewind. Each member commits its own partitions, so the partitions of earlier rewinds stay, with their highest offsets.
+    /// Adds a rewind. Each member commits its own partitions, so the partitions of earlier rewinds stay, with their
+    /// highest offsets.
     pub fn note_rewind(&mut self, group: Arc<str>, mut rewind: Rewind) {
         self.change(group, rewind.at_ms, |setbacks| {
             let all = &mut rewind.partitions;
@@ -133,8 +137,8 @@ impl Setbacks {
             + partitions.map(|rewound| PARTITION_BYTES + rewound.topic.len()).sum::<usize>()
     }
 
-    /// Returns the dropouts of a loop that still continues: the next dropout is not overdue yet. A restart can wait twice as long as the
-    /// one before, as in Kubernetes.
+    /// Returns the dropouts of a loop that still continues: the next dropout is not overdue yet. A restart can wait
+    /// twice as long as the one before, as in Kubernetes.
     pub(crate) fn current_dropouts(&self, now_ms: i64) -> &[Dropout] {
         let times = || self.dropouts.iter().map(|dropout| dropout.event.at_ms);
         let pause_ms = times().zip(times().skip(1)).map(|(earlier, later)| later.saturating_sub(earlier)).max();
@@ -184,7 +188,9 @@ mod tests {
     #[test]
     fn a_deployment_is_a_single_dropout() {
         let mut book = SetbackBook::default();
-        (1..10).for_each(|at_ms| book.note_dropout("g".into(), Dropout { joined_ms: 0, ..dropout(at_ms) }));
+        for at_ms in 1..10 {
+            book.note_dropout("g".into(), Dropout { joined_ms: 0, ..dropout(at_ms) });
+        }
         assert_eq!(book.of("g", 0).unwrap().dropouts.len(), 1);
     }
 

@@ -140,7 +140,8 @@ pub struct TierExtent {
 }
 
 impl LogExtent {
-    /// Returns the number of offsets in the log. Compaction and transaction markers make the number of messages smaller.
+    /// Returns the number of offsets in the log. Compaction and transaction markers make the number of messages
+    /// smaller.
     pub fn messages(&self) -> u64 {
         distance(self.first_offset, self.next_offset)
     }
@@ -312,7 +313,8 @@ impl Topic {
             && self.partitions.iter().all(|partition| partition.log.is_some_and(is_idle))
     }
 
-    /// Returns the partition that gets at least a tenth of the messages, and four times the average of the other partitions.
+    /// Returns the partition that gets at least a tenth of the messages, and four times the average of the other
+    /// partitions.
     pub fn hot_partition(&self) -> Option<HotPartition> {
         let rate = |partition: &Partition| Some((partition.partition, partition.traffic?.messages_per_second));
         let rates: Vec<_> = self.partitions.iter().map(rate).collect::<Option<_>>()?;

@@ -1,7 +1,7 @@
 //! The encoding of readings and lookups between brokers.
 //!
-//! A payload is a version byte and a value. Integers are varints, zigzag if signed. A list or a string starts with its length.
-//! An option starts with a boolean. A structure is its fields in order.
+//! A payload is a version byte and a value. Integers are varints, zigzag if signed. A list or a string starts with its
+//! length. An option starts with a boolean. A structure is its fields in order.
 
 use std::sync::Arc;
 
@@ -34,7 +34,8 @@ pub fn encode(value: &impl Wire) -> Vec<u8> {
     out
 }
 
-/// Decodes a payload. Returns `None` if it is invalid or has another version. Allocates memory only for values that the bytes contain.
+/// Decodes a payload. Returns `None` if it is invalid or has another version.
+/// Allocates memory only for values that the bytes contain.
 pub fn decode<T: Wire>(payload: &[u8]) -> Option<T> {
     let mut input = payload.strip_prefix(&[VERSION])?;
     T::take(&mut input).filter(|_| input.is_empty())
@@ -135,7 +136,9 @@ fn take_len(input: &mut &[u8]) -> Option<usize> {
 impl<T: Wire> Wire for Vec<T> {
     fn put(&self, out: &mut Vec<u8>) {
         (self.len() as u64).put(out);
-        self.iter().for_each(|element| element.put(out));
+        for element in self.iter() {
+            element.put(out);
+        }
     }
 
     fn take(input: &mut &[u8]) -> Option<Self> {
@@ -146,7 +149,9 @@ impl<T: Wire> Wire for Vec<T> {
 impl<T: Wire> Wire for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {
         self.is_some().put(out);
-        self.iter().for_each(|value| value.put(out));
+        for value in self.iter() {
+            value.put(out);
+        }
     }
 
     fn take(input: &mut &[u8]) -> Option<Self> {
@@ -203,10 +208,8 @@ impl Wire for GroupType {
     }
 
     fn take(input: &mut &[u8]) -> Option<Self> {
-        let (number, all) = (
-            *input.split_off_first()?,
-            [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams],
-        );
+        let number = *input.split_off_first()?;
+        let all = [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams];
         all.into_iter().find(|group_type| *group_type as u8 == number)
     }
 }

@@ -54,7 +54,8 @@ impl Connections {
         self.busy.get(&to).is_none_or(|connection| connection.until_ms() <= now_ms)
     }
 
-    /// Whether the last request failed. Reports a request without a response only once, so that the next request can follow.
+    /// Whether the last request failed. Reports a request without a response only once, so that the next request can
+    /// follow.
     pub(crate) fn has_failed(&mut self, to: Destination, now_ms: u64) -> bool {
         match self.busy.get(&to) {
             Some(Connection::Waiting { until_ms, .. }) if *until_ms <= now_ms => self.busy.remove(&to).is_some(),

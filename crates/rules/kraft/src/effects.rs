@@ -43,7 +43,8 @@ pub enum Input {
     SnapshotInstalled(OffsetAndEpoch, Option<VoterSet>),
     /// Resign, because this node stops or can no longer lead.
     Resign,
-    /// This leader has not answered the shell for a while. `None` ends the report. Until then, the shell fails requests to it at once.
+    /// This leader has not answered the shell for a while. `None` ends the report.
+    /// Until then, the shell fails requests to it at once.
     SilentLeader(Option<i32>),
 }
 
@@ -65,7 +66,8 @@ pub enum Effect {
         /// The records.
         content: Content,
     },
-    /// Append the batches of the response that was reported last, up to this offset. Report [`Input::Flushed`] when they are on disk.
+    /// Append the batches of the response that was reported last, up to this offset.
+    /// Report [`Input::Flushed`] when they are on disk.
     AppendFetched(i64),
     /// Remove all records from this offset on.
     Truncate(i64),
@@ -98,7 +100,8 @@ pub enum Read {
 /// The records of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
-    /// The first batch of an epoch: a LeaderChange record. With a voter set, a KRaftVersion record and a VotersRecord follow.
+    /// The first batch of an epoch: a LeaderChange record.
+    /// With a voter set, a KRaftVersion record and a VotersRecord follow.
     LeaderChange {
         /// Node ids of the voters.
         voters: Vec<i32>,
@@ -111,7 +114,8 @@ pub enum Content {
     Voters(VoterSet),
     /// A KRaftVersion record and the first VotersRecord: the log replaces `controller.quorum.voters`.
     KRaftVersion(VoterSet),
-    /// The next batch that the shell passed to [`Machine::append`](crate::Machine::append), with this number of records.
+    /// The next batch that the shell passed to [`Machine::append`](crate::Machine::append), with this number of
+    /// records.
     Records(u32),
 }
 
@@ -167,7 +171,8 @@ impl EffectQueue {
         self.waiting.push_back(effect);
     }
 
-    /// Returns the next effect. While `quorum-state` is being written, all effects wait, or only messages if this node leads alone.
+    /// Returns the next effect. While `quorum-state` is being written, all effects wait, or only messages if this node
+    /// leads alone.
     pub(crate) fn pop(&mut self, leads_alone: bool) -> Option<Effect> {
         let next = match (self.persisting, leads_alone) {
             (false, _) => 0,

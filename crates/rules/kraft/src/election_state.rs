@@ -11,8 +11,8 @@ pub struct ElectionState {
     pub leader_id: Option<i32>,
     /// The candidate that received this node's vote in this epoch.
     pub voted: Option<ReplicaKey>,
-    /// Whether this node may have forgotten votes or records. Kafka's file has no such field, so the shell stores a marker. It must create
-    /// the marker before it writes the file, and remove the marker afterwards.
+    /// Whether this node may have forgotten votes or records. Kafka's file has no such field, so the shell stores a
+    /// marker. It must create the marker before it writes the file, and remove the marker afterwards.
     pub is_recovering: bool,
 }
 

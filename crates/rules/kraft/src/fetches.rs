@@ -74,7 +74,9 @@ impl Machine {
             leader.waiting = held;
         }
         let due: Vec<WaitingFetch> = due;
-        due.iter().for_each(|fetch| self.answer_fetch(fetch));
+        for fetch in due.iter() {
+            self.answer_fetch(fetch);
+        }
     }
 
     fn answer_fetch(&mut self, fetch: &WaitingFetch) {

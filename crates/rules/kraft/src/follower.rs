@@ -8,7 +8,8 @@ use crate::messages::{Batch, FetchRequest, FetchSnapshotRequest, Fetched, Fetche
 use crate::snapshots::SnapshotFetch;
 use crate::{Destination, Effect, OffsetAndEpoch, Violation};
 
-/// After this number of failed requests in a row, the leader's process has probably ended: it closed a connection and refused the next one.
+/// After this number of failed requests in a row, the leader's process has probably ended: it closed a connection and
+/// refused the next one.
 pub(crate) const FAILURES_MAX: u8 = 2;
 /// The time in which the other voters notice the end of the leader too. Until then, they reject pre-votes.
 const SUSPICION_MS: u64 = 50;
@@ -152,7 +153,8 @@ impl Machine {
         }
     }
 
-    /// Shortens the fetch timeout if a working leader seems dead. An error is harmless, because the other followers then reject the pre-vote.
+    /// Shortens the fetch timeout if a working leader seems dead. An error is harmless, because the other followers
+    /// then reject the pre-vote.
     pub(crate) fn request_to_leader_failed(&mut self) {
         let turn_ms = self.turn_after_ms(self.election.leader_id);
         let (Role::Follower(follower), Some(turn_ms)) = (&mut self.role, turn_ms) else { return };
@@ -217,7 +219,8 @@ impl Machine {
         true
     }
 
-    /// Whether a log that ends at an offset lacks committed records. A leader that wants this has lost data. This node must not lose it too.
+    /// Whether a log that ends at an offset lacks committed records. A leader that wants this has lost data.
+    /// This node must not lose it too.
     pub(crate) fn is_committed_beyond(&mut self, offset: i64) -> bool {
         let high_watermark = self.high_watermark.max(self.stored_high_watermark);
         if offset < high_watermark {

@@ -118,7 +118,8 @@ impl Machine {
 
     /// Appends a batch at the end of the log. Returns its base offset.
     pub(crate) fn append_batch(&mut self, content: Content) -> i64 {
-        let (base_offset, epoch) = (self.log.end(), self.election.epoch);
+        let base_offset = self.log.end();
+        let epoch = self.election.epoch;
         let end_offset = base_offset + content.len();
         self.log.append(end_offset, epoch);
         if let Some(voters) = content.voter_set() {
@@ -165,13 +166,16 @@ impl Machine {
             leader.replicas.get(key).is_none_or(|replica| now_ms - replica.last_fetch_ms >= interval_ms)
         };
         let silent: Vec<_> = self.voters.latest().iter().map(|voter| voter.key).filter(is_silent).collect();
-        silent.into_iter().for_each(|voter| self.announce_epoch_to(voter));
+        for voter in silent {
+            self.announce_epoch_to(voter);
+        }
     }
 
     fn announce_epoch_to(&mut self, voter: ReplicaKey) {
         let to = Destination::Node(voter.id);
         if voter.id != self.key().id && self.connections.is_ready(to, self.now_ms) {
-            let (epoch, leader_id) = (self.election.epoch, self.key().id);
+            let epoch = self.election.epoch;
+            let leader_id = self.key().id;
             self.send(to, Request::BeginQuorumEpoch(BeginQuorumEpochRequest { epoch, leader_id, voter: Some(voter) }));
         }
     }
@@ -179,7 +183,8 @@ impl Machine {
     /// Records that a replica has all records below an offset on its disk.
     pub(crate) fn record_fetch(&mut self, replica: ReplicaKey, end_offset: i64) {
         let replica = self.voter_key(replica);
-        let (now_ms, leader_end_offset) = (self.now_ms, self.log.end());
+        let now_ms = self.now_ms;
+        let leader_end_offset = self.log.end();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.replicas.entry(replica).or_default().record(end_offset, leader_end_offset, now_ms);
         leader.forget_observers(self.voters.latest(), now_ms);
@@ -231,7 +236,8 @@ impl Machine {
         ends[index].min(self.log.flushed())
     }
 
-    /// Raises the high watermark. Until a record of this epoch is committed, a future leader could still replace all older ones.
+    /// Raises the high watermark. Until a record of this epoch is committed, a future leader could still replace all
+    /// older ones.
     pub(crate) fn commit(&mut self) {
         let offset = self.replicated_to_majority();
         let counts_older_epochs = self.has(Fault::CommitsOlderEpochs);

@@ -36,8 +36,8 @@ pub struct Loaded {
     pub epochs: Vec<EpochStart>,
     /// The snapshots, ascending. If a crash interrupted [`Effect::InstallSnapshot`], the shell first finishes it.
     pub snapshots: Vec<OffsetAndEpoch>,
-    /// The offset of each VotersRecord, ascending. In a snapshot, it is the offset of the last record that the snapshot contains: -1 for the
-    /// snapshot from formatting.
+    /// The offset of each VotersRecord, ascending. In a snapshot, it is the offset of the last record that the snapshot
+    /// contains: -1 for the snapshot from formatting.
     pub voters: Vec<(i64, VoterSet)>,
 }
 
@@ -67,11 +67,13 @@ pub struct Machine {
     pub(crate) voters: VoterHistory,
     /// All records below this offset are committed.
     pub(crate) high_watermark: i64,
-    /// Records below this offset were committed before the restart. The node applies them only when a leader confirms them.
+    /// Records below this offset were committed before the restart.
+    /// The node applies them only when a leader confirms them.
     pub(crate) stored_high_watermark: i64,
     /// Whether the shell is replacing the log by a snapshot.
     pub(crate) is_installing: bool,
-    /// Whether a nominee with an older log needs the vote of this observer. Ends when this node hears from a leader, or leads.
+    /// Whether a nominee with an older log needs the vote of this observer.
+    /// Ends when this node hears from a leader, or leads.
     pub(crate) blocks_election: bool,
     pub(crate) silent_leader: Option<i32>,
     pub(crate) connections: Connections,
@@ -80,7 +82,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start elections at the same time.
+    /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start
+    /// elections at the same time.
     pub fn new(settings: Settings, loaded: Loaded, now_ms: u64, seed: u64) -> Machine {
         let log = Log::new(loaded.start_offset, loaded.end_offset, loaded.epochs, loaded.snapshots);
         let is_recovering = settings.is_controller && log.is_empty();
@@ -124,10 +127,12 @@ impl Machine {
         } else if last_epoch > epoch {
             self.become_unattached(last_epoch);
         } else if leader_id == Some(self.key().id) || was_candidate && last_epoch == epoch {
-            // This node led the epoch. It may have lost records that others have, so it must not write to this epoch again.
+            // This node led the epoch. It may have lost records that others have, so it must not write to this epoch
+            // again.
             self.become_resigned(Vec::new());
         } else if was_candidate && self.is_electable() && !self.log.is_empty() {
-            // With an empty log, the request would tell a recovering voter that the cluster is new. This may no longer be true.
+            // With an empty log, the request would tell a recovering voter that the cluster is new.
+            // This may no longer be true.
             self.resume_candidacy();
         } else if let Some(leader_id) = leader_id {
             self.become_follower(epoch, leader_id);
@@ -155,8 +160,8 @@ impl Machine {
         self.record_election();
     }
 
-    /// Appends a batch of the controller. Returns the offset of its first record and its epoch, or `None` if this node does not lead. The
-    /// shell keeps the batch until the effect [`Append`](Effect::Append) with [`Content::Records`].
+    /// Appends a batch of the controller. Returns the offset of its first record and its epoch, or `None` if this node
+    /// does not lead. The shell keeps the batch until the effect [`Append`](Effect::Append) with [`Content::Records`].
     pub fn append(&mut self, now_ms: u64, records: u32) -> Option<OffsetAndEpoch> {
         self.now_ms = self.now_ms.max(now_ms);
         let leads = matches!(&self.role, Role::Leader(leader) if !leader.is_resigning) && records > 0;
@@ -296,7 +301,8 @@ impl Machine {
 
     pub(crate) fn respond_with(&mut self, token: Token, error: ErrorCode, body: ResponseBody, read: Option<Read>) {
         // A recovering voter must not confirm a leader for another recovering voter.
-        let (epoch, leader_id) = (self.election.epoch, self.election.leader_id.filter(|_| !self.is_recovering()));
+        let epoch = self.election.epoch;
+        let leader_id = self.election.leader_id.filter(|_| !self.is_recovering());
         self.effect(Effect::Respond(token, Response { error, epoch, leader_id, body }, read));
     }
 

@@ -1,4 +1,5 @@
-//! Requests and responses of the quorum. They contain the fields of Kafka's messages that the rules use. The shell adds the rest.
+//! Requests and responses of the quorum. They contain the fields of Kafka's messages that the rules use.
+//! The shell adds the rest.
 
 use protocol::ErrorCode;
 

@@ -1,5 +1,5 @@
-//! A node that asks for votes. A prospective node first asks without a new epoch if it could win (KIP-996), so that a node without a
-//! connection to the leader does not depose it. A candidate asks in a new epoch.
+//! A node that asks for votes. A prospective node first asks without a new epoch if it could win (KIP-996), so that a
+//! node without a connection to the leader does not depose it. A candidate asks in a new epoch.
 
 use std::collections::BTreeMap;
 
@@ -53,11 +53,13 @@ impl Ballot {
 }
 
 impl Machine {
-    /// Whether this node takes part in elections: it is a voter, or its removal is not committed yet. In the second case, the voters may
-    /// need its log. For example, a leader of two voters removed itself and crashed before the other voter had the record. Then the other
-    /// voter still needs its vote, but does not get it, because its log is older. Apache Kafka does not recover from this.
+    /// Whether this node takes part in elections: it is a voter, or its removal is not committed yet. In the second
+    /// case, the voters may need its log. For example, a leader of two voters removed itself and crashed before the
+    /// other voter had the record. Then the other voter still needs its vote, but does not get it, because its log is
+    /// older. Apache Kafka does not recover from this.
     ///
-    /// An observer that blocks an election takes part for the same reason. This is safe, because its own vote does not count.
+    /// An observer that blocks an election takes part for the same reason.
+    /// This is safe, because its own vote does not count.
     pub(crate) fn is_electable(&self) -> bool {
         let is_uncommitted = self.voters.latest_offset().is_some_and(|offset| offset >= self.high_watermark);
         let was_voter = is_uncommitted && self.voters.previous().contains(&self.key());
@@ -71,7 +73,8 @@ impl Machine {
         Ballot::new(voters, &self.key(), needed, election_ms)
     }
 
-    /// Whether this node can only win with all votes, because its log is empty. A missing voter may have the only copy of the records.
+    /// Whether this node can only win with all votes, because its log is empty.
+    /// A missing voter may have the only copy of the records.
     pub fn needs_all_voters(&self) -> bool {
         self.log.is_empty() && !self.settings.allows_missing_voters
     }
@@ -123,13 +126,16 @@ impl Machine {
             // A candidate that has lost waits for its election timeout, or for a new leader.
             Role::Prospective(ballot) | Role::Candidate(ballot) if !ballot.is_lost() => {
                 let undecided: Vec<i32> = ballot.voters_with(None).collect();
-                undecided.into_iter().for_each(|voter| self.request_vote(voter));
+                for voter in undecided {
+                    self.request_vote(voter);
+                }
             }
             _ => {}
         }
     }
 
-    /// Starts the election without a pre-vote, because a voter with an older version does not know it. Returns false if there was none.
+    /// Starts the election without a pre-vote, because a voter with an older version does not know it.
+    /// Returns false if there was none.
     pub(crate) fn skip_pre_vote(&mut self) -> bool {
         let is_prospective = matches!(self.role, Role::Prospective(_));
         if is_prospective {

@@ -1,6 +1,7 @@
 //! The random numbers of the election timeouts.
 
-/// A xorshift generator. The same seed gives the same timeouts, so that a failed test can run again. The seed 0 gives only zeros.
+/// A xorshift generator. The same seed gives the same timeouts, so that a failed test can run again.
+/// The seed 0 gives only zeros.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Random(u64);
 

@@ -1,11 +1,12 @@
-//! A recovering voter has started without a log and without `quorum-state`. It is new, or it has lost its disk with the votes and records that it
-//! had confirmed. So it counts for no majority:
+//! A recovering voter has started without a log and without `quorum-state`. It is new, or it has lost its disk with the
+//! votes and records that it had confirmed. So it counts for no majority:
 //!
-//! - It votes only for a candidate with an empty log. Such a candidate needs all voters, so it wins only in a new cluster.
+//! - It votes only for a candidate with an empty log.
+//!   Such a candidate needs all voters, so it wins only in a new cluster.
 //! - It fetches without its node id, and names no leader in its responses.
 //!
-//! Its recovery ends when it votes or leads in a new cluster. In an existing cluster, it must first have the leader's whole log, and a
-//! majority of the voters must name this leader. Then no forgotten vote has elected a newer leader.
+//! Its recovery ends when it votes or leads in a new cluster. In an existing cluster, it must first have the leader's
+//! whole log, and a majority of the voters must name this leader. Then no forgotten vote has elected a newer leader.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,8 @@ impl Machine {
         if self.is_recovering() && !self.has(Fault::CountsFetchesWhileRecovering) { NOBODY } else { self.key() }
     }
 
-    /// Whether this recovering voter looks for the end of the leader's log. It waits until each election with a forgotten vote has ended.
+    /// Whether this recovering voter looks for the end of the leader's log. It waits until each election with a
+    /// forgotten vote has ended.
     pub(crate) fn seeks_log_end(&self) -> bool {
         let can_hide_candidate = self.is_voter() && self.voters.latest().len() > VOTERS_WITHOUT_WAIT_MAX;
         let ballot_ms_max = 2 * self.settings.election_timeout_ms;
@@ -61,12 +63,15 @@ impl Machine {
         let ids = self.voters.latest().iter().map(|voter| voter.key.id);
         let missing = ids.filter(|id| *id != self.key().id && !confirmed_by.contains(id)).map(Destination::Node);
         let ready: Vec<_> = missing.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
-        ready.into_iter().for_each(|voter| self.send_fetch(voter));
+        for voter in ready {
+            self.send_fetch(voter);
+        }
     }
 
     /// Notes that a node has named the current leader.
     pub(crate) fn add_confirmation(&mut self, id: i32) {
-        let (voters, needs_no_majority) = (self.voters.latest(), self.has(Fault::TrustsLeaderAlone));
+        let voters = self.voters.latest();
+        let needs_no_majority = self.has(Fault::TrustsLeaderAlone);
         let Role::Follower(Follower { confirmed_by: known @ Some(_), .. }) = &mut self.role else { return };
         let confirmed_by = known.get_or_insert_default();
         confirmed_by.insert(id);

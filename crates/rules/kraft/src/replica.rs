@@ -12,14 +12,15 @@ pub struct ReplicaKey {
 }
 
 impl ReplicaKey {
-    /// Whether a replica is the one that this key names. A key without a directory id matches every directory of the node.
+    /// Whether a replica is the one that this key names.
+    /// A key without a directory id matches every directory of the node.
     pub fn matches(&self, replica: &ReplicaKey) -> bool {
         self.id == replica.id && (self.directory_id.is_zero() || self.directory_id == replica.directory_id)
     }
 }
 
-/// An end offset and the epoch of the last record before it. Also the id of a snapshot. Ordered by epoch first, because a log with a newer
-/// epoch is newer, whatever its length.
+/// An end offset and the epoch of the last record before it. Also the id of a snapshot. Ordered by epoch first, because
+/// a log with a newer epoch is newer, whatever its length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct OffsetAndEpoch {
     /// Leader epoch.

@@ -8,7 +8,8 @@ use crate::{Destination, Effect, ReplicaKey, RequestId, Token, Violation};
 
 /// The newest epoch that this node accepts from others. An election adds 1, and must never overflow.
 const EPOCH_MAX: i32 = i32::MAX / 4 * 3;
-/// Above this epoch, a request can raise the epoch only by 1. Otherwise a single request could leave no epoch for the next election.
+/// Above this epoch, a request can raise the epoch only by 1.
+/// Otherwise a single request could leave no epoch for the next election.
 const EPOCH_JUMP_MAX: i32 = i32::MAX / 2;
 
 /// What the common part of a response means.
@@ -138,7 +139,8 @@ impl Machine {
         if is_outdated || epoch > EPOCH_MAX {
             return Verdict::Failed;
         }
-        // An epoch without a leader can vanish with the disk of its only voter. An observer could never lead the other voters into it.
+        // An epoch without a leader can vanish with the disk of its only voter.
+        // An observer could never lead the other voters into it.
         if epoch > self.election.epoch && self.other_leader(leader_id).is_none() && !self.is_electable() {
             return Verdict::Failed;
         }
@@ -146,8 +148,8 @@ impl Machine {
             return if self.learn(epoch, leader_id) { Verdict::Done } else { Verdict::Failed };
         }
         match (self.other_leader(leader_id), self.election.leader_id) {
-            // An unattached node finds the leader in this way. It fetches again, even if the leader itself responded: the records of this
-            // response would have to wait until `quorum-state` is on disk.
+            // An unattached node finds the leader in this way. It fetches again, even if the leader itself responded:
+            // the records of this response would have to wait until `quorum-state` is on disk.
             (Some(leader_id), known) if self.is_looking_for(leader_id, known) => {
                 self.become_follower(epoch, leader_id);
                 Verdict::Done

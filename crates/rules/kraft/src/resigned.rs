@@ -1,4 +1,5 @@
-//! A node that led the epoch and no longer does. It asks the other voters to elect a successor. It never votes in this epoch.
+//! A node that led the epoch and no longer does. It asks the other voters to elect a successor.
+//! It never votes in this epoch.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +41,9 @@ impl Machine {
         };
         let uninformed = resigned.uninformed.iter().map(|voter| Destination::Node(*voter));
         let ready: Vec<_> = uninformed.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
-        ready.into_iter().for_each(|voter| self.send(voter, Request::EndQuorumEpoch(request.clone())));
+        for voter in ready {
+            self.send(voter, Request::EndQuorumEpoch(request.clone()));
+        }
         // The successor announces itself only to voters.
         if !self.is_voter() && self.log.is_flushed() {
             self.fetch_from_any_server();

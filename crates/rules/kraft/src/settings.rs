@@ -9,9 +9,11 @@ pub struct Settings {
     pub node: Voter,
     /// `controller.quorum.voters`: the voters with `kraft.version` 0.
     pub voters: VoterSet,
-    /// Whether this node is a controller. Only a controller can have voted, so only a controller starts as a recovering voter.
+    /// Whether this node is a controller. Only a controller can have voted, so only a controller starts as a recovering
+    /// voter.
     pub is_controller: bool,
-    /// Whether a majority can elect this node although its log is empty. A majority that has lost its disks then starts a new cluster.
+    /// Whether a majority can elect this node although its log is empty.
+    /// A majority that has lost its disks then starts a new cluster.
     pub allows_missing_voters: bool,
     /// Number of addresses that this node can ask for the leader.
     pub bootstrap_servers: usize,

@@ -1,5 +1,5 @@
-//! The election after the shell has reported a silent leader. These rules change only when a node asks, and never how it grants a vote
-//! that counts. So a wrong report is safe.
+//! The election after the shell has reported a silent leader. These rules change only when a node asks, and never how
+//! it grants a vote that counts. So a wrong report is safe.
 
 use crate::follower::FAILURES_MAX;
 use crate::machine::{Machine, Role};

@@ -1,4 +1,5 @@
-//! A node that does not know the leader, or has lost it. It asks other nodes for the leader, until its election timeout.
+//! A node that does not know the leader, or has lost it.
+//! It asks other nodes for the leader, until its election timeout.
 
 use crate::Destination;
 use crate::machine::{Machine, Role};

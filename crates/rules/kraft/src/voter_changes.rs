@@ -1,4 +1,5 @@
-//! Changes of the voter set (KIP-853). The leader makes one change at a time, so that the old and the new majority always overlap.
+//! Changes of the voter set (KIP-853). The leader makes one change at a time, so that the old and the new majority
+//! always overlap.
 
 use protocol::ErrorCode;
 
@@ -136,8 +137,8 @@ impl Machine {
         }
     }
 
-    /// Raises `kraft.version` from 0 to 1: appends the voters to the log. From then on, requests can change them. Returns the offset of the
-    /// first record.
+    /// Raises `kraft.version` from 0 to 1: appends the voters to the log. From then on, requests can change them.
+    /// Returns the offset of the first record.
     ///
     /// # Errors
     /// Nothing is appended after any of these:
@@ -184,7 +185,8 @@ impl Machine {
         }
     }
 
-    /// The voters that the first batch of an epoch must contain: those from formatting, or those with new listeners of the leader.
+    /// The voters that the first batch of an epoch must contain: those from formatting, or those with new listeners of
+    /// the leader.
     pub(crate) fn unlogged_voters(&self) -> Option<VoterSet> {
         let offset = self.voters.latest_offset()?;
         let voters = self.voters.latest();
@@ -192,8 +194,8 @@ impl Machine {
         is_needed.then(|| voters.updated(&self.settings.node).unwrap_or_else(|| voters.clone()))
     }
 
-    /// Sends the listeners and versions of this node to the leader if it needs them. An observer may also join the voters. Returns whether a
-    /// request was sent.
+    /// Sends the listeners and versions of this node to the leader if it needs them. An observer may also join the
+    /// voters. Returns whether a request was sent.
     pub(crate) fn update_own_voter(&mut self) -> bool {
         let Some(leader) = self.election.leader_id.map(Destination::Node) else { return false };
         if self.connections.is_any_waiting(self.now_ms) || !self.connections.is_ready(leader, self.now_ms) {
@@ -205,12 +207,14 @@ impl Machine {
             follower.update_voter_ms = update_voter_ms;
         }
         let is_needed = request.is_some();
-        request.into_iter().for_each(|request| self.send(leader, request));
+        if let Some(request) = request {
+            self.send(leader, request);
+        }
         is_needed
     }
 
-    /// Ends the automatic join if this node is a committed voter, so that it does not undo its removal (KAFKA-19850). The caller must know
-    /// that the high watermark is current.
+    /// Ends the automatic join if this node is a committed voter, so that it does not undo its removal (KAFKA-19850).
+    /// The caller must know that the high watermark is current.
     pub(crate) fn finish_joining(&mut self) {
         let has_joined = self.voters.before(self.high_watermark).is_some_and(|voters| voters.contains(&self.key()));
         self.settings.auto_join &= !has_joined;
@@ -218,7 +222,8 @@ impl Machine {
 
     fn own_voter_request(&self) -> Option<Request> {
         let (Role::Follower(follower), false) = (&self.role, self.is_recovering()) else { return None };
-        let (voters, voter) = (self.voters.latest(), self.settings.node.clone());
+        let voters = self.voters.latest();
+        let voter = self.settings.node.clone();
         let are_voters_in_log = self.voters.latest_offset().is_some();
         // With kraft.version 0, each leader collects the listeners for a later upgrade.
         let is_outdated = if are_voters_in_log { voters.is_outdated(&voter) } else { !follower.has_updated_leader };

@@ -50,16 +50,19 @@ impl Machine {
     /// Checks whether a request to add this voter can succeed now.
     ///
     /// # Errors
-    /// The first obstacle. [`VoterRefusal::Busy`] and [`VoterRefusal::Lagging`] can pass without any action, so check again later.
+    /// The first obstacle. [`VoterRefusal::Busy`] and [`VoterRefusal::Lagging`] can pass without any action, so check
+    /// again later.
     pub fn check_addition(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
         self.check_new_voter(key)?;
         (self.has_caught_up(key) && self.is_running(key)).then_some(()).ok_or(VoterRefusal::Lagging)
     }
 
-    /// Checks whether a request to remove this voter can succeed now. Without a running majority, the removal would stop the quorum.
+    /// Checks whether a request to remove this voter can succeed now.
+    /// Without a running majority, the removal would stop the quorum.
     ///
     /// # Errors
-    /// The first obstacle. [`VoterRefusal::Busy`] and [`VoterRefusal::NoMajority`] can pass without any action, so check again later.
+    /// The first obstacle. [`VoterRefusal::Busy`] and [`VoterRefusal::NoMajority`] can pass without any action, so
+    /// check again later.
     pub fn check_removal(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
         let remaining = self.voters_without(key)?;
         let running = remaining.iter().filter(|voter| self.is_running(&voter.key)).count();

@@ -36,7 +36,8 @@ impl Machine {
         Ok(is_granted)
     }
 
-    /// Whether this node is a voter only in the nominee's log, which is too old for its vote. The nominee may in turn block all other voters.
+    /// Whether this node is a voter only in the nominee's log, which is too old for its vote.
+    /// The nominee may in turn block all other voters.
     fn blocks_as_observer(&self, request: &VoteRequest) -> bool {
         let is_observer = self.kraft_version() > 0 && !self.is_voter();
         is_observer && request.voter == Some(self.key()) && request.last < self.log.last()
@@ -66,7 +67,8 @@ impl Machine {
 
     /// Records the vote, and gives the candidate time to win.
     fn vote_for(&mut self, candidate: ReplicaKey) {
-        // All voters have granted the pre-vote for an empty log, so no record is committed. The candidate may soon have the only record.
+        // All voters have granted the pre-vote for an empty log, so no record is committed.
+        // The candidate may soon have the only record.
         self.election.is_recovering = false;
         if self.has(Fault::VotesTwice) {
             self.election.voted = None;

@@ -1,6 +1,7 @@
 //! An ordered set whose clones share memory.
 //!
-//! A persistent tree needs two allocations for each element. A large cluster has millions of replicas, so this set stores sorted chunks.
+//! A persistent tree needs two allocations for each element.
+//! A large cluster has millions of replicas, so this set stores sorted chunks.
 
 use std::sync::Arc;
 

@@ -41,7 +41,8 @@ impl Cluster {
         self.witness
     }
 
-    /// Returns the witness if it is in sync or eligible. It then has committed records of the partition that a broker lacks.
+    /// Returns the witness if it is in sync or eligible.
+    /// It then has committed records of the partition that a broker lacks.
     pub fn witness_of(&self, partition: &Partition) -> Option<i32> {
         self.witness.filter(|id| partition.has_committed_records(*id))
     }
@@ -51,7 +52,8 @@ impl Cluster {
         partition.replicas.iter().copied().chain(self.witness.filter(|_| partition.replicas.len() > 1))
     }
 
-    /// Whether a node is a replica of the partition, or its witness. Apache Kafka can leave other nodes in the ELR, which have no log.
+    /// Whether a node is a replica of the partition, or its witness.
+    /// Apache Kafka can leave other nodes in the ELR, which have no log.
     pub fn is_assigned(&self, partition: &Partition, node_id: i32) -> bool {
         self.replicas_and_witness(partition).any(|id| id == node_id)
     }

@@ -12,9 +12,11 @@ use rpds::RedBlackTreeMapSync;
 pub struct ResourceType(pub i8);
 
 impl ResourceType {
-    /// The lake's table of a topic. Apache Kafka calls this type `UNKNOWN` and ignores it, and no request for settings accepts it.
+    /// The lake's table of a topic. Apache Kafka calls this type `UNKNOWN` and ignores it, and no request for settings
+    /// accepts it.
     pub const TABLE: ResourceType = ResourceType(0);
-    /// A topic with copies from other topics, by its id. Apache Kafka and requests treat it like [`ResourceType::TABLE`].
+    /// A topic with copies from other topics, by its id.
+    /// Apache Kafka and requests treat it like [`ResourceType::TABLE`].
     pub const COPY: ResourceType = ResourceType(-1);
     /// A topic.
     pub const TOPIC: ResourceType = ResourceType(2);
@@ -71,7 +73,8 @@ impl ConfigResource {
         ConfigResource { resource_type: ResourceType::BROKER, name: String::new() }
     }
 
-    /// A broker that cannot exist. It has `min.insync.replicas` while the cluster's value is a default that nobody has chosen.
+    /// A broker that cannot exist. It has `min.insync.replicas` while the cluster's value is a default that nobody has
+    /// chosen.
     pub fn default_minimum_marker() -> ConfigResource {
         ConfigResource::broker(-1)
     }

@@ -44,7 +44,9 @@ impl Delta {
 
     /// Adds the changes of a later delta.
     pub(crate) fn merge(&mut self, later: Delta) {
-        later.deleted_topics.into_values().for_each(|topic| self.topic_deleted(topic));
+        for topic in later.deleted_topics.into_values() {
+            self.topic_deleted(topic);
+        }
         self.created_topics.extend(later.created_topics);
         for (topic_id, partitions) in later.changed_partitions {
             self.changed_partitions.entry(topic_id).or_default().extend(partitions);

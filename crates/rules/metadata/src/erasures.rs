@@ -88,7 +88,8 @@ impl Erasures {
     ///
     /// An unchecked node that returns makes a complete erasure pending again, because its disk can have the records.
     pub(crate) fn follow_registration(&mut self, cluster: &Cluster, node_id: i32) -> bool {
-        let (is_registered, mut has_changed) = (cluster.broker(node_id).is_some(), false);
+        let is_registered = cluster.broker(node_id).is_some();
+        let mut has_changed = false;
         for erasure in self.clone().iter() {
             let Some(state) = erasure.state_after_registration(node_id, is_registered) else { continue };
             let was_witness = erasure.places.get(&node_id).is_some_and(|place| place.is_witness);
@@ -103,7 +104,8 @@ impl Erasures {
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         self.iter().flat_map(|Erasure { request, places, completed_ms }| {
-            let (places, completed_ms) = (places.values().cloned().collect(), completed_ms.unwrap_or(-1));
+            let places = places.values().cloned().collect();
+            let completed_ms = completed_ms.unwrap_or(-1);
             let progress = ErasureChangeRecord { erasure_id: request.erasure_id, places, completed_ms };
             [ErasureRecord::clone(request).into(), progress.into()]
         })

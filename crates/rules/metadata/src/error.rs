@@ -3,7 +3,8 @@
 use protocol::Uuid;
 use thiserror::Error;
 
-/// A record does not match the image that it is applied to. The log is corrupt, or was not written according to Kafka's rules.
+/// A record does not match the image that it is applied to.
+/// The log is corrupt, or was not written according to Kafka's rules.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ApplyError {
     /// The topic id does not exist.

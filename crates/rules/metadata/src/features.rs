@@ -158,7 +158,8 @@ impl Features {
         self.level(ELIGIBLE_LEADER_REPLICAS) >= 1
     }
 
-    /// Whether one of two machines has taken over, and the other has not returned yet. Each `min.insync.replicas` then counts as 1.
+    /// Whether one of two machines has taken over, and the other has not returned yet.
+    /// Each `min.insync.replicas` then counts as 1.
     pub fn is_taken_over(&self) -> bool {
         self.level(TAKEOVER_VERSION) >= 1
     }
@@ -168,7 +169,8 @@ impl Features {
         self.levels.iter().map(|(name, level)| (name.as_str(), *level))
     }
 
-    /// Older releases of Apache Kafka wrote a record for `kraft.version`, although only the quorum knows that level (KAFKA-18979).
+    /// Older releases of Apache Kafka wrote a record for `kraft.version`, although only the quorum knows that level
+    /// (KAFKA-18979).
     pub(crate) fn apply(&mut self, record: &FeatureLevelRecord) {
         if record.name == KRAFT_VERSION || (record.feature_level == 0 && record.name != METADATA_VERSION) {
             self.levels.remove_mut(&record.name);

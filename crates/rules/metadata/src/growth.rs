@@ -1,9 +1,12 @@
 //! Growth that keeps the order of keys. `docs/decisions/growth.md` explains the design.
 //!
-//! When a topic grows from `n` partitions to a multiple of `n`, the keys of a new partition `q` all come from its parent, `q mod n`.
+//! When a topic grows from `n` partitions to a multiple of `n`, the keys of a new partition `q` all come from its
+//! parent, `q mod n`.
 //!
-//! 1. The controller [checks](check) the growth, and stores its [`Step`] in the topic's settings together with the new partitions.
-//! 2. After a delay, all producers know the new count. The leader of each parent then stores the parent's end in the settings too.
+//! 1. The controller [checks](check) the growth, and stores its [`Step`] in the topic's settings together with the new
+//!    partitions.
+//! 2. After a delay, all producers know the new count.
+//!    The leader of each parent then stores the parent's end in the settings too.
 //! 3. A group gets a new partition when it has read the parent to this end: see [`Growth::awaited`].
 
 use std::collections::BTreeMap;
@@ -58,7 +61,8 @@ impl Step {
 pub struct Parent {
     /// Its number.
     pub partition: i32,
-    /// The offset after the last committed record that may have a moved key; 0 if no such record is left. `None` during the delay.
+    /// The offset after the last committed record that may have a moved key; 0 if no such record is left.
+    /// `None` during the delay.
     pub end: Option<i64>,
     /// The growth.
     pub step: Step,
@@ -101,7 +105,8 @@ impl Growth {
         )
     }
 
-    /// Parses the values of `yeoul.growth.steps` and `yeoul.growth.ends`, and skips invalid elements. `None` without a valid step.
+    /// Parses the values of `yeoul.growth.steps` and `yeoul.growth.ends`, and skips invalid elements.
+    /// `None` without a valid step.
     pub fn parse(topic_id: Uuid, steps: &str, ends: &str) -> Option<Growth> {
         let steps = steps.split(',').filter_map(|text| Step::parse(text, topic_id)).take(STEPS_MAX).collect();
         let mut growth = Growth { steps, ends: BTreeMap::new() };
@@ -144,8 +149,8 @@ impl Growth {
 
     /// Returns a parent that a group must read further before it gets this partition.
     ///
-    /// A group without an offset in a parent may be about to read it. But it may also have started at its end, or never commit. Such a
-    /// group therefore waits only for a limited time.
+    /// A group without an offset in a parent may be about to read it. But it may also have started at its end, or never
+    /// commit. Such a group therefore waits only for a limited time.
     pub fn awaited(&self, partition: i32, reader: Reader<'_>) -> Option<Parent> {
         let may_commit = |step: Step| {
             let after_growth_ms = step.due_ms().saturating_add(step.delay_ms.max(FIRST_COMMIT_MS));
@@ -210,8 +215,8 @@ pub fn check(image: &Image, topic: &Topic, count: i32, keeps_order: bool, is_com
     }
 }
 
-/// Whether a classic group belongs to Kafka Streams, whose state for a key does not move with the key. A group without members has no
-/// assignor, so the names of all topics must show it.
+/// Whether a classic group belongs to Kafka Streams, whose state for a key does not move with the key. A group without
+/// members has no assignor, so the names of all topics must show it.
 pub fn is_streams_application<'a>(group_id: &str, assignor: &str, mut topics: impl Iterator<Item = &'a str>) -> bool {
     let is_internal = |topic: &str| {
         let rest = topic.strip_prefix(group_id).and_then(|rest| rest.strip_prefix('-'));

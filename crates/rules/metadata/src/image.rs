@@ -47,8 +47,8 @@ impl Image {
     /// Ignores the records that begin, end and abort transactions: [`Loader`](crate::Loader) handles them.
     ///
     /// # Errors
-    /// If the record refers to a missing object, creates a topic twice, or has an invalid value or an unsupported feature level. Neither
-    /// the image nor `delta` changes then.
+    /// If the record refers to a missing object, creates a topic twice, or has an invalid value or an unsupported
+    /// feature level. Neither the image nor `delta` changes then.
     pub fn apply(&mut self, record: &MetadataRecord, delta: &mut Delta) -> Result<(), ApplyError> {
         use MetadataRecord as R;
         match record {

@@ -53,8 +53,12 @@ impl Indexes {
 
     /// Follows the change of a partition. `None` means that the partition does not exist.
     pub(crate) fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
-        difference(before, after).for_each(|index| self.remove(index, id));
-        difference(after, before).for_each(|index| self.get_mut(index).insert(id));
+        for index in difference(before, after) {
+            self.remove(index, id);
+        }
+        for index in difference(after, before) {
+            self.get_mut(index).insert(id);
+        }
     }
 
     fn get_mut(&mut self, index: Index) -> &mut ChunkedSet<PartitionId> {

@@ -1,8 +1,8 @@
 //! The metadata of the cluster, and how Kafka's metadata records change it.
 //!
-//! An [`Image`] is the result of all records in the metadata log. It consists of persistent trees, so that a new image only needs memory
-//! for its differences from the previous one. [`Loader`] applies records, handles metadata transactions, and returns the changes as a
-//! [`Delta`]. This crate does no I/O and does not use the clock.
+//! An [`Image`] is the result of all records in the metadata log. It consists of persistent trees, so that a new image
+//! only needs memory for its differences from the previous one. [`Loader`] applies records, handles metadata
+//! transactions, and returns the changes as a [`Delta`]. This crate does no I/O and does not use the clock.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -4,8 +4,8 @@ use protocol::messages::MetadataRecord;
 
 use crate::{ApplyError, Delta, Image};
 
-/// Applies the records of the log in order. The changes of a transaction (KIP-868) become visible when it ends. If it is aborted, they are
-/// discarded.
+/// Applies the records of the log in order. The changes of a transaction (KIP-868) become visible when it ends. If it
+/// is aborted, they are discarded.
 #[derive(Clone, Debug, Default)]
 pub struct Loader {
     image: Image,
@@ -29,12 +29,13 @@ impl Loader {
     /// Applies a record.
     ///
     /// # Errors
-    /// Those of [`Image::apply`], [`ApplyError::NestedTransaction`] or [`ApplyError::NoTransaction`]. Nothing changes then, and an open
-    /// transaction stays open.
+    /// Those of [`Image::apply`], [`ApplyError::NestedTransaction`] or [`ApplyError::NoTransaction`]. Nothing changes
+    /// then, and an open transaction stays open.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         match (record, self.transaction.as_deref_mut()) {
             (MetadataRecord::BeginTransaction(_), None) => {
-                let (image, delta) = (self.image.clone(), Delta::default());
+                let image = self.image.clone();
+                let delta = Delta::default();
                 self.transaction = Some(Box::new(Transaction { image, delta }));
                 Ok(())
             }

@@ -129,7 +129,8 @@ impl Security {
         // A renewal replaces its token.
         let _ = self.remove_token(&record.token_id);
         self.tokens.insert_mut(record.token_id.clone(), Arc::new(record.clone()));
-        let (old, bytes) = (self.token_usage_of(&record.owner), record_bytes(record));
+        let old = self.token_usage_of(&record.owner);
+        let bytes = record_bytes(record);
         self.token_owners
             .insert_mut(record.owner.clone(), TokenUsage { count: old.count + 1, bytes: old.bytes + bytes });
         self.token_bytes += bytes;
@@ -137,7 +138,8 @@ impl Security {
 
     pub(crate) fn remove_token(&mut self, id: &str) -> Result<(), ApplyError> {
         if let Some(token) = self.tokens.get(id) {
-            let (old, bytes) = (self.token_usage_of(&token.owner), record_bytes(token));
+            let old = self.token_usage_of(&token.owner);
+            let bytes = record_bytes(token);
             if old.count > 1 {
                 let usage = TokenUsage { count: old.count - 1, bytes: old.bytes - bytes };
                 self.token_owners.insert_mut(token.owner.clone(), usage);

@@ -5,15 +5,16 @@ use protocol::messages::{MetadataRecord, ProducerIdsRecord};
 use crate::{Image, ProducerIds};
 
 impl Image {
-    /// Returns the records that create this image from an empty one. The order is that of Kafka's snapshots: features, brokers and
-    /// controllers, topics with their partitions, settings, quotas, producer ids, then everything else.
+    /// Returns the records that create this image from an empty one. The order is that of Kafka's snapshots: features,
+    /// brokers and controllers, topics with their partitions, settings, quotas, producer ids, then everything else.
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         self.records().collect()
     }
 
     /// Like [`to_records`](Image::to_records), but the records of the partitions are never in memory together.
     pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let (mut first, mut last) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut last = Vec::new();
         self.features.write(&mut first);
         self.cluster.write(&mut first);
         self.configs.write(&mut last);

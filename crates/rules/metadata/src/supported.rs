@@ -20,7 +20,8 @@ const FEATURES: [Feature; 5] = [
     Feature { name: "transaction.version", level_max: 2, default_since: &[(24, 2)] },
 ];
 
-/// The version of the Raft protocol (KIP-853). It is not in the metadata records, because the voters store it themselves.
+/// The version of the Raft protocol (KIP-853). It is not in the metadata records, because the voters store it
+/// themselves.
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// 3.9-IV0, the first version that supports changing the voters (KIP-853).
 const DYNAMIC_VOTERS_SINCE: MetadataVersion = MetadataVersion(21);
@@ -35,7 +36,8 @@ pub fn bootstrap_features(version: MetadataVersion) -> Vec<MetadataRecord> {
     std::iter::once(first).chain(others.map(|(name, level)| record(name, level))).collect()
 }
 
-/// Returns the default levels of a version in any order, without `metadata.version`, as in `kafka-storage version-mapping`.
+/// Returns the default levels of a version in any order, without `metadata.version`, as in
+/// `kafka-storage version-mapping`.
 pub fn default_levels(version: MetadataVersion) -> impl Iterator<Item = (&'static str, i16)> {
     let kraft = (KRAFT_VERSION, i16::from(version >= DYNAMIC_VOTERS_SINCE));
     let level = move |feature: &Feature| {
@@ -65,14 +67,15 @@ pub const TIER_VERSION: &str = "yeoul.tier.version";
 pub const TIER_STORE: &str = "yeoul.tier.store";
 /// A broker registers this feature if one of its log directories ignores the case of names. Its level stays 0.
 pub const IGNORES_CASE: &str = "yeoul.ignores.case";
-/// The controller adds a feature with this prefix and a broker epoch to the registration after a clean restart. The broker has
-/// acknowledged nothing after that epoch, so the image drops the feature when the broker is unfenced. Its level stays 0.
+/// The controller adds a feature with this prefix and a broker epoch to the registration after a clean restart. The
+/// broker has acknowledged nothing after that epoch, so the image drops the feature when the broker is unfenced.
+/// Its level stays 0.
 pub const CLEAN_SINCE: &str = "yeoul.clean.since.";
 /// The features with metadata records that Apache Kafka cannot read.
 pub const RECORD_FEATURES: [&str; 2] = [ERASURE_VERSION, TIER_VERSION];
 
-/// Adds Yeoul's own features to [`readable_features`]. Only the controller raises their levels. A witness needs level 1 of its feature,
-/// and the controller recognizes it by that.
+/// Adds Yeoul's own features to [`readable_features`]. Only the controller raises their levels. A witness needs level 1
+/// of its feature, and the controller recognizes it by that.
 pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static str, i16, i16)> {
     readable_features().chain([
         (WITNESS_VERSION, is_witness.into(), 1),
@@ -92,8 +95,8 @@ pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
     OWN_LEVELS.into_iter().chain(FEATURES.iter().map(|feature| (feature.name, 0, feature.level_max)))
 }
 
-/// Checks that Yeoul can read metadata with this feature level. With a higher level, records can contain unknown fields, which the next
-/// snapshot would lose.
+/// Checks that Yeoul can read metadata with this feature level. With a higher level, records can contain unknown
+/// fields, which the next snapshot would lose.
 ///
 /// # Errors
 /// [`ApplyError::UnsupportedLevel`] outside of the readable levels. An unknown feature is readable only at level 0.

@@ -1,4 +1,5 @@
-//! The tiered topics, the pointers of their partitions, and the folders to delete. `docs/decisions/tiering.md` explains the design.
+//! The tiered topics, the pointers of their partitions, and the folders to delete.
+//! `docs/decisions/tiering.md` explains the design.
 
 use protocol::Uuid;
 use protocol::messages::{
@@ -14,7 +15,8 @@ struct TopicTier {
     pointers: RedBlackTreeMapSync<i32, TierPointer>,
 }
 
-/// The state of tiered storage. It is empty while [`TIER_VERSION`](crate::TIER_VERSION) is disabled. Clones share their data.
+/// The state of tiered storage. It is empty while [`TIER_VERSION`](crate::TIER_VERSION) is disabled.
+/// Clones share their data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tiers {
     ids: Option<TierIdRecord>,
@@ -28,7 +30,8 @@ impl Tiers {
         self.ids.as_ref().map(|ids| ids.tier_id)
     }
 
-    /// Returns the name of the store's identity: the cluster's first tier id. `None` until a broker has stored the identity.
+    /// Returns the name of the store's identity: the cluster's first tier id.
+    /// `None` until a broker has stored the identity.
     pub fn store_id(&self) -> Option<Uuid> {
         self.ids.as_ref().map(|ids| ids.store_id).filter(|id| !id.is_zero())
     }
@@ -58,7 +61,8 @@ impl Tiers {
         self.topics.get(&topic_id)?.pointers.get(&partition)
     }
 
-    /// Returns the folders to delete. `swept_ms` is the time of the first deletion in milliseconds since 1970, or -1 before it.
+    /// Returns the folders to delete. `swept_ms` is the time of the first deletion in milliseconds since 1970, or -1
+    /// before it.
     pub fn deletions(&self) -> impl Iterator<Item = &TierDeletionRecord> {
         self.deletions.values()
     }

@@ -38,7 +38,8 @@ impl LeaderRecovery {
 /// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The brokers with a replica, the preferred leader first. A witness is never among them, but it can be in `isr`, `elr` and `leader`.
+    /// The brokers with a replica, the preferred leader first.
+    /// A witness is never among them, but it can be in `isr`, `elr` and `leader`.
     pub replicas: Vec<i32>,
     /// The log directory of each replica; empty if unknown (`metadata.version` below 3.7-IV2).
     pub directories: Vec<Uuid>,
@@ -120,7 +121,8 @@ impl Partition {
         self.isr.iter().copied().filter(|id| self.replicas.contains(id))
     }
 
-    /// Returns the members of the ISR and ELR that are no replicas: the witness, and removed replicas that Apache Kafka left in the ELR.
+    /// Returns the members of the ISR and ELR that are no replicas: the witness, and removed replicas that Apache Kafka
+    /// left in the ELR.
     pub(crate) fn non_replicas(&self) -> impl Iterator<Item = i32> {
         self.isr.iter().chain(&self.elr).copied().filter(|id| !self.replicas.contains(id))
     }
@@ -151,9 +153,10 @@ impl Partition {
         self.replicas.iter().copied().filter(|id| !self.adding_replicas.contains(id)).collect()
     }
 
-    /// Returns the number of replicas that a reassignment adds and that still lack committed records. The leader's minimum does not
-    /// count them. With the witness, the number is 0: the leader could otherwise commit without an eligible replica.
-    /// A removed replica in the ELR has the same effect, which gives the stricter minimum of Apache Kafka.
+    /// Returns the number of replicas that a reassignment adds and that still lack committed records. The leader's
+    /// minimum does not count them. With the witness, the number is 0: the leader could otherwise commit without an
+    /// eligible replica. A removed replica in the ELR has the same effect, which gives the stricter minimum of Apache
+    /// Kafka.
     pub fn incomplete_new_replicas(&self) -> usize {
         self.adding_replicas
             .iter()
@@ -259,7 +262,8 @@ impl Topics {
 
     pub(crate) fn create(&mut self, record: &TopicRecord) -> Result<(), ApplyError> {
         if self.by_name.contains_key(record.name.as_str()) || self.by_id.contains_key(&record.topic_id) {
-            let (name, topic_id) = (record.name.clone(), record.topic_id);
+            let name = record.name.clone();
+            let topic_id = record.topic_id;
             return Err(ApplyError::DuplicateTopic { name, topic_id });
         }
         let name: Arc<str> = record.name.as_str().into();
@@ -273,9 +277,9 @@ impl Topics {
         let topic = self.expect("RemoveTopicRecord", topic_id)?.clone();
         self.by_id.remove_mut(&topic_id);
         self.by_name.remove_mut(&topic.name);
-        topic
-            .partitions()
-            .for_each(|(number, partition)| self.indexes.update((topic_id, number), Some(partition), None));
+        for (number, partition) in topic.partitions() {
+            self.indexes.update((topic_id, number), Some(partition), None);
+        }
         Ok(topic)
     }
 
@@ -286,7 +290,8 @@ impl Topics {
     }
 
     pub(crate) fn change_partition(&mut self, record: &PartitionChangeRecord) -> Result<(), ApplyError> {
-        let (topic_id, partition) = (record.topic_id, record.partition_id);
+        let topic_id = record.topic_id;
+        let partition = record.partition_id;
         let topic = self.expect("PartitionChangeRecord", topic_id)?;
         let before = topic.partition(partition).ok_or(ApplyError::UnknownPartition { topic_id, partition })?;
         let merged = before.merge(record)?;
@@ -294,7 +299,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty. Returns the partitions that had some.
+    /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.
+    /// Returns the partitions that had some.
     pub(crate) fn clear_elr(&mut self, topic_name: &str) -> Result<Vec<(Uuid, i32)>, ApplyError> {
         let topics: Vec<_> = match topic_name {
             "" => self.by_id.values().cloned().collect(),

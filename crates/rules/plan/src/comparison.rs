@@ -22,8 +22,8 @@ pub struct Plan<'a> {
 
 /// The write rate from which a choice costs less than another. Reads grow with the writes.
 ///
-/// Machines come in steps, so two costs can cross several times. This is the next crossing below the workload's rate if the choice
-/// saves money now, and otherwise the next crossing above it.
+/// Machines come in steps, so two costs can cross several times. This is the next crossing below the workload's rate if
+/// the choice saves money now, and otherwise the next crossing above it.
 #[derive(Clone, Copy, Debug)]
 pub struct BreakEven<'a> {
     /// The choice that costs less from that rate.
@@ -32,7 +32,8 @@ pub struct BreakEven<'a> {
     pub against: &'a Estimate<'a>,
     /// The dollars a month that the choice saves at the workload's rate. Negative if it costs more.
     pub saving: f64,
-    /// MiB/s. It is 0 if the choice also costs less at all lower rates, and `None` if it does not up to [`WRITE_SEARCHED_MAX`].
+    /// MiB/s. It is 0 if the choice also costs less at all lower rates, and `None` if it does not up to
+    /// [`WRITE_SEARCHED_MAX`].
     pub write: Option<f64>,
 }
 
@@ -104,17 +105,20 @@ impl<'a> Plan<'a> {
 
     fn break_even(&self, choice: Choice, other: Choice) -> Option<BreakEven<'_>> {
         let estimate_of = |choice| self.estimates.iter().find(|estimate| estimate.choice == choice);
-        let (estimate, against) = (estimate_of(choice)?, estimate_of(other)?);
+        let estimate = estimate_of(choice)?;
+        let against = estimate_of(other)?;
         let saving_at = |write| Some(self.total_at(other, write)? - self.total_at(choice, write)?);
         let saving = saving_at(self.workload.write)?;
         let is_unchanged = |write| Some((saving_at(write)? > 0.0) == (saving > 0.0));
         let step = if saving > 0.0 { 1.0 / SEARCH_STEP } else { SEARCH_STEP };
-        let (mut near, mut far) = (self.workload.write, self.workload.write * step);
+        let mut near = self.workload.write;
+        let mut far = self.workload.write * step;
         while is_unchanged(far)? {
             if far < WRITE_SEARCHED_MIN || (saving <= 0.0 && far > WRITE_SEARCHED_MAX) {
                 return Some(BreakEven { estimate, against, saving, write: (saving > 0.0).then_some(0.0) });
             }
-            (near, far) = (far, far * step);
+            near = far;
+            far *= step;
         }
         for _ in 0..12 {
             let middle = near.midpoint(far);
@@ -123,10 +127,12 @@ impl<'a> Plan<'a> {
         Some(BreakEven { estimate, against, saving, write: Some(near.max(far)) })
     }
 
-    /// Returns the three inputs or prices that raise a total most if they grow by [`SENSITIVITY_STEP`]. Empty without a total.
+    /// Returns the three inputs or prices that raise a total most if they grow by [`SENSITIVITY_STEP`].
+    /// Empty without a total.
     pub fn sensitivities(&self, estimate: &Estimate) -> Vec<Sensitivity> {
         let Some(total) = estimate.total() else { return Vec::new() };
-        let (now, more) = (self.workload, 1.0 + SENSITIVITY_STEP);
+        let now = self.workload;
+        let more = 1.0 + SENSITIVITY_STEP;
         let local_retention_hours = now.local_retention_hours.map(|hours| hours * more);
         let changes = [
             ("write", Workload { write: now.write * more, ..now }),

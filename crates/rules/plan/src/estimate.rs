@@ -190,7 +190,8 @@ fn disk_gib(workload: &Workload, size: Size, fill: f64) -> f64 {
 }
 
 fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Estimate<'a> {
-    let (size, demand) = (machine.for_yeoul(&workload), workload.demand());
+    let size = machine.for_yeoul(&workload);
+    let demand = workload.demand();
     let disk_gib = disk_gib(&workload, size, DISK_FILL);
     let extra_throughput = demand.disk_writes / USABLE - GP3_INCLUDED * size.brokers as f64;
     let tiered_gib = workload.local_retention_hours.map_or(0.0, |_| gib(workload.write, workload.retention_hours));
@@ -232,7 +233,8 @@ fn msk_express<'a>(choice: Choice, workload: Workload, machine: &Machine, market
 fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Estimate<'a> {
     let workload = Workload { zones: 1, local_retention_hours: None, ..*workload };
     let size = SERVER.for_yeoul(&workload);
-    let (witness, disk_gib) = (witness(&workload, &[SERVER]), disk_gib(&workload, size, DISK_FILL));
+    let witness = witness(&workload, &[SERVER]);
+    let disk_gib = disk_gib(&workload, size, DISK_FILL);
     let servers = size.brokers as f64 + f64::from(witness.is_some());
     let bought_gib = disk_gib + witness.map_or(0.0, |it| it.disk_gib);
     let remote = if workload.has_remote_clients { workload.write.max(workload.read) * workload.peak } else { 0.0 };

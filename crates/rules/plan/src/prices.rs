@@ -77,11 +77,12 @@ impl Prices {
         Prices::read(BUILT_IN_PRICES, &Prices::default()).expect("the tests read the built-in prices")
     }
 
-    /// Reads a line of titles and a line for each price, with tabs between the columns. Skips empty lines, comments that begin with `#`,
-    /// and items that begin with `reference.`, which only explain assumptions.
+    /// Reads a line of titles and a line for each price, with tabs between the columns. Skips empty lines, comments
+    /// that begin with `#`, and items that begin with `reference.`, which only explain assumptions.
     ///
     /// # Errors
-    /// Names the first line that is incomplete, repeats an item, or has another currency or unit than the model expects.
+    /// Names the first line that is incomplete, repeats an item, or has another currency or unit than the model
+    /// expects.
     pub fn parse(text: &str) -> Result<Prices, String> {
         Prices::read(text, &Prices::built_in())
     }

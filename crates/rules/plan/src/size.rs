@@ -91,7 +91,8 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// Chooses the first machine that can store one copy of all new records. `None` if no machine can, or if the cluster needs no witness.
+    /// Chooses the first machine that can store one copy of all new records. `None` if no machine can, or if the
+    /// cluster needs no witness.
     pub(crate) fn of(workload: &Workload, machines: &[Machine]) -> Option<Witness> {
         let disk_writes = Workload { replicas: 1, ..*workload }.demand().disk_writes;
         let disk_gib = gib(workload.write, WITNESS_HOURS.min(workload.retention_hours)) / DISK_FILL;
@@ -117,9 +118,11 @@ impl Machine {
         self.size(workload, &needs)
     }
 
-    /// Sizes MSK Standard. AWS's factors include replication, a lost zone and a rebalance, and it uses half of each limit.
+    /// Sizes MSK Standard. AWS's factors include replication, a lost zone and a rebalance, and it uses half of each
+    /// limit.
     pub(crate) fn for_msk_standard(&self, workload: &Workload) -> Size {
-        let (write, read) = (workload.write * workload.peak, workload.read * workload.peak);
+        let write = workload.write * workload.peak;
+        let read = workload.read * workload.peak;
         let tier = workload.local_retention_hours.map_or(0.0, |_| 1.5);
         let needs = [
             (Resource::DiskSpace, workload.demand().stored_gib / MSK_DISK_FILL / 16_384.0),
@@ -147,7 +150,8 @@ impl Machine {
         self.size(workload, &needs)
     }
 
-    /// `needs` has the brokers that each resource needs. All zones get equally many. In a single zone, each replica has its own rack.
+    /// `needs` has the brokers that each resource needs. All zones get equally many.
+    /// In a single zone, each replica has its own rack.
     fn size(&self, workload: &Workload, needs: &[(Resource, f64)]) -> Size {
         let (limit, needed) = needs.iter().copied().max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or((Resource::Cpu, 0.0));
         let step = f64::from(if workload.zones > 1 { workload.broker_zones() } else { workload.replicas });

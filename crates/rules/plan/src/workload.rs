@@ -79,15 +79,18 @@ pub struct Demand {
     pub stored_gib: f64,
 }
 
-/// Returns the cores that handle requests, and the MiB/s that fill up the last block of each journal write. Fitted to `bench/planner.py`.
+/// Returns the cores that handle requests, and the MiB/s that fill up the last block of each journal write.
+/// Fitted to `bench/planner.py`.
 ///
-/// From 1 MiB/s, a producer of small batches sends a request every few milliseconds. At higher rates, requests share their wake-ups and writes.
+/// From 1 MiB/s, a producer of small batches sends a request every few milliseconds. At higher rates, requests share
+/// their wake-ups and writes.
 fn small_batch_costs(write: f64, replicas: f64) -> (f64, f64) {
     ((0.04 + 0.068 * replicas) * write.min(write.sqrt()), 1.5 * write.min(1.0) * replicas)
 }
 
 impl Workload {
-    /// Returns the defaults for a write rate: two readers, Kafka's retention of 7 days, and three replicas in three zones.
+    /// Returns the defaults for a write rate: two readers, Kafka's retention of 7 days, and three replicas in three
+    /// zones.
     pub fn new(write: f64) -> Workload {
         Workload {
             write,
@@ -157,7 +160,9 @@ impl Workload {
 
     /// Returns the resources that Yeoul needs.
     pub fn demand(&self) -> Demand {
-        let (write, read, replicas) = (self.write * self.peak, self.read * self.peak, f64::from(self.replicas));
+        let write = self.write * self.peak;
+        let read = self.read * self.peak;
+        let replicas = f64::from(self.replicas);
         let copies = write * replicas;
         let (tls_write, tls_read) = if self.has_tls { TLS_WRITE_AND_READ_CPU } else { (0.0, 0.0) };
         let (passes, (request_cpus, padding)) =

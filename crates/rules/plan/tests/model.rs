@@ -58,12 +58,14 @@ fn automq_pays_14000_dollars_for_traffic_with_followers_and_24000_without() {
     }
 }
 
-/// The pricing page of Google's managed Kafka. It uses 38 vCPUs with 4 GiB each, and full standard disks, in us-central1.
+/// The pricing page of Google's managed Kafka. It uses 38 vCPUs with 4 GiB each, and full standard disks, in
+/// us-central1.
 #[test]
 fn google_pays_9100_dollars_on_compute_engine() {
     let workload = Workload { read: 100.0, retention_hours: 24.0, ..Workload::new(100.0) };
     let machines = 38.0 * (0.031_611 + 4.0 * 0.004_237) * MONTH_HOURS;
-    let (disks, traffic) = (workload.demand().stored_gib * 0.04, gib(workload.zone_traffic(), MONTH_HOURS) * 0.01);
+    let disks = workload.demand().stored_gib * 0.04;
+    let traffic = gib(workload.zone_traffic(), MONTH_HOURS) * 0.01;
     assert_near(machines + disks + traffic, 9100.0, 0.015);
 }
 
@@ -104,7 +106,9 @@ fn cpu_time_and_disk_traffic_are_within_30_percent_of_the_benchmarks() {
     let write = Workload { read: 0.0, peak: 1.0, replicas: 1, ..Workload::new(1000.0 * MB) };
     let read = Workload { write: 0.0, read: 1000.0 * MB, ..write };
     let rows = [(write, 2.49), (write, 1.89), (Workload { replicas: 3, ..write }, 5.94), (read, 0.613), (read, 0.797)];
-    rows.iter().for_each(|(workload, seconds)| assert_near(workload.demand().cpus, *seconds, 0.3));
+    for (workload, seconds) in rows.iter() {
+        assert_near(workload.demand().cpus, *seconds, 0.3);
+    }
     for (plain, added_seconds) in [(write, 2.95 - 2.14), (read, 0.76 - 0.26)] {
         assert_near(Workload { has_tls: true, ..plain }.demand().cpus - plain.demand().cpus, added_seconds, 0.3);
     }
@@ -137,13 +141,16 @@ fn the_totals_of_three_rates_are_stable() {
     assert_eq!(at(10.0), [2415.0, 1047.0, 2754.0, 1745.0, 2647.0]);
     assert_eq!(at(100.0), [23_260.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
-    let (brokers, witness, requests) = (9740.0, 1300.0, 350.0);
+    let brokers = 9740.0;
+    let witness = 1300.0;
+    let requests = 350.0;
     assert_near(estimate(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness + requests, 0.005);
 }
 
 #[test]
 fn a_tier_costs_two_uploads_of_each_byte_and_26_cents_for_each_partition() {
-    let (prices, untiered) = (Prices::built_in(), three_days(10.0));
+    let prices = Prices::built_in();
+    let untiered = three_days(10.0);
     let tiered = Workload { local_retention_hours: Some(6.0), ..untiered };
     assert_near(tiered.demand().network_out - untiered.demand().network_out, 2.0 * 10.0 * tiered.peak, 0.001);
     assert!(tiered.demand().cpus > untiered.demand().cpus);
@@ -224,7 +231,8 @@ fn seoul_has_all_totals_except_that_of_msk_express() {
 
 #[test]
 fn nonsense_names_its_input() {
-    let (prices, valid) = (Prices::built_in(), three_days(1.0));
+    let prices = Prices::built_in();
+    let valid = three_days(1.0);
     let wrong = |workload| Plan::new(workload, plan(valid, &prices).market).unwrap_err().input;
     assert!([0.0, -1.0, f64::NAN, f64::INFINITY].iter().all(|write| wrong(three_days(*write)) == "write"));
     assert_eq!(wrong(Workload { zones: 0, ..valid }), "zones");
@@ -257,7 +265,8 @@ fn a_price_is_old_after_a_year_or_without_a_date() {
 fn two_replicas_get_a_witness_in_the_third_zone_if_one_machine_can_take_all_writes() {
     let prices = Prices::built_in();
     let cloud = |write, replicas| estimate(Choice::Cloud, Workload { replicas, ..three_days(write) }, &prices);
-    let (two, three) = (cloud(10.0, 2), cloud(10.0, 3));
+    let two = cloud(10.0, 2);
+    let three = cloud(10.0, 3);
     assert_eq!((two.size.brokers, two.witness.unwrap().machine, three.witness), (2, "m7g.large", None));
     assert_eq!(two.charges[0].quantity, three.charges[0].quantity);
     assert!(two.survives_a_zone() && two.total() < three.total());

@@ -1,4 +1,5 @@
-//! A map with bounded memory that forgets unused entries. Clients choose their ids, so they must not determine the size of a map.
+//! A map with bounded memory that forgets unused entries.
+//! Clients choose their ids, so they must not determine the size of a map.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +9,8 @@ const GENERATION_BYTES_MAX: usize = 16 << 20;
 /// The age at which a generation becomes the previous generation. Kafka also forgets a rate after an hour.
 const GENERATION_AGE_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Two generations of entries. Each use moves an entry into the current generation. When that is full or old, the previous one is dropped.
+/// Two generations of entries. Each use moves an entry into the current generation.
+/// When that is full or old, the previous one is dropped.
 #[derive(Debug)]
 pub(crate) struct Generations<K, V> {
     current: BTreeMap<K, V>,
@@ -29,7 +31,8 @@ impl<K: Ord + Clone, V> Generations<K, V> {
     pub(crate) fn entry(&mut self, key: &K, heap_bytes: usize, now: Duration, create: impl FnOnce() -> V) -> &mut V {
         if self.current_bytes >= GENERATION_BYTES_MAX || now.saturating_sub(self.current_since) >= GENERATION_AGE_MAX {
             self.previous = std::mem::take(&mut self.current);
-            (self.current_bytes, self.current_since) = (0, now);
+            self.current_bytes = 0;
+            self.current_since = now;
         }
         self.current.entry(key.clone()).or_insert_with(|| {
             // The nodes of the tree are at least half full.
@@ -61,7 +64,9 @@ mod tests {
     #[test]
     fn an_unused_entry_expires_after_two_generations() {
         let mut map = Generations::<u32, ()>::default();
-        (0..3).for_each(|key| *map.entry(&key, 0, GENERATION_AGE_MAX * key, || ()));
+        for key in 0..3 {
+            map.entry(&key, 0, GENERATION_AGE_MAX * key, || ());
+        }
         assert_eq!(map.iter().map(|(key, ())| *key).collect::<Vec<_>>(), [2, 1]);
     }
 }

@@ -1,9 +1,12 @@
 //! Divides the memory of a table that clients fill, such as groups or sessions.
 //!
-//! - A holder's share is a percentage of the bytes that the others leave free. A large holder therefore stops before a smaller holder does.
+//! - A holder's share is a percentage of the bytes that the others leave free.
+//!   A large holder therefore stops before a smaller holder does.
 //! - Several large holders could still take almost everything, so a reserve serves only small holders.
-//! - Loaded state can belong to any holder, so it reduces each share as if it did. A restart therefore gives no new share.
-//! - An entry changes its size while its clients work. A holder without room can overdraw for such an entry, whatever the others hold.
+//! - Loaded state can belong to any holder, so it reduces each share as if it did.
+//!   A restart therefore gives no new share.
+//! - An entry changes its size while its clients work.
+//!   A holder without room can overdraw for such an entry, whatever the others hold.
 //! - A local client chooses its own name, so the number of local holders and their total have limits.
 
 use std::collections::BTreeMap;
@@ -28,7 +31,8 @@ const LOCAL_HOLDERS_MAX: usize = 14;
 /// The name of a local holder contains this many characters of its client id.
 const CLIENT_ID_CHARS_MAX: usize = 64;
 
-/// The holder of the state that a broker replicates. It has no limit, so like loaded state it leaves the reserve to small holders.
+/// The holder of the state that a broker replicates.
+/// It has no limit, so like loaded state it leaves the reserve to small holders.
 pub const OTHER_BROKERS: &str = "other brokers";
 
 /// The name under which a client's state counts: usually its principal.
@@ -133,7 +137,8 @@ impl Ledger {
         self.allowed_bytes(name, limit).saturating_sub(self.account(name).bytes)
     }
 
-    /// Returns the bytes that a holder may add to existing entries. Report such growth to [`note_overdraft`](Self::note_overdraft).
+    /// Returns the bytes that a holder may add to existing entries. Report such growth to
+    /// [`note_overdraft`](Self::note_overdraft).
     pub fn room_with_overdraft(&self, holder: &str, limit: StateLimit) -> usize {
         let own = self.account(self.name_of(holder));
         let of_holder = limit.bytes_max / SMALL_HOLDER_DIVISOR + own.granted() / OVERDRAFT_DIVISOR;
@@ -145,7 +150,8 @@ impl Ledger {
     ///
     /// Growth counts for `sender`, or else for the previous sender. Freed bytes return to the latest senders first.
     pub fn resize(&mut self, charge: &mut Charge, bytes: usize, sender: Option<&Holder>) {
-        let (old_bytes, name) = (charge.bytes(), sender.map(|sender| self.name_of(sender)));
+        let old_bytes = charge.bytes();
+        let name = sender.map(|sender| self.name_of(sender));
         match (charge.parts.iter().position(|(holder, _)| Some(&**holder) == name), name) {
             (Some(at), _) => charge.parts[at..].rotate_left(1),
             (None, Some(name)) if bytes > old_bytes => {
@@ -159,7 +165,8 @@ impl Ledger {
         if bytes > old_bytes { self.add(charge, bytes - old_bytes) } else { self.subtract(charge, old_bytes - bytes) }
     }
 
-    /// Notes that an existing entry has just grown by `growth` bytes. The part that had no room is an overdraft of the sender.
+    /// Notes that an existing entry has just grown by `growth` bytes.
+    /// The part that had no room is an overdraft of the sender.
     pub fn note_overdraft(&mut self, sender: &str, growth: usize, limit: StateLimit) {
         let name = self.name_of(sender);
         let allowed_bytes = self.allowed_bytes(name, limit);
@@ -196,7 +203,8 @@ impl Ledger {
             let neighbors = self.local_accounts().map(|(_, account)| account.granted()).sum::<usize>() - own;
             share = share.min((limit.share(others - neighbors) + limit.reserve()).saturating_sub(neighbors));
         }
-        // A failover can load more than the limit. Small holders must continue then, so unchecked bytes leave them the reserve.
+        // A failover can load more than the limit.
+        // Small holders must continue then, so unchecked bytes leave them the reserve.
         let replicated = self.account(OTHER_BROKERS).granted().min(others);
         let unchecked = (self.loaded_bytes + replicated).min(limit.bytes_max - limit.reserve());
         let floor = limit.floor(others - replicated + unchecked);
@@ -220,7 +228,8 @@ impl Ledger {
         {
             let freed = bytes.min(*part);
             self.refund(holder, freed);
-            (*part, bytes) = (*part - freed, bytes - freed);
+            *part -= freed;
+            bytes -= freed;
             charge.parts.pop_if(|(_, part)| *part == 0);
         }
         charge.loaded_bytes -= bytes;
@@ -256,10 +265,11 @@ impl Slot {
     }
 }
 
-/// Returns the session that must end for a newcomer if the broker has its maximum number of sessions. `None` if the division is fair.
+/// Returns the session that must end for a newcomer if the broker has its maximum number of sessions.
+/// `None` if the division is fair.
 ///
-/// The session belongs to the principal with the most sessions. Otherwise it belongs to the newcomer's principal, and there to the
-/// holder or the connection with the most sessions.
+/// The session belongs to the principal with the most sessions. Otherwise it belongs to the newcomer's principal, and
+/// there to the holder or the connection with the most sessions.
 pub fn slot_to_free<'a, K>(slots: &'a [(K, Slot)], newcomer: &Slot) -> Option<&'a K> {
     let own = || slots.iter().filter(|(_, slot)| slot.principal() == newcomer.principal());
     of_largest(slots.iter().map(|(key, slot)| (key, slot.principal())), newcomer.principal())
@@ -414,7 +424,8 @@ mod tests {
     #[test]
     fn any_number_of_client_ids_leaves_room_for_principals_and_for_an_earlier_client_id() {
         for step in [100, usize::MAX] {
-            let (mut ledger, honest) = (Ledger::default(), local_holder("honest"));
+            let mut ledger = Ledger::default();
+            let honest = local_holder("honest");
             charge(&mut ledger, Some(&honest), 100);
             for hostile in (0..3_000).map(|number| local_holder(&number.to_string())) {
                 let bytes = ledger.room(&hostile, LIMIT).min(step);

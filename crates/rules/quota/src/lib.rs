@@ -1,7 +1,8 @@
-//! Client quotas (KIP-13, KIP-55, KIP-124, KIP-599, KIP-612): the quota that applies to a client, its rate, and its throttle time.
+//! Client quotas (KIP-13, KIP-55, KIP-124, KIP-599, KIP-612): the quota that applies to a client, its rate, and its
+//! throttle time.
 //!
-//! [`Limits`] contains the configured quotas, and finds the [`Quota`] of a client. [`Usage`] measures the rates and returns throttle times.
-//! All times are durations since an arbitrary start of a monotonic clock.
+//! [`Limits`] contains the configured quotas, and finds the [`Quota`] of a client. [`Usage`] measures the rates and
+//! returns throttle times. All times are durations since an arbitrary start of a monotonic clock.
 //!
 //! A [`Ledger`] divides the memory for the state that clients create.
 

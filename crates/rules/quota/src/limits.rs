@@ -130,13 +130,14 @@ impl Limits {
         self.has_client_quotas
     }
 
-    /// Returns the quota of a client. The user takes precedence over the default user, and that over no user. Client ids follow the same
-    /// order within each of the three.
+    /// Returns the quota of a client. The user takes precedence over the default user, and that over no user. Client
+    /// ids follow the same order within each of the three.
     pub fn of_client(&self, kind: Kind, user: &str, client_id: &Arc<str>) -> Option<Quota> {
         self.clients[kind as usize].candidates(user).find_map(|(of_user, has_user)| {
             let (limit, has_id) =
                 of_user.candidates(client_id).find_map(|(limit, has_id)| Some(((*limit)?, has_id)))?;
-            let (user, client_id) = (has_user.then(|| user.into()), has_id.then(|| Arc::clone(client_id)));
+            let user = has_user.then(|| user.into());
+            let client_id = has_id.then(|| Arc::clone(client_id));
             Some(Quota { owner: Owner { kind, user, client_id }, limit })
         })
     }
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn the_quota_of_an_address_takes_precedence_over_the_default() {
-        let (mut limits, address) = (Limits::default(), |last: u8| IpAddr::from([10, 0, 0, last]));
+        let mut limits = Limits::default();
+        let address = |last: u8| IpAddr::from([10, 0, 0, last]);
         limits.set_connection_rate(Some(address(1)), 5.0);
         assert_eq!(limits.connection_rate(address(2)), None);
         limits.set_connection_rate(None, 1.0);

@@ -49,7 +49,8 @@ impl Rate {
     pub(crate) fn record(&mut self, window: Window, amount: f64, now: Duration) {
         match self.samples.back_mut() {
             Some(last) if now.saturating_sub(last.start) < window.sample => {
-                (last.last_use, last.amount) = (now, last.amount + amount);
+                last.last_use = now;
+                last.amount += amount;
             }
             _ => {
                 if self.samples.len() > window.samples as usize {
@@ -115,7 +116,9 @@ mod tests {
 
     #[test]
     fn a_client_that_waits_for_its_throttle_times_reaches_its_limit_with_bounded_memory() {
-        let (mut rate, mut now, mut sent) = (Rate::default(), ms(0), 0.0);
+        let mut rate = Rate::default();
+        let mut now = ms(0);
+        let mut sent = 0.0;
         while now < ms(1_000_000) {
             rate.record(WINDOW, 100.0, now);
             sent += 100.0;

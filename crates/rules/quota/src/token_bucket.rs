@@ -1,4 +1,5 @@
-//! The token bucket of controller mutations (KIP-599). It admits a burst of any size, and then rejects until the burst is paid for.
+//! The token bucket of controller mutations (KIP-599).
+//! It admits a burst of any size, and then rejects until the burst is paid for.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ mod tests {
 
     #[test]
     fn a_burst_is_paid_back_at_the_limit_and_a_pause_saves_at_most_a_window() {
-        let (window, at) = (Window { samples: 11, sample: Duration::from_secs(1) }, Duration::from_secs);
+        let window = Window { samples: 11, sample: Duration::from_secs(1) };
+        let at = Duration::from_secs;
         let mut bucket = TokenBucket::full();
         bucket.take(window, 2.0, 30.0, at(0));
         assert_eq!([0, 3, 4].map(|now| bucket.throttle_time(window, 2.0, at(now))), [at(4), at(1), at(0)]);

@@ -79,7 +79,8 @@ impl Meter {
 }
 
 impl Usage {
-    /// Creates a usage without rates. `mutation_window` is from `controller.quota.window.*`, and `window` from `quota.window.*`.
+    /// Creates a usage without rates. `mutation_window` is from `controller.quota.window.*`, and `window` from
+    /// `quota.window.*`.
     pub fn new(window: Window, mutation_window: Window) -> Usage {
         let (users, clients, addresses) = Default::default();
         Usage { window, mutation_window, users, clients, addresses }
@@ -98,7 +99,8 @@ impl Usage {
 
     /// Returns the time for which the owner must pause; 0 if it is within its quota.
     ///
-    /// The throttle time for request time is at most a sample, because a single slow request must not stop a client for long.
+    /// The throttle time for request time is at most a sample, because a single slow request must not stop a client for
+    /// long.
     pub fn throttle(&mut self, quota: &Quota, now: Duration) -> Duration {
         let window = self.window_of(quota.owner.kind);
         let time_max = if quota.owner.kind == Kind::Request { window.sample } else { Duration::MAX };
@@ -114,7 +116,8 @@ impl Usage {
     /// Records a new connection.
     ///
     /// # Errors
-    /// If the connection exceeds the limit: the delay before it closes, at most a sample. It does not count towards the rate then.
+    /// If the connection exceeds the limit: the delay before it closes, at most a sample.
+    /// It does not count towards the rate then.
     pub fn connect(&mut self, address: IpAddr, limit: f64, now: Duration) -> Result<(), Duration> {
         let window = self.window;
         let rate = self.addresses.entry(&address, Rate::bytes_max(window), now, Rate::default);
@@ -187,7 +190,8 @@ mod tests {
 
     #[test]
     fn rejected_connections_do_not_count() {
-        let (mut usage, address) = (Usage::new(WINDOW, WINDOW), IpAddr::from([10, 0, 0, 1]));
+        let mut usage = Usage::new(WINDOW, WINDOW);
+        let address = IpAddr::from([10, 0, 0, 1]);
         assert_eq!((0..1_000).filter(|_| usage.connect(address, 2.0, NOW).is_ok()).count(), 20);
         assert_eq!(usage.connect(address, 2.0, NOW), Err(Duration::from_millis(500)));
         assert_eq!(usage.connect(address, 2.0, Duration::from_millis(500)), Ok(()));

@@ -1,7 +1,8 @@
-//! Plans an even spread of replicas and leaders over brokers (pure). `docs/decisions/rebalancing.md` explains the method.
+//! Plans an even spread of replicas and leaders over brokers (pure).
+//! `docs/decisions/rebalancing.md` explains the method.
 //!
-//! The planner first places the replicas, and then chooses a leader among the replicas of each partition. It therefore never copies
-//! records to balance the leaders. Both phases use the same search, with different rules.
+//! The planner first places the replicas, and then chooses a leader among the replicas of each partition. It therefore
+//! never copies records to balance the leaders. Both phases use the same search, with different rules.
 
 #![warn(clippy::missing_errors_doc)]
 
@@ -21,7 +22,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// Its part in the plan.
     pub role: Role,
-    /// The limit for the total size of its new replicas. Replicas that leave do not raise the limit, because they can leave last.
+    /// The limit for the total size of its new replicas.
+    /// Replicas that leave do not raise the limit, because they can leave last.
     pub incoming_bytes_max: u64,
 }
 
@@ -55,7 +57,8 @@ pub struct Partition {
 ///
 /// `tolerance` is the accepted difference between two brokers, as a fraction of the average load.
 ///
-/// If a broker is [`Role::Drained`], only the replicas of drained brokers move. Such a replica stays if no other broker can take it.
+/// If a broker is [`Role::Drained`], only the replicas of drained brokers move.
+/// Such a replica stays if no other broker can take it.
 pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Vec<Vec<i32>> {
     let brokers = with_unknown(brokers, partitions);
     let index = |id: &i32| brokers.partition_point(|broker| broker.id < *id);
@@ -65,14 +68,16 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Vec
     ordered.iter().map(|replicas| replicas.iter().map(|index| brokers[*index].id).collect()).collect()
 }
 
-/// Like [`plan`], but only adds replicas until each partition has `replicas_min`, and balances the leaders. A partition keeps fewer if no
-/// broker can take another replica.
+/// Like [`plan`], but only adds replicas until each partition has `replicas_min`, and balances the leaders. A partition
+/// keeps fewer if no broker can take another replica.
 pub fn grow(brokers: &[Broker], partitions: &[Partition], replicas_min: usize, tolerance: f64) -> Vec<Vec<i32>> {
     // The missing replicas start on imaginary brokers with negative IDs, and the first plan drains these.
     let imaginary = (i32::MIN..0).take(replicas_min);
     let drained = imaginary.clone().map(|id| Broker { id, rack: None, role: Role::Drained, incoming_bytes_max: 0 });
     let mut grown = partitions.to_vec();
-    grown.iter_mut().for_each(|it| it.replicas.extend(imaginary.clone().skip(it.replicas.len())));
+    for it in grown.iter_mut() {
+        it.replicas.extend(imaginary.clone().skip(it.replicas.len()));
+    }
     let placed = plan(&Vec::from_iter(drained.chain(brokers.iter().cloned())), &grown, tolerance);
     for (partition, replicas) in grown.iter_mut().zip(placed) {
         partition.replicas = replicas.into_iter().filter(|id| *id >= 0).collect();

@@ -1,6 +1,7 @@
 //! The brokers that hold each partition, and the profit of a change. Brokers and partitions are indexes.
 //!
-//! The imbalance is half the sum of the squared loads of all brokers. The profit of a step is the imbalance that it removes, minus its price.
+//! The imbalance is half the sum of the squared loads of all brokers. The profit of a step is the imbalance that it
+//! removes, minus its price.
 
 use std::array;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +73,9 @@ impl<'a> Placement<'a> {
             has_steps: false,
         };
         for (partition, holders) in planned.iter().enumerate() {
-            holders.iter().for_each(|broker| placement.account(partition, *broker, 1));
+            for broker in holders.iter() {
+                placement.account(partition, *broker, 1);
+            }
         }
         placement
     }
@@ -89,7 +92,8 @@ impl<'a> Placement<'a> {
 
     /// Returns all partitions of a broker, in a cyclic order that starts at the position of `first`.
     pub fn held_by(&self, broker: usize, first: usize) -> impl Iterator<Item = usize> {
-        let (held, first) = (&self.holdings[broker].partitions, first.reverse_bits());
+        let held = &self.holdings[broker].partitions;
+        let first = first.reverse_bits();
         held.range(first..).chain(held.range(..first)).map(|key| key.reverse_bits())
     }
 
@@ -113,7 +117,8 @@ impl<'a> Placement<'a> {
         self.holdings[broker].incoming_bytes
     }
 
-    /// Returns a positive number if a step spreads its topic more evenly, and a negative number if it concentrates the topic.
+    /// Returns a positive number if a step spreads its topic more evenly, and a negative number if it concentrates the
+    /// topic.
     pub fn topic_gain(&self, step: Step) -> i32 {
         let topic = self.partitions[step.partition].topic;
         let count = |broker: usize| self.holdings[broker].count_by_topic.get(&topic).copied().unwrap_or(0);
@@ -125,9 +130,11 @@ impl<'a> Placement<'a> {
         self.profits(step.partition, step.from)(step.to)
     }
 
-    /// Returns the profit of a step as a function of its destination. The search spends most of its time in that function.
+    /// Returns the profit of a step as a function of its destination.
+    /// The search spends most of its time in that function.
     pub fn profits(&self, partition: usize, from: usize) -> impl Fn(usize) -> f64 {
-        let (weight, current) = (self.weights[partition], &self.current[partition][..]);
+        let weight = self.weights[partition];
+        let current = &self.current[partition][..];
         let relief = dot(weight, self.holdings[from].load) - dot(weight, weight);
         let dropped = f64::from(self.is_new(partition, from));
         let [to_current, to_new] = [0.0, 1.0].map(|added| relief - self.price(partition, added - dropped));

@@ -73,7 +73,8 @@ impl<R: Rules> Search<'_, '_, R> {
         best(steps.filter(|(step, profit)| *profit > PROFIT_MIN && self.is_possible(*step)))
     }
 
-    /// The profit per weight prefers the partition that best matches the difference between the brokers, not the largest partition.
+    /// The profit per weight prefers the partition that best matches the difference between the brokers, not the
+    /// largest partition.
     fn rank(&self, step: Step, profit: f64) -> f64 {
         let topic_gain = f64::from(self.placement.topic_gain(step));
         profit / self.placement.weight(step.partition) * (1.0 + TOPIC_BONUS * topic_gain / (1.0 + topic_gain.abs()))
@@ -84,7 +85,9 @@ impl<R: Rules> Search<'_, '_, R> {
         let mut is_changed = false;
         for from in self.placement.balanced.clone() {
             while let Some(chain) = self.chain_from(from) {
-                chain.into_iter().for_each(|step| self.placement.apply(step));
+                for step in chain {
+                    self.placement.apply(step);
+                }
                 is_changed = true;
             }
         }
@@ -131,7 +134,9 @@ impl<R: Rules> Search<'_, '_, R> {
         for (index, (a, of_a)) in samples.iter().enumerate() {
             for (b, of_b) in &samples[..index] {
                 if let Some(swap) = self.best_swap(&self.offers(of_a, *a, *b), &self.offers(of_b, *b, *a)) {
-                    swap.into_iter().for_each(|step| self.placement.apply(step));
+                    for step in swap {
+                        self.placement.apply(step);
+                    }
                     is_changed = true;
                 }
             }

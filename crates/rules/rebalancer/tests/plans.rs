@@ -42,11 +42,14 @@ impl Cluster {
 
     /// Returns a small cluster with all kinds of obstacles.
     fn hostile(random: &SeededRandom) -> Cluster {
-        let (count, racks) = (1 + random.below(9), random.below(5));
+        let count = 1 + random.below(9);
+        let racks = random.below(5);
         let used = 1 + random.below(count);
         let assignment = (0..random.below(80)).map(|_| distinct(random, 1 + random.below(used.min(5)), used));
         let mut cluster = Cluster::new(count, assignment).with_loads(random);
-        cluster.partitions.iter_mut().for_each(|partition| partition.is_movable = random.below(20) > 0);
+        for partition in &mut cluster.partitions {
+            partition.is_movable = random.below(20) > 0;
+        }
         for broker in &mut cluster.brokers {
             broker.rack = (racks > 0 && random.below(10) > 0).then(|| random.below(racks).to_string());
             broker.role = *[Role::Drained, Role::Excluded].get(random.below(12) as usize).unwrap_or(&Role::Balanced);
@@ -57,7 +60,8 @@ impl Cluster {
     /// Forms topics whose sizes and traffic differ by factors of up to 1,000.
     fn with_loads(mut self, random: &SeededRandom) -> Cluster {
         for (topic, partitions) in self.partitions.chunks_mut(12).enumerate() {
-            let (bytes, traffic) = (MIB << random.below(11), 4096 << random.below(11));
+            let bytes = MIB << random.below(11);
+            let traffic = 4096 << random.below(11);
             for it in partitions {
                 (it.topic, it.bytes, it.traffic) =
                     (topic, bytes + random.below(bytes), traffic + random.below(traffic));
@@ -69,7 +73,9 @@ impl Cluster {
     fn rebalanced(&self) -> Cluster {
         let mut after = self.clone();
         let targets = plan(&self.brokers, &self.partitions, TOLERANCE);
-        after.partitions.iter_mut().zip(targets).for_each(|(partition, replicas)| partition.replicas = replicas);
+        for (partition, replicas) in after.partitions.iter_mut().zip(targets) {
+            partition.replicas = replicas;
+        }
         after
     }
 
@@ -80,7 +86,9 @@ impl Cluster {
     fn loads(&self, measure: Measure) -> Vec<u64> {
         let mut loads = vec![0; self.brokers.len()];
         for partition in &self.partitions {
-            partition.replicas.iter().enumerate().for_each(|(at, id)| loads[*id as usize] += measure(partition, at));
+            for (at, id) in partition.replicas.iter().enumerate() {
+                loads[*id as usize] += measure(partition, at);
+            }
         }
         loads
     }
@@ -107,7 +115,8 @@ impl Cluster {
     /// Returns the load that must move until the brokers differ by at most 1.
     fn lower_bound(&self, measure: Measure) -> u64 {
         let loads = self.loads(measure);
-        let (total, count) = (loads.iter().sum::<u64>(), loads.len() as u64);
+        let total = loads.iter().sum::<u64>();
+        let count = loads.len() as u64;
         let deficit: u64 = loads.iter().map(|load| (total / count).saturating_sub(*load)).sum();
         deficit.max(loads.iter().map(|load| load.saturating_sub(total.div_ceil(count))).sum())
     }
@@ -157,7 +166,9 @@ fn check_even_and_cheap((seed, before, after): (u64, Cluster, Cluster)) {
 fn a_plan_respects_replication_factors_roles_and_disk_space() {
     let with_small_disks = |random: &SeededRandom| {
         let mut cluster = Cluster::hostile(random);
-        cluster.brokers.iter_mut().for_each(|broker| broker.incoming_bytes_max = MIB << random.below(20));
+        for broker in &mut cluster.brokers {
+            broker.incoming_bytes_max = MIB << random.below(20);
+        }
         cluster
     };
     for (seed, before, after) in cases(10 * SEEDS, with_small_disks) {
@@ -184,7 +195,8 @@ fn a_second_plan_is_empty() {
 #[test]
 fn each_partition_gets_as_many_racks_as_its_movable_replicas_allow() {
     for (seed, before, after) in cases(10 * SEEDS, Cluster::hostile) {
-        let (balanced, drained) = (before.ids(Role::Balanced), before.ids(Role::Drained));
+        let balanced = before.ids(Role::Balanced);
+        let drained = before.ids(Role::Drained);
         let movable = if drained.is_empty() { &balanced } else { &drained };
         for (old, new) in before.partitions.iter().zip(after.assignment()).filter(|(old, _)| old.is_movable) {
             let (free, fixed): (Vec<i32>, Vec<i32>) = old.replicas.iter().partition(|id| movable.contains(id));
@@ -231,7 +243,9 @@ fn uneven_leaders_move_no_replica() {
 #[test]
 fn a_new_broker_gets_its_share_of_each_topic() {
     let mut before = Cluster::new(4, (0..48).map(|index| vec![index % 3, (index + 1) % 3]));
-    before.partitions.iter_mut().enumerate().for_each(|(index, partition)| partition.topic = index / 12);
+    for (index, partition) in before.partitions.iter_mut().enumerate() {
+        partition.topic = index / 12;
+    }
     for topic in before.rebalanced().partitions.chunks(12) {
         assert_eq!(Cluster { partitions: topic.to_vec(), ..before.clone() }.loads(REPLICAS), [6; 4]);
     }
@@ -240,7 +254,9 @@ fn a_new_broker_gets_its_share_of_each_topic() {
 #[test]
 fn a_new_broker_shares_the_load_of_its_rack_if_each_partition_needs_all_racks() {
     let mut before = Cluster::new(4, vec![vec![0, 1, 2]; 12]);
-    before.brokers.iter_mut().for_each(|broker| broker.rack = Some((broker.id % 3).to_string()));
+    for broker in &mut before.brokers {
+        broker.rack = Some((broker.id % 3).to_string());
+    }
     let after = before.rebalanced();
     assert_eq!([after.loads(REPLICAS), after.loads(LEADERS)], [[6, 12, 12, 6], [3; 4]]);
 }
@@ -248,7 +264,9 @@ fn a_new_broker_shares_the_load_of_its_rack_if_each_partition_needs_all_racks() 
 #[test]
 fn brokers_exchange_partitions_if_only_their_traffic_differs() {
     let mut before = Cluster::new(2, [0, 0, 1, 1].map(|id| vec![id]));
-    before.partitions[..2].iter_mut().for_each(|partition| partition.traffic = 10 * MIB);
+    for partition in before.partitions[..2].iter_mut() {
+        partition.traffic = 10 * MIB;
+    }
     let after = before.rebalanced();
     assert_eq!([after.loads(REPLICAS), after.loads(TRAFFIC)], [[2; 2], [10 * MIB; 2]]);
 }

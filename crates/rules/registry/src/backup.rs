@@ -1,4 +1,5 @@
-//! A copy of [`TOPIC`](crate::TOPIC) for a backup, and the records that restore it. Any registry can have written the topic.
+//! A copy of [`TOPIC`](crate::TOPIC) for a backup, and the records that restore it.
+//! Any registry can have written the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,9 @@ impl Compacted {
     /// The inverse of [`Self::records`].
     pub fn of(records: impl Iterator<Item = (Bytes, Bytes)>) -> Compacted {
         let mut all = Compacted::default();
-        (0..).zip(records).for_each(|(offset, (key, value))| all.apply(offset, key, Some(value)));
+        for (offset, (key, value)) in (0..).zip(records) {
+            all.apply(offset, key, Some(value));
+        }
         all
     }
 
@@ -76,7 +79,8 @@ impl Compacted {
     /// # Errors
     /// Names an id or a version that has another schema in `target`.
     pub fn missing_in(&self, target: &Compacted) -> Result<Vec<Record>, String> {
-        let (ids, mut missing) = (target.by_id(), Vec::new());
+        let ids = target.by_id();
+        let mut missing = Vec::new();
         for (name, entry) in self.in_order() {
             if let Some(((_, id), other)) = entry.id.as_ref().and_then(|id| ids.get_key_value(id))
                 && other.schema() != entry.schema()
@@ -97,7 +101,8 @@ impl Compacted {
         Ok(missing)
     }
 
-    /// Returns the records that make other registries continue after `id`, in each context. They do not read the topic's setting.
+    /// Returns the records that make other registries continue after `id`, in each context.
+    /// They do not read the topic's setting.
     pub fn reservations(&self, id: i32) -> Vec<Record> {
         let contexts = self.by_id().into_keys().map(|(context, _)| context.as_str()).chain([subject::DEFAULT_CONTEXT]);
         BTreeSet::from_iter(contexts).into_iter().map(|context| reservation(context, id)).collect()
@@ -117,7 +122,8 @@ impl Compacted {
 impl Entry {
     /// Some registries omit the defaults.
     fn schema(&self) -> [Option<Value>; 3] {
-        let (fields, defaults) = (parse(&self.value), [Value::Null, json!("AVRO"), json!([])]);
+        let fields = parse(&self.value);
+        let defaults = [Value::Null, json!("AVRO"), json!([])];
         ["schema", "schemaType", "references"].map(|name| fields.get(name).filter(|it| !defaults.contains(it)).cloned())
     }
 

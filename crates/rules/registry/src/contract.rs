@@ -63,12 +63,16 @@ impl Contract {
     pub fn hash(&self, hash: &mut Md5) {
         if !self.metadata.is_null() {
             hash.update([1]);
-            ["tags", "properties", "sensitive"].iter().for_each(|name| hash_sorted(&self.metadata[name], hash));
+            for name in &["tags", "properties", "sensitive"] {
+                hash_sorted(&self.metadata[name], hash);
+            }
         }
         if !self.rules.is_null() {
             hash.update([1]);
             for rule in RULE_LISTS.iter().filter_map(|list| self.rules[list].as_array()).flatten() {
-                RULE_FIELDS.iter().for_each(|name| hash_sorted(&rule[name], hash));
+                for name in RULE_FIELDS.iter() {
+                    hash_sorted(&rule[name], hash);
+                }
             }
             hash_sorted(&self.rules["enableAt"], hash);
         }

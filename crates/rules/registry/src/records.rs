@@ -48,7 +48,8 @@ impl Spellings {
         self
     }
 
-    /// A record that replaces the newest one. Redpanda's keys are valid at one offset only, so they give way to `usual`.
+    /// A record that replaces the newest one. Redpanda's keys are valid at one offset only, so they give way to
+    /// `usual`.
     pub fn update(&self, usual: Bytes, value: &Value) -> Record {
         let reusable = |key: &&Bytes| serde_json::from_slice::<Key>(key).is_ok_and(|key| key.seq.is_none());
         record(self.0.last().filter(reusable).cloned().unwrap_or(usual), value)

@@ -45,7 +45,8 @@ impl Schema {
         let references = Option::deserialize(take("references"))
             .map_err(|_| "`references` must be a list of objects with `name`, `subject` and `version`")?;
         let contract = Contract::new(take("metadata"), take("ruleSet"));
-        let (text, references) = (text.unwrap_or_default(), references.unwrap_or_default());
+        let text = text.unwrap_or_default();
+        let references = references.unwrap_or_default();
         Ok(Self { format, text, references, contract, ..Self::default() })
     }
 
@@ -74,7 +75,8 @@ impl Schema {
 
     /// A hash of the set of words in the text. It finds other spellings among all schemas without parsing them.
     ///
-    /// Spaces, order, escapes, comments and the qualification of names do not change it. Only a parser confirms a match.
+    /// Spaces, order, escapes, comments and the qualification of names do not change it.
+    /// Only a parser confirms a match.
     pub fn vocabulary(&self) -> u64 {
         let mut words = Vec::new();
         let mut rest = self.text.as_bytes();

@@ -143,7 +143,8 @@ impl State {
         let fields: Option<Map<String, Value>> =
             serde_json::from_slice(value).map_err(|error| format!("its value is invalid: {error}"))?;
         let number = |name| i32::try_from(fields.as_ref()?.get(name)?.as_i64()?).ok();
-        let (id, last) = (number("id"), number("version"));
+        let id = number("id");
+        let last = number("version");
         self.reserve_ids(id.unwrap_or(0));
         if fields.is_some() && key.seq.is_some_and(|seq| seq != offset) {
             return Err("its `seq` differs from its offset, so Redpanda ignores it too".into());
@@ -166,10 +167,9 @@ impl State {
             (KeyType::DeleteSubject, Some(_)) => self.delete_subject(&subject, last.unwrap_or(i32::MAX)),
             (KeyType::ClearSubject, Some(_)) => {
                 let before = self.clone();
-                before
-                    .in_scope(&subject)
-                    .filter(|old| old.deleted)
-                    .for_each(|old| self.remove(&old.subject, old.number));
+                for old in before.in_scope(&subject).filter(|old| old.deleted) {
+                    self.remove(&old.subject, old.number);
+                }
             }
             _ => {}
         }
@@ -198,7 +198,8 @@ impl State {
 
     /// The subject of each version with this id, without its context. Soft-deleted versions count.
     ///
-    /// A subject of the default context hides its name in the others. Otherwise, a writer could evade its level and its mode.
+    /// A subject of the default context hides its name in the others.
+    /// Otherwise, a writer could evade its level and its mode.
     pub fn subjects_of(&self, id: SchemaId) -> impl Iterator<Item = &str> {
         let subjects = self.find(&Term::Id(id)).iter().map(|version| subject::split(&version.subject));
         subjects.filter_map(|(context, name)| {
@@ -266,7 +267,9 @@ impl State {
 
     fn delete_subject(&mut self, subject: &str, last: i32) {
         let versions: Vec<_> = self.live(subject).filter(|version| version.number <= last).cloned().collect();
-        versions.into_iter().for_each(|version| self.insert(Version { deleted: true, ..version }));
+        for version in versions {
+            self.insert(Version { deleted: true, ..version });
+        }
     }
 
     fn set(&mut self, name: (KeyType, String), spelling: &[u8], fields: Option<Map<String, Value>>) {

@@ -32,7 +32,8 @@ pub fn topic_of(subject: &str) -> &str {
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).unwrap_or(name)
 }
 
-/// The names that `topic` can have had before MirrorMaker added prefixes: `west.east.orders` gives `east.orders` and `orders`.
+/// The names that `topic` can have had before MirrorMaker added prefixes: `west.east.orders` gives `east.orders` and
+/// `orders`.
 pub fn source_topics(topic: &str) -> impl Iterator<Item = &str> {
     topic.match_indices('.').map(|(dot, _)| &topic[dot + 1..])
 }

@@ -4,8 +4,8 @@ use protocol::ErrorCode;
 
 use crate::{EpochEnd, FetchPosition, LogOffsets};
 
-/// Returns where the last common epoch ends if the follower has records that the leader does not have. `None` if the leader can send
-/// records from this position. `epoch_end` is the end of `last_fetched_epoch` in the leader's log.
+/// Returns where the last common epoch ends if the follower has records that the leader does not have. `None` if the
+/// leader can send records from this position. `epoch_end` is the end of `last_fetched_epoch` in the leader's log.
 ///
 /// # Errors
 /// `OFFSET_OUT_OF_RANGE` if the leader cannot compare the logs. `REPLICA_NOT_AVAILABLE` if a witness cannot.
@@ -30,8 +30,8 @@ pub(crate) fn find(
     if position.offset > log.end { Err(ErrorCode::OffsetOutOfRange) } else { Ok(None) }
 }
 
-/// Returns the offset to which a follower truncates its log. If its log does not have the leader's epoch, it removes all newer epochs and
-/// asks again, because the common epoch is older.
+/// Returns the offset to which a follower truncates its log. If its log does not have the leader's epoch, it removes
+/// all newer epochs and asks again, because the common epoch is older.
 pub(crate) fn truncation_offset(leader: EpochEnd, local: Option<EpochEnd>, log_end: i64) -> i64 {
     match local {
         Some(local) if local.epoch != leader.epoch => local.end_offset.min(log_end),

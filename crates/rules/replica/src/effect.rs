@@ -14,7 +14,8 @@ pub enum Effect {
         /// Whether to wait for `replica.fetch.backoff.ms` first, because the last request failed.
         backoff: bool,
     },
-    /// Append the records of the answer. If it has no complete batch, call [`Replica::log_advanced`](crate::Replica::log_advanced).
+    /// Append the records of the answer. If it has no complete batch, call
+    /// [`Replica::log_advanced`](crate::Replica::log_advanced).
     AppendFetched {
         /// The leader epoch of the request. The log rejects the records if it knows a newer epoch.
         leader_epoch: i32,
@@ -70,7 +71,8 @@ pub enum Effect {
 pub struct LeaderMove {
     /// The reason, which also determines the new leader.
     pub reason: MoveReason,
-    /// The only in-sync replica that may replace an [unfit](MoveReason::Unfit) leader, if the others can be damaged too.
+    /// The only in-sync replica that may replace an [unfit](MoveReason::Unfit) leader, if the others can be damaged
+    /// too.
     pub successor: Option<i32>,
     /// The leader epoch that must end.
     pub leader_epoch: i32,
@@ -78,15 +80,18 @@ pub struct LeaderMove {
     pub partition_epoch: i32,
 }
 
-/// The reason for a [`LeaderMove`]. Its number continues the leader recovery states of AlterPartition, which carries the request.
+/// The reason for a [`LeaderMove`]. Its number continues the leader recovery states of AlterPartition, which carries
+/// the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MoveReason {
     /// The leader lacks committed records that this eligible follower has. The follower wants to lead.
     LacksRecords = 2,
-    /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request only if the leader
-    /// accepts no connection, and enough other replicas do: see [`Replica::peers_needed`](crate::Replica::peers_needed).
+    /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request
+    /// only if the leader accepts no connection, and enough other replicas do: see
+    /// [`Replica::peers_needed`](crate::Replica::peers_needed).
     Unreachable = 3,
-    /// This leader is much slower than its followers, or its log has a corrupt range. Another in-sync replica should lead.
+    /// This leader is much slower than its followers, or its log has a corrupt range.
+    /// Another in-sync replica should lead.
     Unfit = 4,
 }
 
@@ -103,6 +108,7 @@ impl MoveReason {
 pub struct IsrMember {
     /// The broker id.
     pub broker_id: i32,
-    /// The broker epoch of its last fetch request (KIP-903). -1 for the leader, and for a replica that has not fetched yet.
+    /// The broker epoch of its last fetch request (KIP-903).
+    /// -1 for the leader, and for a replica that has not fetched yet.
     pub broker_epoch: i64,
 }

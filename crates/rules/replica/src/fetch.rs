@@ -41,7 +41,8 @@ pub enum FetchAnswer {
         /// The leader's log start offset.
         log_start: i64,
     },
-    /// The first batch begins before the fetch offset, and the follower's log contains batches. A log start offset can be within a batch.
+    /// The first batch begins before the fetch offset, and the follower's log contains batches.
+    /// A log start offset can be within a batch.
     OverlappingRecords {
         /// The leader's log start offset.
         log_start: i64,
@@ -65,7 +66,8 @@ pub enum FetchAnswer {
 }
 
 impl FetchAnswer {
-    /// Whether a log can have these offsets. Kafka sends -1 for an unknown value, which must not delete the follower's log.
+    /// Whether a log can have these offsets. Kafka sends -1 for an unknown value, which must not delete the follower's
+    /// log.
     pub(crate) fn is_possible(&self) -> bool {
         match *self {
             FetchAnswer::DivergingEpoch { leader, .. } => leader.epoch >= 0 && leader.end_offset >= 0,

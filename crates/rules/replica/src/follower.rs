@@ -24,8 +24,9 @@ pub(crate) struct Follower {
     pub(crate) leader: i32,
     leader_epoch: i32,
     step: Step,
-    /// Whether the records that this log has deleted are known to be those of the leader. After an unclean election, the leader can have new
-    /// records at their offsets. The first fetch compares the leader epochs, but an empty log may have none.
+    /// Whether the records that this log has deleted are known to be those of the leader. After an unclean election,
+    /// the leader can have new records at their offsets.
+    /// The first fetch compares the leader epochs, but an empty log may have none.
     knows_start: bool,
     /// The leader's high watermark in its last answer. -1 before the first answer.
     pub(crate) leader_high_watermark: i64,
@@ -37,8 +38,8 @@ pub(crate) struct Follower {
     pub(crate) keeps_since_ms: Option<i64>,
     /// Whether the controller can make this follower the leader on its request. Apache Kafka cannot.
     pub(crate) can_move_leader: bool,
-    /// Since when the follower only checks its leader before a new copy. It fetches beyond the end of any log. The leader does not count such a
-    /// fetch, and answers where the common records end.
+    /// Since when the follower only checks its leader before a new copy. It fetches beyond the end of any log. The
+    /// leader does not count such a fetch, and answers where the common records end.
     pub(crate) probes_since_ms: Option<i64>,
     /// Since when the follower refuses records that lack an offset.
     pub(crate) at_gap_since_ms: Option<i64>,
@@ -92,7 +93,8 @@ impl Follower {
             self.step = Step::Flushing;
             return None;
         }
-        let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, self.last_epoch(log));
+        let leader_epoch = self.leader_epoch;
+        let last_fetched_epoch = self.last_epoch(log);
         let offset = if self.probes_since_ms.is_some() || self.doubts_start(log) { OFFSET_MAX } else { log.end };
         let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start: log.start };
         self.step = Step::Fetching(position);
@@ -104,8 +106,8 @@ impl Follower {
         log.latest_epoch.or(log.deleted_epoch.filter(|epoch| *epoch <= self.leader_epoch))
     }
 
-    /// Whether the follower must fetch beyond the end of any log, to learn where the leader's log starts. Any valid fetch could bring it
-    /// into the ISR without the leader's first records.
+    /// Whether the follower must fetch beyond the end of any log, to learn where the leader's log starts. Any valid
+    /// fetch could bring it into the ISR without the leader's first records.
     fn doubts_start(&self, log: &LogOffsets) -> bool {
         !self.knows_start
             && self.last_epoch(log).is_none()
@@ -153,7 +155,8 @@ impl Follower {
                 self.at_gap_since_ms.take_if(|_| log.end >= high_watermark);
                 if empty { self.continue_fetching(log, false) } else { Some(self.append()) }
             }
-            // Only a log without batches accepts such a batch. All records of this log are deleted, so it can drop them.
+            // Only a log without batches accepts such a batch.
+            // All records of this log are deleted, so it can drop them.
             FetchAnswer::OverlappingRecords { log_start } if log_start.max(log.start) >= log.end => {
                 self.knows_start = true;
                 Some(self.start_again_at(log.end))
@@ -178,8 +181,8 @@ impl Follower {
         if changes_log { Some(self.truncate(log, offset)) } else { self.continue_fetching(log, true) }
     }
 
-    /// The leader does not have the fetch offset. The follower removes what the leader does not have. If the leader has deleted the next
-    /// records, the follower removes everything and starts at the leader's log start.
+    /// The leader does not have the fetch offset. The follower removes what the leader does not have. If the leader has
+    /// deleted the next records, the follower removes everything and starts at the leader's log start.
     fn out_of_range(&mut self, log: &LogOffsets, log_start: i64, log_end: i64) -> Option<Effect> {
         if log.end < log_start || log_end < log.start {
             self.follow_start(log, log_start)
@@ -215,7 +218,8 @@ impl Follower {
     }
 
     pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
-        (self.step, self.probes_since_ms) = (Step::Truncating, None);
+        self.step = Step::Truncating;
+        self.probes_since_ms = None;
         Effect::StartNewCopy { offset: log.full_truncation_offset(log.start), leader_epoch: self.leader_epoch }
     }
 

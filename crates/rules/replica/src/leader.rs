@@ -13,7 +13,8 @@ use crate::{Broker, EpochEnd, FollowerFetch, IsrMember, Now, PartitionState, Set
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
     broker_id: i32,
-    /// The first of the consecutive epochs in which this replica leads. Its flushed appends since then are still in the log.
+    /// The first of the consecutive epochs in which this replica leads.
+    /// Its flushed appends since then are still in the log.
     pub(crate) first_epoch: i32,
     /// The log end offset at the start of this leader epoch.
     epoch_start: i64,
@@ -29,7 +30,8 @@ pub(crate) struct Leader {
     /// Whether the ISR became too small so recently that producers wait for the witness, and get no error.
     pub(crate) awaits_witness: bool,
     pub(crate) isr: Isr,
-    /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible since.
+    /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible
+    /// since.
     pub(crate) incomplete_new_replicas: usize,
     /// The delays of the own disk, compared with the followers.
     lateness: Lateness,
@@ -78,13 +80,16 @@ impl Leader {
         let known = std::mem::take(&mut self.followers);
         let follower = |broker: &Broker| {
             let mut follower = known.iter().find(|follower| follower.broker.id == broker.id).copied();
-            follower.iter_mut().for_each(|follower| follower.broker_changed(*broker));
+            if let Some(follower) = follower.as_mut() {
+                follower.broker_changed(*broker);
+            }
             follower.unwrap_or(RemoteReplica::new(*broker, None))
         };
         self.followers = partition.replicas.iter().filter(|broker| broker.id != self.broker_id).map(follower).collect();
     }
 
-    /// Applies the ISR of newer metadata. A removed follower must fetch again before it can return, because its disk may have failed.
+    /// Applies the ISR of newer metadata. A removed follower must fetch again before it can return, because its disk
+    /// may have failed.
     pub(crate) fn set_isr(&mut self, isr: &[i32]) {
         let is_removed = |id| self.isr.may_contain(id) && !isr.contains(&id);
         for follower in self.followers.iter_mut().filter(|follower| is_removed(follower.broker.id)) {
@@ -125,7 +130,8 @@ impl Leader {
         Ok(diverging)
     }
 
-    /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which a producer waits.
+    /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which
+    /// a producer waits.
     pub(crate) fn note_overdue(&mut self, now_ms: i64, offset: i64, settings: &Settings) {
         let confirmed = self.in_sync_brokers().filter(|follower| follower.end_offset() >= Some(offset)).count();
         if confirmed + 1 >= self.size_without_slow(settings) {
@@ -138,11 +144,14 @@ impl Leader {
                 .iter_mut()
                 .filter(is_judged)
                 .filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
-            behind.for_each(|follower| follower.latency.fell_behind(offset, now_ms));
+            for follower in behind {
+                follower.latency.fell_behind(offset, now_ms);
+            }
         }
     }
 
-    /// Compares a write of the own disk with the confirmations of the followers, and begins a handover if the disk stays slower.
+    /// Compares a write of the own disk with the confirmations of the followers, and begins a handover if the disk
+    /// stays slower.
     pub(crate) fn disk_measured(&mut self, now: Now, write_ms: i64, settings: &Settings) {
         let has_new_records = std::mem::replace(&mut self.measured_end, now.log.end) < now.log.end;
         let slowest_ms = self.in_sync_brokers().map(|follower| follower.confirmation_ms).max();
@@ -186,7 +195,8 @@ impl Leader {
         self.awaits_witness = self.small_isr_since_ms.is_some_and(|since_ms| now.uptime_ms - since_ms < JOIN_MS);
     }
 
-    /// Returns the size that the ISR keeps if it removes slow followers. Slowness never leaves the records on a single disk.
+    /// Returns the size that the ISR keeps if it removes slow followers.
+    /// Slowness never leaves the records on a single disk.
     fn size_without_slow(&self, settings: &Settings) -> usize {
         self.min_isr(settings).max(2)
     }
@@ -196,14 +206,16 @@ impl Leader {
         let flushed_end = std::mem::replace(&mut self.flushed_end, now.log.flushed);
         assert!(now.log.end >= flushed_end, "the log of the leader fell from {flushed_end} to {}", now.log.end);
         if now.log.end > self.log_end {
-            self.followers.iter_mut().for_each(|follower| follower.log_grew(self.log_end, now.uptime_ms));
+            for follower in &mut self.followers {
+                follower.log_grew(self.log_end, now.uptime_ms);
+            }
         }
         self.log_end = now.log.end;
         self.epoch_start = self.epoch_start.min(now.log.end);
     }
 
-    /// Returns the ISR to propose. `None` if the current one is right, or if an answer of the controller is missing. Replicas that lag
-    /// leave the ISR only if `remove_lagging` is set.
+    /// Returns the ISR to propose. `None` if the current one is right, or if an answer of the controller is missing.
+    /// Replicas that lag leave the ISR only if `remove_lagging` is set.
     pub(crate) fn isr_to_propose(
         &self,
         now: Now,
@@ -237,8 +249,8 @@ impl Leader {
         (self.isr.can_propose() && !is_current).then(|| std::iter::once(leader).chain(wanted).collect())
     }
 
-    /// Whether a follower must first adopt the log start offset. After a witness, it would lead at once and serve deleted records. And if
-    /// the leader has deleted all its records, no epoch shows whether they diverge.
+    /// Whether a follower must first adopt the log start offset. After a witness, it would lead at once and serve
+    /// deleted records. And if the leader has deleted all its records, no epoch shows whether they diverge.
     fn must_delete(&self, follower: &RemoteReplica, now: Now) -> bool {
         let start = Some(now.log.visible_start());
         follower.log_start() < start && (self.witness == Some(self.broker_id) || follower.end_offset() == start)
@@ -250,7 +262,8 @@ impl Leader {
         self.isr.proposed().iter().any(|member| member.broker_id != self.broker_id && !is_broker(member.broker_id))
     }
 
-    /// Returns the highest offset that all replicas in sync have on disk. `None` while the high watermark must not rise.
+    /// Returns the highest offset that all replicas in sync have on disk.
+    /// `None` while the high watermark must not rise.
     pub(crate) fn high_watermark(&self, now: Now, settings: &Settings) -> Option<i64> {
         if self.is_under_min_isr(settings) || self.witness == Some(self.broker_id) {
             return None;
@@ -266,8 +279,8 @@ impl Leader {
         })
     }
 
-    /// A partition with fewer replicas than `min.insync.replicas` must stay writable while it moves. If all other replicas are in sync, no
-    /// eligible replica can fall behind.
+    /// A partition with fewer replicas than `min.insync.replicas` must stay writable while it moves. If all other
+    /// replicas are in sync, no eligible replica can fall behind.
     fn min_isr(&self, settings: &Settings) -> usize {
         let brokers = self.followers.len() + 1 - usize::from(self.witness.is_some());
         settings.min_isr(brokers.saturating_sub(self.incomplete_new_replicas))

@@ -1,7 +1,7 @@
 //! The rules of a partition's replica on one broker (pure): it leads the partition or follows its leader.
 //!
-//! A [`Replica`] decides. Its owner, the shell, has the log, the clock and the connections. It passes inputs to the replica one at a time.
-//! After each input, it must execute all effects from [`Replica::next_effect`] in order.
+//! A [`Replica`] decides. Its owner, the shell, has the log, the clock and the connections. It passes inputs to the
+//! replica one at a time. After each input, it must execute all effects from [`Replica::next_effect`] in order.
 //!
 //! | input | when the shell calls it |
 //! |---|---|
@@ -33,42 +33,52 @@
 //! | [`Effect::AlterPartition`] | ask the controller to change the in-sync replicas (ISR) |
 //! | [`Effect::MoveLeader`] | ask the controller for another leader |
 //!
-//! Records of producers do not pass through the replica. The log appends them, and the replica learns its new end from the next input.
+//! Records of producers do not pass through the replica.
+//! The log appends them, and the replica learns its new end from the next input.
 //!
 //! # What the shell and the log must guarantee
-//! - The leader handles the fetch requests of a follower in the order in which the follower sent them, and none twice. Fetch sessions ensure
-//!   this. A late request could name records that the follower has truncated since, and the leader would count them.
-//! - The shell reports each fetch request of a follower outside the ISR, even if its position is unchanged. Otherwise it cannot join.
-//! - The log knows its leader epoch. Before the shell calls [`Replica::role_changed`], it changes the epoch of the log. From then on, the log
-//!   rejects appends and truncations of older epochs. The offsets in the input therefore include all earlier appends.
-//! - After a restart, the first metadata must include the new registration of the broker. The controller has then ended the leaderships
-//!   of the previous process. Otherwise two different records could have the same offset and leader epoch.
-//! - A leader that discards unflushed records below [`LogOffsets::end`] appends nothing more in that epoch, for the same reason.
+//! - The leader handles the fetch requests of a follower in the order in which the follower sent them, and none twice.
+//!   Fetch sessions ensure this. A late request could name records that the follower has truncated since, and the
+//!   leader would count them.
+//! - The shell reports each fetch request of a follower outside the ISR, even if its position is unchanged.
+//!   Otherwise it cannot join.
+//! - The log knows its leader epoch. Before the shell calls [`Replica::role_changed`], it changes the epoch of the log.
+//!   From then on, the log rejects appends and truncations of older epochs.
+//!   The offsets in the input therefore include all earlier appends.
+//! - After a restart, the first metadata must include the new registration of the broker. The controller has then ended
+//!   the leaderships of the previous process. Otherwise two different records could have the same offset and leader
+//!   epoch.
+//! - A leader that discards unflushed records below [`LogOffsets::end`] appends nothing more in that epoch, for the
+//!   same reason.
 //! - A truncation also removes the leader epochs that start at or above its offset, even if it removes no record.
 //!
 //! # When records are safe
-//! A follower asks for the next record only after its own disk has the previous ones. Its fetch offset therefore tells the leader what is on
-//! disk. The high watermark is the smallest end on disk of the leader and all in-sync replicas. It rises only while the ISR has
-//! `min.insync.replicas` members (KIP-966), so a replica that leaves a smaller ISR has all committed records and may lead later.
+//! A follower asks for the next record only after its own disk has the previous ones. Its fetch offset therefore tells
+//! the leader what is on disk. The high watermark is the smallest end on disk of the leader and all in-sync replicas.
+//! It rises only while the ISR has `min.insync.replicas` members (KIP-966), so a replica that leaves a smaller ISR has
+//! all committed records and may lead later.
 //!
-//! The leader counts a replica as in sync as soon as it proposes it to the controller (KIP-497), and until the metadata shows its removal.
+//! The leader counts a replica as in sync as soon as it proposes it to the controller (KIP-497), and until the metadata
+//! shows its removal.
 //!
 //! # Truncation below the high watermark
-//! A leader lacks committed records after an unclean election, or if its disk has lost them, for example by a restored snapshot. An eligible
-//! follower has missed no unclean election, so it keeps its records and asks to lead. Any other follower waits for up to 10 minutes while the
-//! ELR has members, because by joining the ISR it would end their eligibility. It then truncates, and the shell saves the records first.
+//! A leader lacks committed records after an unclean election, or if its disk has lost them, for example by a restored
+//! snapshot. An eligible follower has missed no unclean election, so it keeps its records and asks to lead. Any other
+//! follower waits for up to 10 minutes while the ELR has members, because by joining the ISR it would end their
+//! eligibility. It then truncates, and the shell saves the records first.
 //!
 //! # Slow replicas
-//! A follower that delays most confirmations leaves the ISR, if `min.insync.replicas` and at least two replicas remain. A leader whose disk is
-//! much slower than its followers hands over. `docs/decisions/bad-machines.md` has the reasons.
+//! A follower that delays most confirmations leaves the ISR, if `min.insync.replicas` and at least two replicas remain.
+//! A leader whose disk is much slower than its followers hands over. `docs/decisions/bad-machines.md` has the reasons.
 //!
 //! # The witness
-//! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR. [`Witnessed`] tells its shell
-//! when to create and to discard a log. If the last broker fails, the witness leads until a returning broker has its records.
+//! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR.
+//! [`Witnessed`] tells its shell when to create and to discard a log. If the last broker fails, the witness leads until
+//! a returning broker has its records.
 //!
 //! # Tests
-//! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
-//! faults (3,000 a second on one core in a debug build).
+//! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster,
+//! and random schedules with faults (3,000 a second on one core in a debug build).
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -7,7 +7,8 @@ use crate::{FirstBatch, TierRange};
 pub struct LogOffsets {
     /// The log start offset.
     pub start: i64,
-    /// The log end offset, exclusive. It includes records that are only in memory: on a leader, those that its followers can read.
+    /// The log end offset, exclusive. It includes records that are only in memory: on a leader, those that its
+    /// followers can read.
     pub end: i64,
     /// The end of the records on disk, exclusive. With `yeoul.acks.flush=false`, the same as `end`.
     pub flushed: i64,
@@ -17,7 +18,8 @@ pub struct LogOffsets {
     pub deleted_epoch: Option<i32>,
     /// The start of the oldest leader epoch in the log of a witness. `None` on a broker.
     pub first_batch: Option<FirstBatch>,
-    /// `None` without a tier. The log of a leader continues the tier. A witness knows [only its start](TierRange::for_witness).
+    /// `None` without a tier. The log of a leader continues the tier. A witness knows
+    /// [only its start](TierRange::for_witness).
     pub tier: Option<TierRange>,
 }
 
@@ -39,7 +41,8 @@ pub struct Now {
 /// The end of a leader epoch in a log: the answer to OffsetForLeaderEpoch (KIP-101, KIP-279).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
-    /// The largest epoch in the log that is not above the requested one. The requested epoch if the log knows only newer ones.
+    /// The largest epoch in the log that is not above the requested one.
+    /// The requested epoch if the log knows only newer ones.
     pub epoch: i32,
     /// The offset after the last record of this epoch.
     pub end_offset: i64,

@@ -2,8 +2,8 @@
 
 const LENGTH_MAX_MS: i64 = 600_000;
 
-/// Doubles with each relapse, up to 10 minutes, so that a disk with changing speed does not keep changing the cluster. A fault that follows
-/// 10 good minutes is no relapse. Times are uptimes in milliseconds.
+/// Doubles with each relapse, up to 10 minutes, so that a disk with changing speed does not keep changing the cluster.
+/// A fault that follows 10 good minutes is no relapse. Times are uptimes in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Probation {
     length_ms: i64,

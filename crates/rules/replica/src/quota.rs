@@ -7,15 +7,17 @@ use std::time::Duration;
 const TURN: Duration = Duration::from_millis(100);
 /// Unused time that readers can use later. Without it, the duration of each request would lower the rate.
 const CREDIT_MAX: Duration = Duration::from_millis(200);
-/// The longest delay that a turn causes, so that even the lowest rate makes progress. Apache Kafka forgets bytes after the same time.
+/// The longest delay that a turn causes, so that even the lowest rate makes progress.
+/// Apache Kafka forgets bytes after the same time.
 const DELAY_MAX: Duration = Duration::from_secs(11);
 /// The unit of all amounts. A rate in bytes per second earns a whole number of them in each nanosecond.
 const NANOBYTES: u128 = 1_000_000_000;
 
 /// Shares a rate among readers of type `R`, which take turns.
 ///
-/// A batch cannot be split, so a reader copies first and waits afterwards. It waits until the rate has covered all bytes up to its own.
-/// Each call names the current rate in bytes per second, so a new rate applies at once. Times are those of the monotonic clock.
+/// A batch cannot be split, so a reader copies first and waits afterwards. It waits until the rate has covered all
+/// bytes up to its own. Each call names the current rate in bytes per second, so a new rate applies at once. Times are
+/// those of the monotonic clock.
 #[derive(Debug)]
 pub struct Quota<R> {
     used: u128,

@@ -59,7 +59,8 @@ impl RemoteReplica {
     /// Records a fetch request from a valid position.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER` if an earlier process of the broker sent the request. The broker may have lost records since (KIP-903).
+    /// `NOT_LEADER_OR_FOLLOWER` if an earlier process of the broker sent the request.
+    /// The broker may have lost records since (KIP-903).
     pub(crate) fn fetched(&mut self, now: Now, fetch: &FollowerFetch, settings: &Settings) -> Result<(), ErrorCode> {
         // A broker epoch that the metadata never confirms must not exclude the registered process for ever.
         let recent = self.last_fetch.filter(|last| now.uptime_ms - last.at_ms < REQUEST_LIFETIME_MS);
@@ -82,8 +83,9 @@ impl RemoteReplica {
         Ok(())
     }
 
-    /// Returns the latest time at which the follower had all records, given its new fetch offset. A follower that always has the records of
-    /// its previous request keeps up with a steady stream of records, although it never reaches the end of the log.
+    /// Returns the latest time at which the follower had all records, given its new fetch offset. A follower that
+    /// always has the records of its previous request keeps up with a steady stream of records, although it never
+    /// reaches the end of the log.
     fn caught_up_by(&self, now: Now, offset: i64) -> Option<i64> {
         if offset >= now.log.end {
             return Some(now.uptime_ms);
@@ -91,7 +93,8 @@ impl RemoteReplica {
         self.last_fetch.filter(|last| offset >= last.leader_end).map(|last| last.at_ms)
     }
 
-    /// The log grew beyond `previous_end`. A follower that had reached it starts to lag only now. It had no reason to fetch before.
+    /// The log grew beyond `previous_end`. A follower that had reached it starts to lag only now.
+    /// It had no reason to fetch before.
     pub(crate) fn log_grew(&mut self, previous_end: i64, now_ms: i64) {
         if self.end_offset().is_some_and(|end| end >= previous_end) {
             self.caught_up_ms = Some(now_ms);
@@ -107,7 +110,8 @@ impl RemoteReplica {
         self.caught_up_ms.is_some_and(|at_ms| now.uptime_ms - at_ms <= lag_time_max_ms)
     }
 
-    /// Whether the controller would accept the follower in the ISR. The broker epoch of the last request must be the registered one.
+    /// Whether the controller would accept the follower in the ISR.
+    /// The broker epoch of the last request must be the registered one.
     fn is_eligible(&self) -> bool {
         let registered = |fetch: LastFetch| fetch.broker_epoch == -1 || fetch.broker_epoch == self.broker.epoch;
         self.broker.may_join_isr() && self.last_fetch.is_some_and(registered)
@@ -118,8 +122,8 @@ impl RemoteReplica {
         self.is_eligible() && self.end_offset().is_some_and(|end| end >= offset)
     }
 
-    /// Whether the follower is about to join the ISR. The high watermark waits for it. Otherwise the follower could not reach it while
-    /// producers keep writing.
+    /// Whether the follower is about to join the ISR. The high watermark waits for it. Otherwise the follower could not
+    /// reach it while producers keep writing.
     pub(crate) fn is_joining(&self, now: Now, lag_time_max_ms: i64) -> bool {
         self.is_eligible() && self.caught_up_within(now, lag_time_max_ms) && !self.latency.is_slow(now.uptime_ms)
     }

@@ -54,8 +54,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica without a role. `high_watermark` is the stored one. After a failed log directory was replaced, create a new replica
-    /// for the new directory.
+    /// Creates a replica without a role. `high_watermark` is the stored one. After a failed log directory was replaced,
+    /// create a new replica for the new directory.
     pub fn new(broker_id: i32, settings: Settings, high_watermark: i64) -> Replica {
         Replica {
             broker_id,
@@ -87,7 +87,8 @@ impl Replica {
     /// # Panics
     /// If the leader epoch falls while the partition epoch grows.
     pub fn role_changed(&mut self, now: Now, partition: &PartitionState) {
-        let (new, old) = (partition.leader_epoch, self.leader_epoch);
+        let new = partition.leader_epoch;
+        let old = self.leader_epoch;
         let is_outdated = partition.partition_epoch < self.partition_epoch && new <= old;
         if matches!(self.role, Role::Offline) || is_outdated {
             return;
@@ -98,7 +99,8 @@ impl Replica {
         let has_same_source = self.has_same_source(partition);
         self.new_copy.take_if(|_| self.is_in_sync || !has_same_source);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
-        (self.has_elr, self.witness) = (!partition.elr.is_empty(), partition.witness);
+        self.has_elr = !partition.elr.is_empty();
+        self.witness = partition.witness;
         self.replica_count = partition.replicas.len() - usize::from(self.witness.is_some());
         self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
@@ -152,7 +154,8 @@ impl Replica {
         self.leader_changed(now, false);
     }
 
-    /// Applies metadata and settings that belong together. Neither the old nor the new ISR commits records with the other's lower minimum.
+    /// Applies metadata and settings that belong together.
+    /// Neither the old nor the new ISR commits records with the other's lower minimum.
     pub fn assign(&mut self, now: Now, partition: &PartitionState, settings: Settings) {
         self.settings.min_insync_replicas = self.settings.min_insync_replicas.max(settings.min_insync_replicas);
         self.role_changed(now, partition);
@@ -188,24 +191,29 @@ impl Replica {
             Role::Idle | Role::Offline => None,
         };
         self.leader_changed(now, true);
-        reason.into_iter().for_each(|reason| self.move_leader(reason));
+        if let Some(reason) = reason {
+            self.move_leader(reason);
+        }
     }
 
     fn move_leader(&mut self, reason: MoveReason) {
-        let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
+        let leader_epoch = self.leader_epoch;
+        let partition_epoch = self.partition_epoch;
         let successor =
             if let Role::Leader(leader) = &self.role { leader.handover.and_then(|it| it.successor) } else { None };
         self.effects.push_back(Effect::MoveLeader(LeaderMove { reason, successor, leader_epoch, partition_epoch }));
     }
 
-    /// Notes that the controller cannot move a leader on request. An eligible follower then keeps its records for a limited time.
+    /// Notes that the controller cannot move a leader on request.
+    /// An eligible follower then keeps its records for a limited time.
     pub fn moves_unsupported(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.can_move_leader = false;
         }
     }
 
-    /// Notes that a request waits for the commit of the records below `end_offset`. Only such records can show that a follower is slow.
+    /// Notes that a request waits for the commit of the records below `end_offset`.
+    /// Only such records can show that a follower is slow.
     pub fn commit_awaited(&mut self, now_ms: i64, end_offset: i64) {
         self.awaited_end = self.awaited_end.max(end_offset);
         if let Role::Leader(leader) = &mut self.role {
@@ -214,22 +222,25 @@ impl Replica {
         }
     }
 
-    /// Notes the duration of the log directory's last write. It excludes the time in the queue, so that overload does not look like a slow disk.
+    /// Notes the duration of the log directory's last write. It excludes the time in the queue, so that overload does
+    /// not look like a slow disk.
     pub fn disk_measured(&mut self, now: Now, write_ms: i64) {
         if let Role::Leader(leader) = &mut self.role {
             leader.disk_measured(now, write_ms, &self.settings);
         }
     }
 
-    /// Lets a leader with a corrupt range give the partition to a whole in-sync replica. It tries this once in 10 minutes.
+    /// Lets a leader with a corrupt range give the partition to a whole in-sync replica.
+    /// It tries this once in 10 minutes.
     pub fn hand_over(&mut self, now: Now, successor: i32) {
         if let Role::Leader(leader) = &mut self.role {
             leader.hand_over(now, Some(successor));
         }
     }
 
-    /// Handles a fetch request of a follower. `epoch_end` is the end of its `last_fetched_epoch` in the leader's log, `None` if the log does
-    /// not know the epoch. Returns `None` if the follower may read from its position. Otherwise the leader answers with this diverging epoch.
+    /// Handles a fetch request of a follower. `epoch_end` is the end of its `last_fetched_epoch` in the leader's log,
+    /// `None` if the log does not know the epoch. Returns `None` if the follower may read from its position. Otherwise
+    /// the leader answers with this diverging epoch.
     ///
     /// # Errors
     /// The error code for the partition in the response.
@@ -250,13 +261,15 @@ impl Replica {
         Ok(diverging)
     }
 
-    /// Handles the controller's answer to an AlterPartition request. If there was no answer, the error is `REQUEST_TIMED_OUT`.
+    /// Handles the controller's answer to an AlterPartition request.
+    /// If there was no answer, the error is `REQUEST_TIMED_OUT`.
     pub fn isr_answered(&mut self, now: Now, request: u64, answer: Result<AlteredIsr, ErrorCode>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let awaited = leader.isr.awaits(request);
         match answer {
             Ok(altered) if altered.leader_epoch != self.leader_epoch => {}
-            // The controller may know a higher minimum, and keep the removed replica eligible. Only the metadata has both changes.
+            // The controller may know a higher minimum, and keep the removed replica eligible.
+            // Only the metadata has both changes.
             Ok(altered) if leader.isr.committed().iter().any(|id| !altered.isr.contains(id)) => {}
             Ok(altered) if altered.partition_epoch > self.partition_epoch => {
                 self.partition_epoch = altered.partition_epoch;
@@ -288,8 +301,8 @@ impl Replica {
         }
     }
 
-    /// Handles the leader's answer to the fetch request from `position`. Ignores answers to earlier requests. If there was no answer, the
-    /// error is `REQUEST_TIMED_OUT`.
+    /// Handles the leader's answer to the fetch request from `position`. Ignores answers to earlier requests. If there
+    /// was no answer, the error is `REQUEST_TIMED_OUT`.
     pub fn fetch_answered(&mut self, now: Now, position: &FetchPosition, answer: FetchAnswer) {
         let Role::Follower(follower) = &mut self.role else { return };
         if !follower.awaits(position) {
@@ -309,7 +322,8 @@ impl Replica {
         }
         // A witness never makes a broker delete committed records.
         let follows_witness = self.witness == Some(follower.leader);
-        // An eligible broker can lead instead, and does not know how many of its records it has committed before a crash.
+        // An eligible broker can lead instead, and does not know how many of its records it has committed before a
+        // crash.
         let is_ahead = follows_witness && self.is_electable && follower.leader_lacks(&now.log, answer, now.log.end);
         if is_ahead
             || leader_lacks
@@ -322,7 +336,8 @@ impl Replica {
             return;
         }
         if !self.is_electable && self.high_watermark < now.log.end && follower.cannot_compare(&now.log, answer) {
-            // The state of its producers would take their retries for duplicates of records that the partition never had.
+            // The state of its producers would take their retries for duplicates of records that the partition never
+            // had.
             return self.effects.extend(follower.follow_start(&now.log, now.log.end));
         }
         if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
@@ -387,8 +402,8 @@ impl Replica {
     fn adopt_leader_offsets(&mut self, log: &LogOffsets) {
         let Role::Follower(follower) = &self.role else { return };
         let high_watermark = follower.leader_high_watermark.min(log.flushed);
-        // First the log start: records that the leader has deleted may differ from its own, and no consumer must see them.
-        // The log of a witness can start at a local start of its former leader.
+        // First the log start: records that the leader has deleted may differ from its own, and no consumer must see
+        // them. The log of a witness can start at a local start of its former leader.
         let tier = log.tier.filter(|_| self.witness == Some(follower.leader));
         let offset = tier.map_or(follower.leader_log_start, |tier| tier.start).min(high_watermark);
         if offset > log.start {

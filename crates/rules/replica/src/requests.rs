@@ -27,7 +27,8 @@ impl Replica {
         self.is_electable
     }
 
-    /// Checks the leader epoch of a request that may go to any replica (KIP-320, KIP-392). `None` if the request has none.
+    /// Checks the leader epoch of a request that may go to any replica (KIP-320, KIP-392).
+    /// `None` if the request has none.
     ///
     /// # Errors
     /// `FENCED_LEADER_EPOCH` if the epoch is older, `UNKNOWN_LEADER_EPOCH` if it is newer than the one of the replica.
@@ -53,7 +54,8 @@ impl Replica {
 
     /// Whether consumers can read up to the high watermark in this leader epoch (KIP-392).
     ///
-    /// Unlike in Apache Kafka, a follower outside the ISR serves no consumers. They would receive no new records for minutes.
+    /// Unlike in Apache Kafka, a follower outside the ISR serves no consumers.
+    /// They would receive no new records for minutes.
     pub fn is_readable(&self, leader_epoch: i32) -> bool {
         self.is_in_sync && self.check_leader_epoch(Some(leader_epoch)).is_ok()
     }
@@ -68,25 +70,27 @@ impl Replica {
         if too_few { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
     }
 
-    /// Whether all in-sync replicas have the records below `end_offset` on disk. A produce request with acks=all waits until then. The
-    /// leader appended its records in `leader_epoch`.
+    /// Whether all in-sync replicas have the records below `end_offset` on disk. A produce request with acks=all waits
+    /// until then. The leader appended its records in `leader_epoch`.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER` if another replica may have led since the append. `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if the ISR has become
-    /// smaller than `min.insync.replicas`.
+    /// `NOT_LEADER_OR_FOLLOWER` if another replica may have led since the append. `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if
+    /// the ISR has become smaller than `min.insync.replicas`.
     pub fn is_committed(&self, leader_epoch: i32, end_offset: i64) -> Result<bool, ErrorCode> {
         let leader = self.leader()?;
         if leader_epoch < leader.first_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        // The high watermark cannot rise with too few replicas. Kafka lets the request time out; this error tells the client why.
+        // The high watermark cannot rise with too few replicas.
+        // Kafka lets the request time out; this error tells the client why.
         if leader.lost_min_isr(&self.settings) && !leader.awaits_witness {
             return Err(ErrorCode::NotEnoughReplicasAfterAppend);
         }
         Ok(self.high_watermark >= end_offset)
     }
 
-    /// Like [`Replica::is_committed`] for acks=1, after the leader's flush. The request waits for the followers only during a handover.
+    /// Like [`Replica::is_committed`] for acks=1, after the leader's flush.
+    /// The request waits for the followers only during a handover.
     ///
     /// # Errors
     /// Those of [`Replica::is_committed`]. Without a handover, only `NOT_LEADER_OR_FOLLOWER`.
@@ -111,7 +115,8 @@ impl Replica {
         self.leader().into_iter().flat_map(move |leader| leader.slow_followers(now_ms))
     }
 
-    /// Returns how many other followers must answer this one before it replaces an unreachable leader. With fewer, it could commit nothing.
+    /// Returns how many other followers must answer this one before it replaces an unreachable leader.
+    /// With fewer, it could commit nothing.
     pub fn peers_needed(&self) -> usize {
         self.settings.min_isr(self.replica_count).saturating_sub(1)
     }
@@ -125,8 +130,8 @@ impl Replica {
         if known { Ok(()) } else { Err(ErrorCode::OffsetNotAvailable) }
     }
 
-    /// Returns the smallest log start offset of all live replicas, given the leader's own. DeleteRecords waits until it reaches the requested
-    /// offset. `None` if a replica has not fetched in this leader epoch.
+    /// Returns the smallest log start offset of all live replicas, given the leader's own. DeleteRecords waits until it
+    /// reaches the requested offset. `None` if a replica has not fetched in this leader epoch.
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` if this is not the leader.
@@ -134,7 +139,8 @@ impl Replica {
         self.leader().map(|leader| leader.low_watermark(log_start))
     }
 
-    /// Returns the broker ids of the in-sync followers from which a consumer can read this offset (KIP-392). Empty on followers.
+    /// Returns the broker ids of the in-sync followers from which a consumer can read this offset (KIP-392).
+    /// Empty on followers.
     pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = i32> {
         self.leader().into_iter().flat_map(move |leader| leader.followers_with(offset))
     }

@@ -2,7 +2,8 @@
 
 use crate::{Probation, Settings};
 
-/// The lead of the late samples at which a replica counts as slow, and the largest lead. The limit lets a recovered replica clear it soon.
+/// The lead of the late samples at which a replica counts as slow, and the largest lead.
+/// The limit lets a recovered replica clear it soon.
 const LEAD_MIN: u8 = 3;
 const LEAD_MAX: u8 = 16;
 
@@ -32,7 +33,8 @@ impl Lateness {
 /// Whether a follower confirms records as soon as the other followers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct FollowerLatency {
-    /// An offset that a producer awaits and that enough other followers have confirmed, and the time of that confirmation.
+    /// An offset that a producer awaits and that enough other followers have confirmed, and the time of that
+    /// confirmation.
     overdue: Option<(i64, i64)>,
     lateness: Lateness,
     probation: Probation,

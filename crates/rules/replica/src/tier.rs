@@ -1,6 +1,7 @@
 //! Replication of a tiered partition (KIP-405). The log start offset of each replica is only its first local offset.
 //!
-//! The shell starts a log from the tier, and creates a new replica for it. A log that ends below the tier can follow until then.
+//! The shell starts a log from the tier, and creates a new replica for it.
+//! A log that ends below the tier can follow until then.
 
 use std::cmp::Ordering;
 
@@ -20,7 +21,8 @@ pub struct TierRange {
 }
 
 impl TierRange {
-    /// A witness cannot read the tier, and treats it as empty. Its followers must delete only the records below the start.
+    /// A witness cannot read the tier, and treats it as empty.
+    /// Its followers must delete only the records below the start.
     #[must_use]
     pub fn for_witness(self) -> TierRange {
         TierRange { end: self.start, last_epoch: None, ..self }
@@ -43,8 +45,9 @@ impl LogOffsets {
         if self.follows_tiered(offset) { self.visible_start() } else { offset }
     }
 
-    /// Compares a follower whose last record the leader has only in the tier. The leader has forgotten the epochs of these records.
-    /// Returns the end of the last common epoch if the follower must truncate. `None` leaves the decision to the local epochs.
+    /// Compares a follower whose last record the leader has only in the tier. The leader has forgotten the epochs of
+    /// these records. Returns the end of the last common epoch if the follower must truncate. `None` leaves the
+    /// decision to the local epochs.
     pub(crate) fn compare_with_tier(&self, position: &FetchPosition) -> Result<Option<EpochEnd>, ErrorCode> {
         let Some(tier) = self.tier.filter(|tier| tier.start < self.start) else { return Ok(None) };
         match (position.offset.cmp(&self.start), position.last_fetched_epoch.zip(tier.last_epoch)) {

@@ -1,7 +1,8 @@
-//! The witness: a node that stores the new records of a partition while only one broker is in sync. `docs/decisions/witness.md` numbers
-//! its rules.
+//! The witness: a node that stores the new records of a partition while only one broker is in sync.
+//! `docs/decisions/witness.md` numbers its rules.
 //!
-//! The log of a witness has the log start offset of its leader. A gap replaces the history, and ends at the [`FirstBatch`].
+//! The log of a witness has the log start offset of its leader.
+//! A gap replaces the history, and ends at the [`FirstBatch`].
 
 use protocol::ErrorCode;
 use protocol::records::OFFSET_MAX;
@@ -22,20 +23,23 @@ pub struct FirstBatch {
 }
 
 impl LogOffsets {
-    /// Returns the first batch if the history before it is missing. The leader had committed this batch when it sent it.
+    /// Returns the first batch if the history before it is missing.
+    /// The leader had committed this batch when it sent it.
     pub(crate) fn after_history(&self) -> Option<FirstBatch> {
         self.first_batch.filter(|first| first.offset > self.start)
     }
 
-    /// Rule 9: answers an empty follower that has skipped the first batch, and asks where to start. The log start offset would make it
-    /// wait for the history. It takes all later records instead, because no leader epoch shows that it has skipped the same ones.
+    /// Rule 9: answers an empty follower that has skipped the first batch, and asks where to start. The log start
+    /// offset would make it wait for the history. It takes all later records instead, because no leader epoch shows
+    /// that it has skipped the same ones.
     pub(crate) fn start_of_empty_follower(&self, position: &FetchPosition) -> Option<EpochEnd> {
         let asks_for_start = position.last_fetched_epoch.is_none() && position.offset == OFFSET_MAX;
         let first = self.after_history().filter(|first| asks_for_start && position.log_start > first.offset)?;
         Some(EpochEnd { epoch: first.epoch, end_offset: first.offset + 1 })
     }
 
-    /// Rule 7: a witness can neither send nor compare the history. Any other answer would make the follower delete or skip records.
+    /// Rule 7: a witness can neither send nor compare the history.
+    /// Any other answer would make the follower delete or skip records.
     pub(crate) fn check_can_serve(&self, position: &FetchPosition) -> Result<(), ErrorCode> {
         let FetchPosition { offset, last_fetched_epoch, log_start, .. } = *position;
         // A log that has started again at its leader's log start offset has no epoch. It needs no history either.
@@ -60,21 +64,22 @@ pub struct Witnessed {
 }
 
 impl Witnessed {
-    /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR. While no broker is in sync, even a
-    /// damaged log can have the last copy of some records.
+    /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR. While no broker is in
+    /// sync, even a damaged log can have the last copy of some records.
     pub fn keeps_log(self) -> bool {
         self.is_electable || self.has_begun || self.brokers_in_sync == 0
     }
 
-    /// Rule 4: whether the witness follows or leads. It starts with an empty log unless it [keeps](Witnessed::keeps_log) one.
+    /// Rule 4: whether the witness follows or leads. It starts with an empty log unless it
+    /// [keeps](Witnessed::keeps_log) one.
     pub fn replicates(self) -> bool {
         self.is_electable || (self.brokers_in_sync == 1 && (self.min_isr == 2 || self.has_begun))
     }
 }
 
 impl Replica {
-    /// Returns the offset from which this leader answers a witness with an empty log: the last committed one. The absent broker has that
-    /// batch too. The shell passes only other fetches to [`Replica::follower_fetched`].
+    /// Returns the offset from which this leader answers a witness with an empty log: the last committed one. The
+    /// absent broker has that batch too. The shell passes only other fetches to [`Replica::follower_fetched`].
     pub fn witness_start(&self, now: Now, fetch: &FollowerFetch) -> Option<i64> {
         let FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start } = fetch.position;
         let is_empty = last_fetched_epoch.is_none() && offset == log_start;

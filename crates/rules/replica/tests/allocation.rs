@@ -46,6 +46,8 @@ fn main() {
     assert_eq!(fetch_all(1), [Ok(None), Ok(None)]);
     MEMORY.reset_peak_usage();
     let before = MEMORY.peak_usage();
-    (2..1_000).for_each(|uptime_ms| assert_eq!(fetch_all(uptime_ms), [Ok(None), Ok(None)]));
+    for uptime_ms in 2..1_000 {
+        assert_eq!(fetch_all(uptime_ms), [Ok(None), Ok(None)]);
+    }
     assert_eq!(MEMORY.peak_usage(), before);
 }

@@ -61,7 +61,8 @@ impl AcknowledgementBatch {
 pub struct Acknowledgements(pub(crate) Vec<AcknowledgementBatch>);
 
 impl Acknowledgements {
-    /// Returns `None` for batches that Kafka answers with INVALID_REQUEST. Only a request with `is_renew_ack` can renew locks.
+    /// Returns `None` for batches that Kafka answers with INVALID_REQUEST.
+    /// Only a request with `is_renew_ack` can renew locks.
     pub fn new(batches: Vec<AcknowledgementBatch>, is_renewal: bool) -> Option<Acknowledgements> {
         let mut previous = -1;
         for batch in &batches {

@@ -47,7 +47,8 @@ struct Session {
     /// The epoch of the next request.
     epoch: i32,
     connection_id: u64,
-    /// True for the partitions that the next response must contain even without records: the new ones, and those that have failed.
+    /// True for the partitions that the next response must contain even without records: the new ones, and those that
+    /// have failed.
     partitions: BTreeMap<TopicPartition, bool>,
     /// The last partition that has delivered records. The next fetch starts behind it, so that no partition starves.
     last_served: Option<TopicPartition>,
@@ -93,10 +94,12 @@ impl Sessions {
         Ok(())
     }
 
-    /// Checks the epoch of a request in an existing session, and expects the next epoch. [`FINAL_EPOCH`] is always valid.
+    /// Checks the epoch of a request in an existing session, and expects the next epoch.
+    /// [`FINAL_EPOCH`] is always valid.
     ///
     /// # Errors
-    /// SHARE_SESSION_NOT_FOUND, or INVALID_SHARE_SESSION_EPOCH for any other than the expected epoch. The session does not change then.
+    /// SHARE_SESSION_NOT_FOUND, or INVALID_SHARE_SESSION_EPOCH for any other than the expected epoch.
+    /// The session does not change then.
     pub fn advance(&mut self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -137,7 +140,8 @@ impl Sessions {
         order
     }
 
-    /// Returns a function that notes the result of a fetch for a partition, and tells whether the response must contain the partition.
+    /// Returns a function that notes the result of a fetch for a partition, and tells whether the response must contain
+    /// the partition.
     ///
     /// It finds the session only once, because a group id can have 32 KiB.
     pub fn reporter(&mut self, member: &Member) -> impl FnMut(TopicPartition, Outcome) -> bool + use<'_> {
@@ -220,7 +224,8 @@ mod tests {
     }
 
     fn opened() -> (Sessions, Member) {
-        let (mut sessions, a) = (Sessions::default(), member("g", "a"));
+        let mut sessions = Sessions::default();
+        let a = member("g", "a");
         assert_eq!(sessions.open(&a, 1, 2), Ok(()));
         (sessions, a)
     }

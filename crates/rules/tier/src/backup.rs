@@ -1,6 +1,7 @@
 //! The backups of the metadata, of the groups' offsets and of the schemas.
 //!
-//! The name of a backup has its position in the log that it copies. So the late write of a former writer is never the newest.
+//! The name of a backup has its position in the log that it copies.
+//! So the late write of a former writer is never the newest.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +27,8 @@ pub enum Subject {
     Schemas,
 }
 
-/// `metadata.<epoch>.<offset>`, `schemas.<epoch>.<offset>` or `groups-<partition>.<epoch>.<offset>`. The order is that of the fields.
+/// `metadata.<epoch>.<offset>`, `schemas.<epoch>.<offset>` or `groups-<partition>.<epoch>.<offset>`.
+/// The order is that of the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
     /// The contents.
@@ -75,7 +77,8 @@ pub fn garbage(mut keys: Vec<String>) -> Vec<String> {
     keys
 }
 
-/// Whether topics, settings, quotas, ACLs or erasures differ. Leaders and pointers change often, so their backup can wait.
+/// Whether topics, settings, quotas, ACLs or erasures differ.
+/// Leaders and pointers change often, so their backup can wait.
 pub fn is_urgent(stored: &Image, image: &Image) -> bool {
     let outline = |image: &Image| {
         let topics =
@@ -93,8 +96,8 @@ pub fn is_urgent(stored: &Image, image: &Image) -> bool {
 pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<TierMetadata, EncodeError> {
     // With a shorter default retention, a new cluster would delete the restored history.
     let defaults = TopicConfig::resolve(config, &Default::default());
-    let (retention_ms, retention_bytes) =
-        (defaults.retention_ms.unwrap_or(-1), defaults.retention_bytes.map_or(-1, u64::cast_signed));
+    let retention_ms = defaults.retention_ms.unwrap_or(-1);
+    let retention_bytes = defaults.retention_bytes.map_or(-1, u64::cast_signed);
     let mut backup = TierMetadata { time_ms, retention_ms, retention_bytes, ..Default::default() };
     for record in image.records() {
         match &record {
@@ -109,7 +112,9 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
             }
         }
     }
-    backup.omitted.iter_mut().for_each(|text| text.truncate(text.floor_char_boundary(OMITTED_BYTES_MAX)));
+    for text in backup.omitted.iter_mut() {
+        text.truncate(text.floor_char_boundary(OMITTED_BYTES_MAX));
+    }
     backup.omitted.sort();
     backup.omitted.dedup();
     Ok(backup)

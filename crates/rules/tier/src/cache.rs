@@ -1,11 +1,12 @@
 //! Decides which downloads stay in memory.
 //!
-//! A chunk serves several fetches. If new chunks always replaced the oldest, many readers would evict each other's chunks before their
-//! first use. So a chunk is protected for a limited time, and further downloads wait.
+//! A chunk serves several fetches. If new chunks always replaced the oldest, many readers would evict each other's
+//! chunks before their first use. So a chunk is protected for a limited time, and further downloads wait.
 
 use std::collections::BTreeMap;
 
-/// The protection of an entry that waits for its first reader. No reader can protect an entry for longer after its first use.
+/// The protection of an entry that waits for its first reader.
+/// No reader can protect an entry for longer after its first use.
 const PROTECTED_MS_MAX: i64 = 5_000;
 /// The protection of an entry between two fetches.
 const BETWEEN_USES_MS: i64 = 1_000;
@@ -111,7 +112,8 @@ impl<K: Ord + Clone, V> Cache<K, V> {
         self.advance(key, now_ms, |old| if let Stage::ReadSince(_) = old { old } else { Stage::ReadSince(now_ms) });
     }
 
-    /// Ends the protection of a loaded entry. Returns the number of chunks to read ahead: they must not expire before a slow reader comes.
+    /// Ends the protection of a loaded entry. Returns the number of chunks to read ahead: they must not expire before a
+    /// slow reader comes.
     pub fn note_finished(&mut self, key: &K, now_ms: i64) -> usize {
         match self.advance(key, now_ms, |_| Stage::Finished) {
             Some(Stage::ReadSince(since_ms)) if now_ms - since_ms > FAST_READER_MS => 1,
@@ -122,7 +124,8 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     fn advance(&mut self, key: &K, now_ms: i64, next: impl FnOnce(Stage) -> Stage) -> Option<Stage> {
         let entry = self.entries.get_mut(key)?;
         let before = entry.stage;
-        (entry.stage, entry.used_ms) = (next(before), now_ms);
+        entry.stage = next(before);
+        entry.used_ms = now_ms;
         Some(before)
     }
 

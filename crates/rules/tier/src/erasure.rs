@@ -42,14 +42,17 @@ pub fn without(
     batches: &[u8],
     decompressed_bytes_max: usize,
 ) -> Result<Option<Bytes>, FormatError> {
-    let (mut kept, mut offset, mut has_changed) = (Vec::with_capacity(batches.len()), 0, false);
+    let mut kept = Vec::with_capacity(batches.len());
+    let mut offset = 0;
+    let mut has_changed = false;
     for batch in Batches::new(batches) {
         let (header, batch) = batch.map_err(|error| FormatError::Batch(offset, error))?;
         let rest = erased
             .erase(batch, decompressed_bytes_max)
             .map_err(|error| FormatError::Batch(header.base_offset, error))?;
         kept.extend_from_slice(rest.as_deref().unwrap_or(batch));
-        (offset, has_changed) = (header.next_offset(), has_changed || rest.is_some());
+        offset = header.next_offset();
+        has_changed = has_changed || rest.is_some();
     }
     Ok(has_changed.then(|| kept.into()))
 }

@@ -1,8 +1,8 @@
 //! The formats and the rules of tiered storage (KIP-405). This crate does no I/O and does not use the clock.
 //!
-//! The metadata has a *pointer* for each tiered partition. It names a *manifest*, which lists the *objects*. An object has batches in
-//! Kafka's segment format, and its *index* divides it into *chunks*. These files never change. All end offsets are exclusive.
-//! `schemas/tier.txt` has the fields.
+//! The metadata has a *pointer* for each tiered partition. It names a *manifest*, which lists the *objects*. An object
+//! has batches in Kafka's segment format, and its *index* divides it into *chunks*. These files never change. All end
+//! offsets are exclusive. `schemas/tier.txt` has the fields.
 
 #![warn(clippy::missing_errors_doc)]
 

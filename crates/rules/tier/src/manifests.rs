@@ -9,7 +9,8 @@ use protocol::records::{BatchBuilder, BatchHeader, empty_batch};
 
 use crate::{Folder, ManifestName, number_of};
 
-/// Adds an object and the leader epochs of its batches. If it does not continue the other objects, the start has passed them all.
+/// Adds an object and the leader epochs of its batches.
+/// If it does not continue the other objects, the start has passed them all.
 ///
 /// # Panics
 /// If the new object has no offsets. The older entries come from the store, so no assertion depends on them.
@@ -28,7 +29,8 @@ pub fn append(manifest: &mut TierManifest, object: TierObject, epochs: impl Into
     manifest.objects.push(object);
 }
 
-/// Returns a batch without records that continues the tier up to `end_offset`, so that consumers pass offsets that no replica has.
+/// Returns a batch without records that continues the tier up to `end_offset`, so that consumers pass offsets that no
+/// replica has.
 ///
 /// # Panics
 /// If there is no gap.
@@ -62,7 +64,8 @@ pub fn may_replace_damaged(pointer: &TierPointer) -> bool {
 
 /// Returns the pointer for a manifest. It starts at `start`, or at the manifest's start if that is higher.
 pub fn pointer_to(manifest: &TierManifest, name: ManifestName, start: i64) -> TierPointer {
-    let (start, objects) = (start.max(manifest.log_start_offset), &manifest.objects);
+    let start = start.max(manifest.log_start_offset);
+    let objects = &manifest.objects;
     let empty = TierPointer { start, end: start, manifest: name.to_string(), ..Default::default() };
     let Some(last) = objects.last().filter(|last| last.end_offset >= start) else { return empty };
     TierPointer {
@@ -93,10 +96,11 @@ impl<'a> Listing<'a> {
         self.keys.iter().filter_map(|key| Some((key, number_of(self.folder.file(key)?)?)))
     }
 
-    /// Returns whether the metadata has lost commits, or belongs to another store. The leader must then neither upload nor delete.
+    /// Returns whether the metadata has lost commits, or belongs to another store.
+    /// The leader must then neither upload nor delete.
     ///
-    /// The next number proves nothing, because each failed upload leaves it. But only its commit allows a further number, and the
-    /// deletion of the pointer's manifest.
+    /// The next number proves nothing, because each failed upload leaves it. But only its commit allows a further
+    /// number, and the deletion of the pointer's manifest.
     pub fn contradicts_pointer(&self) -> bool {
         let lacks_manifest = self.number > 0 && !self.keys.contains(&self.folder.key(&self.pointer.manifest));
         lacks_manifest || self.numbered().any(|(_, number)| number > self.number.saturating_add(1))
@@ -114,12 +118,14 @@ impl<'a> Listing<'a> {
         Some(pointer_to(manifest, name, self.pointer.start)).filter(|new| is_complete && new.end >= self.pointer.end)
     }
 
-    /// Returns whether a failed upload has left files. A commit in flight can name them, so only the next commit makes them garbage.
+    /// Returns whether a failed upload has left files.
+    /// A commit in flight can name them, so only the next commit makes them garbage.
     pub fn has_leftovers(&self) -> bool {
         self.numbered().any(|(_, number)| number > self.number)
     }
 
-    /// Returns the keys that neither the pointer's manifest nor any later one names. Delete the first list first: it has the manifests.
+    /// Returns the keys that neither the pointer's manifest nor any later one names.
+    /// Delete the first list first: it has the manifests.
     pub fn garbage(&self, manifest: &TierManifest) -> [Vec<String>; 2] {
         let named =
             BTreeSet::from_iter(keys_of(self.folder, manifest).chain([self.folder.key(&self.pointer.manifest)]));

@@ -10,7 +10,8 @@ use protocol::messages::TierObject;
 pub struct Folder(std::sync::Arc<str>);
 
 impl Folder {
-    /// The `generation` is 0 for a topic that was created with a tier. A restore and each later switch choose another one.
+    /// The `generation` is 0 for a topic that was created with a tier.
+    /// A restore and each later switch choose another one.
     pub fn new(cluster_id: &str, topic_id: Uuid, generation: i64, partition: i32) -> Folder {
         Folder(format!("{}/{partition}", Folder::of_topic(cluster_id, topic_id, generation)).into())
     }
@@ -104,7 +105,8 @@ impl fmt::Display for ObjectName {
     }
 }
 
-/// Returns the manifest number in the name of a manifest, an object or an index. An unfinished file (`NAME#…`) has one too.
+/// Returns the manifest number in the name of a manifest, an object or an index.
+/// An unfinished file (`NAME#…`) has one too.
 pub fn number_of(file: &str) -> Option<u64> {
     match parts(file.split('#').next()?)? {
         [number, _, _, "manifest"] | [_, number, _, "log" | "index"] => number.parse().ok(),

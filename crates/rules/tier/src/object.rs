@@ -17,7 +17,8 @@ pub struct ObjectBuilder {
 impl ObjectBuilder {
     /// The first batch may start below the name's base offset, because DeleteRecords can cut inside a batch.
     pub fn new(name: ObjectName) -> ObjectBuilder {
-        let (base_offset, name) = (name.base_offset, name.to_string());
+        let base_offset = name.base_offset;
+        let name = name.to_string();
         let object = TierObject { name, base_offset, end_offset: base_offset, ..Default::default() };
         ObjectBuilder { object, chunks: Vec::new() }
     }
@@ -36,7 +37,8 @@ impl ObjectBuilder {
     /// Adds whole batches. Their offsets may have gaps.
     ///
     /// # Errors
-    /// [`FormatError::Batch`], also if the last batch is incomplete, or [`FormatError::Overlap`]. Discard the object then.
+    /// [`FormatError::Batch`], also if the last batch is incomplete, or [`FormatError::Overlap`].
+    /// Discard the object then.
     pub fn push(&mut self, batches: &[u8]) -> Result<(), FormatError> {
         Batches::new(batches).try_for_each(|batch| {
             let verified = batch.and_then(|(_, batch)| verify(batch).map(|_| batch));
@@ -73,7 +75,8 @@ impl ObjectBuilder {
         self.chunks.push(chunk);
     }
 
-    /// Returns the entry for the manifest, and the chunks for the index. An `end_offset` above the last batch covers a gap.
+    /// Returns the entry for the manifest, and the chunks for the index.
+    /// An `end_offset` above the last batch covers a gap.
     pub fn finish(self, end_offset: i64) -> (TierObject, Vec<TierChunk>) {
         (TierObject { end_offset: end_offset.max(self.object.end_offset), ..self.object }, self.chunks)
     }
@@ -93,7 +96,8 @@ pub fn objects_from(manifest: &TierManifest, offset: i64) -> &[TierObject] {
     &manifest.objects[manifest.objects.partition_point(|object| object.end_offset <= offset)..]
 }
 
-/// Returns the chunks that end above an offset. If there is none, the object ends with a gap: continue in the next object.
+/// Returns the chunks that end above an offset. If there is none, the object ends with a gap: continue in the next
+/// object.
 pub fn chunks_from(index: &TierIndex, offset: i64) -> &[TierChunk] {
     &index.chunks[index.chunks.partition_point(|chunk| chunk.end_offset <= offset)..]
 }

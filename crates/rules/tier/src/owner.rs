@@ -1,7 +1,8 @@
 //! The identity of a store, and its owner among the copies of a cluster. All times are uptimes in milliseconds.
 //!
-//! A copy has all files of the original, but other processes. So the owner's *heartbeat* lists the incarnation ids of its brokers.
-//! After a silence, a broker writes a *claim*. If its next read still finds that claim, it writes a heartbeat.
+//! A copy has all files of the original, but other processes. So the owner's *heartbeat* lists the incarnation ids of
+//! its brokers. After a silence, a broker writes a *claim*.
+//! If its next read still finds that claim, it writes a heartbeat.
 
 use metadata::Image;
 use protocol::Uuid;

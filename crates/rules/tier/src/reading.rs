@@ -7,7 +7,8 @@ use protocol::messages::{TierAbort, TierChunk, TierEpoch, TierIndex, TierObject}
 
 use crate::chunks_from;
 
-/// Returns the chunks that end above an offset, with the offsets that they cover. A chunk without bytes covers a gap at the object's end.
+/// Returns the chunks that end above an offset, with the offsets that they cover.
+/// A chunk without bytes covers a gap at the object's end.
 pub fn spans(object: &TierObject, index: &TierIndex, offset: i64) -> Vec<(Range<i64>, TierChunk)> {
     let later = chunks_from(index, offset);
     let earlier = &index.chunks[..index.chunks.len() - later.len()];
@@ -17,23 +18,26 @@ pub fn spans(object: &TierObject, index: &TierIndex, offset: i64) -> Vec<(Range<
     later.iter().cloned().chain([gap]).map(span).filter(|(offsets, _)| !offsets.is_empty()).collect()
 }
 
-/// Returns the transactions that overlap the offsets. An earlier one would make a consumer drop the committed records of its producer.
+/// Returns the transactions that overlap the offsets.
+/// An earlier one would make a consumer drop the committed records of its producer.
 pub fn aborted_in(aborted: &[TierAbort], offsets: Range<i64>) -> impl Iterator<Item = &TierAbort> {
     aborted.iter().filter(move |abort| abort.first_offset < offsets.end && abort.last_offset >= offsets.start)
 }
 
-/// Returns the largest epoch up to `epoch`, and its end. `offsets` reach from the log start to the first epoch that the local log knows.
+/// Returns the largest epoch up to `epoch`, and its end.
+/// `offsets` reach from the log start to the first epoch that the local log knows.
 pub fn end_of_epoch(epochs: &[TierEpoch], epoch: i32, offsets: Range<i64>) -> (i32, i64) {
     let (earlier, later) = epochs.split_at(epochs.partition_point(|known| known.epoch <= epoch));
     let end = later.first().map_or(offsets.end, |next| next.start_offset);
     (earlier.last().map_or(epoch, |known| known.epoch), end.max(offsets.start))
 }
 
-/// A search by timestamp. It visits objects and chunks in the order of their best possible rank, until none can improve the result.
-/// Their largest timestamps are only upper limits, because the records can be deleted or erased.
+/// A search by timestamp. It visits objects and chunks in the order of their best possible rank, until none can improve
+/// the result. Their largest timestamps are only upper limits, because the records can be deleted or erased.
 #[derive(Clone, Debug)]
 pub struct TimeSearch {
-    /// Finds the first record at or after this time in milliseconds. `None` finds the first record with the largest timestamp.
+    /// Finds the first record at or after this time in milliseconds.
+    /// `None` finds the first record with the largest timestamp.
     pub from_ms: Option<i64>,
     /// The offsets to search.
     pub offsets: Range<i64>,

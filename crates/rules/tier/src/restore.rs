@@ -70,10 +70,12 @@ pub fn end_of(manifest: &TierManifest) -> i64 {
     manifest.objects.last().map_or(0, |object| object.end_offset)
 }
 
-/// Returns the manifest to restore. `last_leader` has the leader epoch and the log's epochs from the newest tail backup.
+/// Returns the manifest to restore. `last_leader` has the leader epoch and the log's epochs from the newest tail
+/// backup.
 ///
-/// An uncommitted manifest has committed records too, unless an unclean leader has reused their offsets. Of two manifests with the same
-/// number, the uncommitted one can have lost its objects as garbage. Any other missing object is damage, which no older manifest may hide.
+/// An uncommitted manifest has committed records too, unless an unclean leader has reused their offsets. Of two
+/// manifests with the same number, the uncommitted one can have lost its objects as garbage. Any other missing object
+/// is damage, which no older manifest may hide.
 pub fn choose_manifest(
     manifests: Vec<(ManifestName, TierManifest)>,
     last_leader: Option<(i32, &[TierEpoch])>,

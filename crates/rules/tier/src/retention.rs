@@ -52,7 +52,8 @@ impl Limits {
     }
 }
 
-/// The leader's log from the tier's end on. So no byte counts twice, whatever the leader still has below that end (KAFKA-20732).
+/// The leader's log from the tier's end on. So no byte counts twice, whatever the leader still has below that end
+/// (KAFKA-20732).
 #[derive(Clone, Debug, Default)]
 pub struct Untiered {
     /// The closed segments that have batches there.
@@ -76,7 +77,8 @@ impl Untiered {
         })
     }
 
-    /// Returns the new log start offset if records have expired. It passes the tier's end if uploads are that far behind.
+    /// Returns the new log start offset if records have expired.
+    /// It passes the tier's end if uploads are that far behind.
     pub fn expired_below(&self, tiered: &[Extent], retention: Limits, now_ms: i64) -> Option<i64> {
         let expired = self.with_later_bytes(tiered).take_while(|(extent, later_bytes)| {
             extent.end_offset <= self.high_watermark && retention.are_reached(extent, *later_bytes, now_ms)
@@ -84,7 +86,8 @@ impl Untiered {
         expired.last().map(|(extent, _)| extent.end_offset)
     }
 
-    /// Returns whether retention needs the manifest. `oldest` is the first object that was left when the leader last loaded it.
+    /// Returns whether retention needs the manifest.
+    /// `oldest` is the first object that was left when the leader last loaded it.
     pub fn may_expire(&self, pointer: &TierPointer, oldest: Option<Extent>, retention: Limits, now_ms: i64) -> bool {
         let unknown = Extent { max_timestamp: i64::MIN, ..Extent::default() };
         let oldest = oldest.filter(|oldest| oldest.end_offset > pointer.start).unwrap_or(unknown);
@@ -92,7 +95,8 @@ impl Untiered {
         Extent::of_tier(pointer).is_some_and(|tier| retention.are_reached(&oldest, later_bytes(tier), now_ms))
     }
 
-    /// Returns the segments to upload: those that have reached one limit of the copy lag (KIP-1241), or all if there is no limit.
+    /// Returns the segments to upload: those that have reached one limit of the copy lag (KIP-1241), or all if there is
+    /// no limit.
     pub fn due_for_upload(&self, lag: Limits, now_ms: i64) -> &[Extent] {
         let is_due = |(segment, later_bytes): &(&Extent, u64)| {
             // A timestamp in the future would delay all later segments too.

@@ -19,7 +19,8 @@ impl Schedule {
         self.swept.is_none_or(|(last_ms, pause_ms)| now_ms - last_ms >= pause_ms)
     }
 
-    /// Doubles the pause up to a day. A write can complete at any time after its timeout or its leadership, but most do so soon.
+    /// Doubles the pause up to a day. A write can complete at any time after its timeout or its leadership, but most do
+    /// so soon.
     pub fn note_sweep(&mut self, first_pause_ms: i64, now_ms: i64) {
         let pause_ms = self.swept.map_or(first_pause_ms, |(_, pause_ms)| 2 * pause_ms);
         self.swept = Some((now_ms, pause_ms.min(SWEEP_PAUSE_MS_MAX)));
@@ -35,7 +36,8 @@ impl Schedule {
         self.swept = None;
     }
 
-    /// Returns the offset below which objects may go now. The delay lets running reads finish. A rising start does not extend it.
+    /// Returns the offset below which objects may go now. The delay lets running reads finish.
+    /// A rising start does not extend it.
     pub fn due_trim(&mut self, start: i64, delay_ms: i64, now_ms: i64) -> Option<i64> {
         self.raised = self.raised.or((start > self.trimmed).then_some((start, now_ms)));
         self.raised.filter(|(_, seen_ms)| now_ms - seen_ms >= delay_ms).map(|(start, _)| start)
@@ -47,7 +49,8 @@ impl Schedule {
     /// If an earlier trim had a higher offset.
     pub fn note_trim(&mut self, start: i64) {
         assert!(start >= self.trimmed, "a trim below {start} follows one below {}", self.trimmed);
-        (self.trimmed, self.raised) = (start, None);
+        self.trimmed = start;
+        self.raised = None;
     }
 }
 

@@ -1,4 +1,5 @@
-//! The envelope of all files in the store that are not batches: a version (i16), a message, and the CRC-32C of both (u32).
+//! The envelope of all files in the store that are not batches: a version (i16), a message, and the CRC-32C of both
+//! (u32).
 
 use bytes::Bytes;
 use protocol::records::BatchError;
@@ -33,7 +34,8 @@ pub fn seal<M: Message>(message: &M) -> Bytes {
     [&body[..], &crc32c::crc32c(&body).to_be_bytes()].concat().into()
 }
 
-/// Like [`seal`], with a second copy. One damaged byte of a manifest or an index must not make all its records unreadable.
+/// Like [`seal`], with a second copy. One damaged byte of a manifest or an index must not make all its records
+/// unreadable.
 pub fn seal_twice<M: Message>(message: &M) -> Bytes {
     seal(message).repeat(2).into()
 }

@@ -18,8 +18,9 @@ pub enum Standing {
 impl Standing {
     /// Compares a log with these `offsets` with the tier.
     ///
-    /// `listed_epoch` looks up an offset in the log's list of epochs. That list is inexact in a gap, and has no checksum. So `batch` must
-    /// confirm a contradiction: it returns the epoch and the base offset of the first batch that ends at or after an offset.
+    /// `listed_epoch` looks up an offset in the log's list of epochs. That list is inexact in a gap, and has no
+    /// checksum. So `batch` must confirm a contradiction: it returns the epoch and the base offset of the first batch
+    /// that ends at or after an offset.
     ///
     /// # Errors
     /// Those of `batch`.
@@ -41,8 +42,8 @@ impl Standing {
         Ok(if contradicts { Standing::Contradicts } else { Standing::Continues })
     }
 
-    /// Whether the log can lead or follow now. A log that is only behind follows meanwhile, because the store may be down while the leader
-    /// still has the records. But it must not pose as a replica that `has_committed_records`.
+    /// Whether the log can lead or follow now. A log that is only behind follows meanwhile, because the store may be
+    /// down while the leader still has the records. But it must not pose as a replica that `has_committed_records`.
     pub fn allows_role(self, has_committed_records: bool) -> bool {
         self == Standing::Continues || (self == Standing::Behind && !has_committed_records)
     }
@@ -85,8 +86,9 @@ pub fn first_difference(tier: &[TierEpoch], log: &[TierEpoch], offsets: Range<i6
     changes.filter(|offset| offsets.contains(offset)).filter(differs).min()
 }
 
-/// Returns the first `committed` offset that a log loses because it contradicts the tier. `None` after an ordinary failover, which
-/// replaces only uncommitted records. If the epochs show no difference, each record that has not expired can differ.
+/// Returns the first `committed` offset that a log loses because it contradicts the tier. `None` after an ordinary
+/// failover, which replaces only uncommitted records.
+/// If the epochs show no difference, each record that has not expired can differ.
 pub fn first_replaced(
     pointer: &TierPointer,
     tier: &[TierEpoch],
@@ -98,16 +100,18 @@ pub fn first_replaced(
     committed.contains(&first).then_some(first)
 }
 
-/// Whether a leader must end a transaction that is open in its log, with these offsets of its first and its last record.
+/// Whether a leader must end a transaction that is open in its log, with these offsets of its first and its last
+/// record.
 ///
-/// An upload waits only for the transactions that its leader knows, and a new replica knows no record below the start. So a transaction
-/// from there can still run, and only its coordinator may decide about records above the tier.
+/// An upload waits only for the transactions that its leader knows, and a new replica knows no record below the start.
+/// So a transaction from there can still run, and only its coordinator may decide about records above the tier.
 pub fn needs_marker(pointer: &TierPointer, first_offset: i64, last_offset: i64) -> bool {
     (0..pointer.end).contains(&first_offset) && (first_offset >= pointer.start || last_offset < pointer.end)
 }
 
-/// Returns the outcome of a transaction that began at `first_offset`, and is open at the tier's end. `index` belongs to an object with
-/// some of its records. Uploads stay below the last stable offset, so the transaction was committed unless the index lists it.
+/// Returns the outcome of a transaction that began at `first_offset`, and is open at the tier's end. `index` belongs to
+/// an object with some of its records. Uploads stay below the last stable offset, so the transaction was committed
+/// unless the index lists it.
 pub fn was_aborted(index: &TierIndex, producer_id: i64, first_offset: i64) -> bool {
     index.aborted.iter().any(|aborted| aborted.producer_id == producer_id && aborted.last_offset > first_offset)
 }

@@ -1,7 +1,8 @@
 //! A *tail backup* has committed records that no object has yet. Only a restore reads it.
 //!
-//! No metadata names the tail backups, so the store can also have those of a former leader, with records that an unclean election has dropped.
-//! Two logs with the same leader epoch at an offset are equal up to that offset. So the name of a tail backup shows whether it belongs to a log.
+//! No metadata names the tail backups, so the store can also have those of a former leader, with records that an
+//! unclean election has dropped. Two logs with the same leader epoch at an offset are equal up to that offset. So the
+//! name of a tail backup shows whether it belongs to a log.
 
 use std::ops::Range;
 
@@ -14,7 +15,8 @@ pub const TAIL_BACKUP_BYTES: usize = 8 << 20;
 /// A larger history is left to the uploads. Tail backups would copy it a second time, and without the quota.
 const HISTORY_BYTES_MAX: u64 = 256 << 20;
 
-/// `<base offset>.<end offset>.<last epoch>.<leader epoch>.piece`, the name of a [sealed](crate::seal) `TierTailBackup`.
+/// `<base offset>.<end offset>.<last epoch>.<leader epoch>.piece`, the name of a [sealed](crate::seal)
+/// `TierTailBackup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TailBackupName {
     /// Can be inside the first batch, or in a gap before it.
@@ -31,8 +33,10 @@ impl TailBackupName {
     /// Takes a key or a file name. Returns `None` for any other file, also for an unfinished tail backup.
     pub fn parse(key: &str) -> Option<TailBackupName> {
         let mut parts = key.rsplit('/').next()?.strip_suffix(".piece")?.splitn(4, '.');
-        let (base_offset, end_offset) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-        let (last_epoch, leader_epoch) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let base_offset = parts.next()?.parse().ok()?;
+        let end_offset = parts.next()?.parse().ok()?;
+        let last_epoch = parts.next()?.parse().ok()?;
+        let leader_epoch = parts.next()?.parse().ok()?;
         (0..end_offset).contains(&base_offset).then_some(TailBackupName {
             base_offset,
             end_offset,
@@ -53,7 +57,8 @@ impl TailBackupName {
     }
 }
 
-/// Returns the folder of the tail backups, without a trailing slash. Its listing stays short if the partition has many objects.
+/// Returns the folder of the tail backups, without a trailing slash.
+/// Its listing stays short if the partition has many objects.
 pub fn prefix(folder: &Folder) -> String {
     folder.key("pieces")
 }
@@ -68,15 +73,18 @@ pub fn newest(names: &[TailBackupName]) -> Option<TailBackupName> {
     names.iter().copied().max_by_key(|name| (name.leader_epoch, name.end_offset))
 }
 
-/// Returns the tail backups of the log with these `epochs` that continue at `start`, in order, up to the first gap. They can overlap.
+/// Returns the tail backups of the log with these `epochs` that continue at `start`, in order, up to the first gap.
+/// They can overlap.
 ///
-/// `last_epoch` is that of the record before `start`, or -1. If the log has another epoch there, no tail backup continues the tier.
+/// `last_epoch` is that of the record before `start`, or -1.
+/// If the log has another epoch there, no tail backup continues the tier.
 pub fn chain(names: &[TailBackupName], start: i64, last_epoch: i32, epochs: &[TierEpoch]) -> Vec<TailBackupName> {
     let own_epoch = epoch_before(epochs, start);
     if own_epoch != last_epoch && own_epoch.min(last_epoch) >= 0 {
         return Vec::new();
     }
-    let (mut names, mut end) = (names.to_vec(), start);
+    let mut names = names.to_vec();
+    let mut end = start;
     names.sort();
     names.retain(|name| {
         let continues = (name.base_offset..name.end_offset).contains(&end) && name.belongs_to(epochs);
@@ -86,9 +94,11 @@ pub fn chain(names: &[TailBackupName], start: i64, last_epoch: i32, epochs: &[Ti
     names
 }
 
-/// Returns the offset of a new leader's first tail backup. `history` has the segments from the tier's end on that are ready for their upload.
+/// Returns the offset of a new leader's first tail backup.
+/// `history` has the segments from the tier's end on that are ready for their upload.
 ///
-/// A topic of `generation` 0 was always tiered. Its segments only wait for a quota or a copy lag, so the tail backups never skip them.
+/// A topic of `generation` 0 was always tiered. Its segments only wait for a quota or a copy lag, so the tail backups
+/// never skip them.
 pub fn continuation(
     names: &[TailBackupName],
     epochs: &[TierEpoch],
@@ -101,7 +111,8 @@ pub fn continuation(
     end_from(history.start).or_else(|| end_from(start)).unwrap_or(start)
 }
 
-/// Whether no restore needs a file below [`prefix`], because the tier ends at `tier_end`. Even a former leader may delete it.
+/// Whether no restore needs a file below [`prefix`], because the tier ends at `tier_end`.
+/// Even a former leader may delete it.
 pub fn is_garbage(key: &str, tier_end: i64) -> bool {
     key.split('#').next().and_then(TailBackupName::parse).is_some_and(|name| name.end_offset <= tier_end)
 }

@@ -65,7 +65,9 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
 
 fn warn_of_mistakes(acls: &Acls) {
     let all = acls.iter().flat_map(|(pattern, entries)| entries.iter().flat_map(|entry| mistakes(pattern, entry)));
-    all.collect::<BTreeSet<_>>().iter().for_each(|mistake| say(format_args!("WARNING: {mistake}")));
+    for mistake in all.collect::<BTreeSet<_>>().iter() {
+        say(format_args!("WARNING: {mistake}"));
+    }
 }
 
 /// Returns the ACLs whose removal the user has confirmed.
@@ -114,7 +116,9 @@ async fn remove(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
 }
 
 async fn list(args: &AclsArgs) -> Result<(), Failure> {
-    let (mut cluster, patterns, mut acls) = (args.nodes.connect().await?, args.patterns(), Acls::new());
+    let mut cluster = args.nodes.connect().await?;
+    let patterns = args.patterns();
+    let mut acls = Acls::new();
     for pattern in patterns.iter().map(Some).chain(patterns.is_empty().then_some(None)) {
         acls.extend(describe(&mut cluster, pattern).await?);
     }
@@ -133,7 +137,9 @@ async fn list(args: &AclsArgs) -> Result<(), Failure> {
 fn restricted(acls: &Acls, principals: &BTreeSet<&str>) -> Acls {
     let is_wanted = |entry: &Entry| principals.is_empty() || principals.contains(&*entry.principal);
     let mut acls = acls.clone();
-    acls.values_mut().for_each(|entries| entries.retain(is_wanted));
+    for entries in acls.values_mut() {
+        entries.retain(is_wanted);
+    }
     acls.retain(|_, entries| !entries.is_empty());
     acls
 }

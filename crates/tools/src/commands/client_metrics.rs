@@ -49,8 +49,8 @@ pub struct ClientMetricsArgs {
     /// Push interval in milliseconds
     #[arg(long, value_name = "MS", allow_hyphen_values = true)]
     interval: Option<String>,
-    /// Clients that send the metrics, selected by client_id, client_instance_id, client_software_name, client_software_version,
-    /// client_source_address and client_source_port
+    /// Clients that send the metrics, selected by client_id, client_instance_id, client_software_name,
+    /// client_software_version, client_source_address and client_source_port
     #[arg(long = "match", value_name = "K1=V1,K2=V2")]
     selector: Option<String>,
     #[command(flatten)]
@@ -171,7 +171,9 @@ async fn describe(
 
 fn table(names: &[String]) -> Table {
     let mut table = Table::new(&["Name"]);
-    names.iter().for_each(|name| table.add([json!(name)]));
+    for name in names.iter() {
+        table.add([json!(name)]);
+    }
     table
 }
 

@@ -138,7 +138,8 @@ fn endpoints(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
     let title = row("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE");
     let line = |node: &DescribeClusterBroker| {
         let rack = node.rack.as_deref().unwrap_or("null");
-        let (id, port) = (node.broker_id.to_string(), node.port.to_string());
+        let id = node.broker_id.to_string();
+        let port = node.port.to_string();
         row(&id, &node.host, &port, rack, state(node), kind(are_controllers))
     };
     std::iter::once(title).chain(nodes.iter().map(line)).collect()

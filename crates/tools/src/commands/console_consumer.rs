@@ -29,7 +29,8 @@ use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
 
-/// The time limit for the last commit and for leaving the group. Other members wait for the partitions, and the user waits for the prompt.
+/// The time limit for the last commit and for leaving the group.
+/// Other members wait for the partitions, and the user waits for the prompt.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size of a write to the output. Decoded records can be much larger than their poll.
@@ -68,7 +69,8 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
 struct Printer {
     plan: Plan,
     written: u64,
-    /// The records of the last poll. A signal can arrive while they wait for a schema, and the group must not lose them.
+    /// The records of the last poll. A signal can arrive while they wait for a schema, and the group must not lose
+    /// them.
     polled: Vec<ConsumerRecord>,
     /// For each finished record of `polled`, whether it was printed or skipped.
     was_printed: Vec<bool>,
@@ -132,7 +134,8 @@ impl Printer {
     async fn write(&mut self, decoding: &mut Decoding) -> Result<(), Failure> {
         let left = self.plan.max_messages.map_or(u64::MAX, |max| max - self.written);
         let selected = self.polled.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        let (mut lines, mut formatted) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut formatted = Vec::new();
         decoding.next_poll();
         for index in 0..selected {
             let record = &self.polled[index];
@@ -198,7 +201,9 @@ fn log(record: &ConsumerRecord) {
     let text = |bytes: &Option<bytes::Bytes>| {
         bytes.as_ref().map_or("null".into(), |bytes| java::text::utf8(bytes).into_owned())
     };
-    let (time, key, value) = (record.timestamp, text(&record.key), text(&record.value));
+    let time = record.timestamp;
+    let key = text(&record.key);
+    let value = text(&record.value);
     tracing::info!("{:?}:{time}, key:{key}, value:{value}", record.timestamp_type);
 }
 

@@ -51,7 +51,8 @@ async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     };
     // Kafka's tool does not report new topics.
     let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
-    let (counts, linger) = (Counts::default(), plan.producer.linger);
+    let counts = Counts::default();
+    let linger = plan.producer.linger;
     let describe = format!("yeoul topics --describe --topic {}{}", shell_word(&plan.topic), brokers.flags());
     let stall = stall::watch(&counts, linger, &describe, Interrupt::listen()?);
     let mut sender = Sender::new(Producer::new(cluster, plan.producer.clone()), lookup, plan, encoders, &counts);
@@ -229,7 +230,8 @@ impl<'a> Sender<'a> {
     fn handle(&mut self, size: Option<RecordSize>, error: Option<Arc<ClientError>>) {
         let (Some(size), Some(error)) = (size, error) else { return };
         let error_text = error.to_string();
-        // All records of a batch have the same error, so it is logged once. `finish` reports the number of failed records.
+        // All records of a batch have the same error, so it is logged once.
+        // `finish` reports the number of failed records.
         if self.last_error.as_ref() != Some(&error_text) {
             let text = |bytes: Option<usize>| bytes.map_or("null".to_owned(), |bytes| format!("{bytes} bytes"));
             tracing::error!(

@@ -42,7 +42,8 @@ use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Output, Report};
 
-/// Runs the command. Under the name of Kafka's script, it prints errors on standard output and returns 0, unless the output is JSON.
+/// Runs the command. Under the name of Kafka's script, it prints errors on standard output and returns 0, unless the
+/// output is JSON.
 pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     // Kafka's tool has no such action, so its errors have an exit code.
@@ -235,10 +236,12 @@ async fn print_rates(
     output: Output,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let (mut before, mut since) = (all_progress(cluster, ids).await?, Instant::now());
+    let mut before = all_progress(cluster, ids).await?;
+    let mut since = Instant::now();
     loop {
         tokio::time::sleep_until(since + interval).await;
-        let (now, at) = (all_progress(cluster, ids).await?, Instant::now());
+        let now = all_progress(cluster, ids).await?;
+        let at = Instant::now();
         let seconds = (at - since).as_secs_f64();
         let rows: Vec<watch::Row<'_>> = now
             .iter()
@@ -253,7 +256,8 @@ async fn print_rates(
             Output::Text => writeln!(out, "\n{}", watch::table(&rows).join("\n"))?,
         }
         out.flush()?;
-        (before, since) = (now, at);
+        before = now;
+        since = at;
     }
 }
 
@@ -286,8 +290,8 @@ async fn rows(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Resu
     Ok(rows)
 }
 
-/// Returns the timestamps of the first records from these offsets on, in milliseconds since 1970. Partitions without a record or timestamp
-/// are omitted.
+/// Returns the timestamps of the first records from these offsets on, in milliseconds since 1970. Partitions without a
+/// record or timestamp are omitted.
 async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let count = next.len();
     let starts = next.into_iter().map(|((topic, partition), offset)| (topic, partition, Start::At(offset)));

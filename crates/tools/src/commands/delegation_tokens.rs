@@ -1,4 +1,5 @@
-//! `yeoul delegation-tokens`: creates, renews, expires and describes delegation tokens. Replaces `kafka-delegation-tokens`.
+//! `yeoul delegation-tokens`: creates, renews, expires and describes delegation tokens. Replaces
+//! `kafka-delegation-tokens`.
 
 use std::io::{self, Write};
 
@@ -140,7 +141,8 @@ impl DelegationTokensArgs {
     }
 
     async fn create(&self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let (renewers, lifetime_ms) = (&self.renewer_principal, self.max_life_time_period.unwrap_or(-1));
+        let renewers = &self.renewer_principal;
+        let lifetime_ms = self.max_life_time_period.unwrap_or(-1);
         let listed = list(renewers);
         self.form
             .remark(format!("Calling create token operation with renewers :{listed} , {LIFETIME} :{lifetime_ms}"))?;
@@ -159,7 +161,8 @@ impl DelegationTokensArgs {
     }
 
     async fn change_expiry(&self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let (text, action) = (self.hmac.as_deref().unwrap_or_default(), if self.renew { "renew" } else { "expire" });
+        let text = self.hmac.as_deref().unwrap_or_default();
+        let action = if self.renew { "renew" } else { "expire" };
         let period_ms = self.renew_time_period.or(self.expiry_time_period).unwrap_or(-1);
         // Kafka's tool repeats the HMAC. With JSON, the line would put that secret into the logs of standard error.
         if self.form.output == Output::Text {
@@ -219,7 +222,8 @@ fn date(ms: i64) -> String {
 /// Returns Kafka's table, which has an empty line before each row.
 fn text(tokens: &[DelegationToken]) -> String {
     let rows = tokens.iter().map(|token| {
-        let (hmac, renewers) = (BASE64.encode(token.hmac.expose()), list(&token.renewers));
+        let hmac = BASE64.encode(token.hmac.expose());
+        let renewers = list(&token.renewers);
         let [issued, expiry, expiry_max] = [token.issued_ms, token.expiry_ms, token.expiry_max_ms].map(date);
         [
             token.id.clone(),

@@ -80,7 +80,9 @@ async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) ->
         Output::Json => writeln!(out, "{}", json(&outcome))?,
         Output::Text => {
             writeln!(out, "Records delete operation completed:")?;
-            lines(&outcome).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            for line in lines(&outcome).iter() {
+                writeln!(out, "{line}")?;
+            }
         }
     }
     Ok(())
@@ -116,7 +118,8 @@ mod tests {
     #[test]
     fn each_partition_has_a_result_line() {
         let refused = ClientError::refused(ErrorCode::OffsetOutOfRange);
-        let (reason, exception) = (exceptions::sentence(&refused), exceptions::exception(&refused));
+        let reason = exceptions::sentence(&refused);
+        let exception = exceptions::exception(&refused);
         let outcome = ByPartition::from([(("t".to_owned(), 0), Ok(3)), (("t".to_owned(), 1), Err(refused))]);
         assert_eq!(
             lines(&outcome),

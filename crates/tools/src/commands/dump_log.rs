@@ -95,7 +95,9 @@ pub fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         out.get_mut().work.add(1);
     }
     out.flush()?;
-    faults.iter().for_each(|fault| say(format_args!("{fault}")));
+    for fault in faults.iter() {
+        say(format_args!("{fault}"));
+    }
     Ok(())
 }
 
@@ -119,7 +121,8 @@ impl DumpLogArgs {
         })
     }
 
-    /// Returns the decoder for an internal topic. If several flags are set, the first applies, in the order of Kafka's tool.
+    /// Returns the decoder for an internal topic. If several flags are set, the first applies, in the order of Kafka's
+    /// tool.
     fn decoder_of_topic(&self) -> Option<Decoder> {
         let decoders = [
             (self.offsets_decoder, Decoder::Coordinator(Coordinator::Group)),
@@ -164,7 +167,8 @@ fn dump(args: &DumpLogArgs, contents: &Contents, file: &Path, out: &mut impl Wri
     Ok(Vec::new())
 }
 
-/// Returns the valid batches of a file that recovery has saved. It starts with damaged bytes, and can have more of them.
+/// Returns the valid batches of a file that recovery has saved.
+/// It starts with damaged bytes, and can have more of them.
 fn intact_batches(mut bytes: &[u8]) -> Vec<u8> {
     let mut intact = Vec::new();
     while !bytes.is_empty() {

@@ -182,7 +182,9 @@ fn result_lines<'a>(change: &'a Change, reason: Option<&'a str>) -> impl Iterato
 /// Returns the same results as a table.
 fn result_table(change: &Change, reason: Option<&str>) -> Table {
     let mut table = Table::new(&["Feature", "Level", "Error"]);
-    change.levels.iter().for_each(|(name, level)| table.add([json!(name), json!(level), json!(reason)]));
+    for (name, level) in change.levels.iter() {
+        table.add([json!(name), json!(level), json!(reason)]);
+    }
     table
 }
 

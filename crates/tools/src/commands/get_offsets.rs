@@ -40,8 +40,8 @@ pub struct GetOffsetsArgs {
     /// Exclude internal topics
     #[arg(long)]
     pub exclude_internal_topics: bool,
-    /// latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), earliest-pending-upload (-6), or
-    /// milliseconds since 1970 for the first record since that time
+    /// latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), earliest-pending-upload
+    /// (-6), or milliseconds since 1970 for the first record since that time
     #[arg(long, value_name = "TIME", default_value = "latest", allow_negative_numbers = true, hide_possible_values = true, value_parser = SuggestedValues(&["latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"]))]
     pub time: String,
     #[command(flatten)]

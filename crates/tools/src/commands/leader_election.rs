@@ -164,7 +164,8 @@ fn lines(kind: &str, outcome: &ByPartition<()>) -> Vec<String> {
     }
     for ((topic, partition), result) in outcome {
         if let Some(error) = failed(result) {
-            let (intro, class) = (format!("Error completing leader election ({kind})"), class(error.code()));
+            let intro = format!("Error completing leader election ({kind})");
+            let class = class(error.code());
             let class = class.trim_start_matches("class ");
             lines.push(format!("{intro} for partition: {topic}-{partition}: {class}: {error}"));
         }

@@ -124,7 +124,8 @@ fn add(nodes: &Nodes, dry_run: bool, out: &mut impl Write) -> Result<(), Failure
     }
     let properties = read_properties(file)?;
     let controller = NewController::of(&properties).map_err(Failure::Failed)?;
-    let (id, directory) = (controller.id, directory_id(&locate(&controller.directory, file))?);
+    let id = controller.id;
+    let directory = directory_id(&locate(&controller.directory, file))?;
     let description =
         format!("controller {id} with directory id {directory} and endpoints: {}", controller.endpoints());
     if dry_run {
@@ -193,8 +194,8 @@ fn check_options(status: bool, replication: bool, human_readable: bool) -> Resul
     }
 }
 
-/// Returns a row for each node: the leader, the followers, then the observers. If `now_ms` is given, times are relative to it. An unknown
-/// time is -1 in text and null in JSON.
+/// Returns a row for each node: the leader, the followers, then the observers. If `now_ms` is given, times are relative
+/// to it. An unknown time is -1 in text and null in JSON.
 fn table(quorum: &DescribedQuorum, now_ms: Option<i64>, output: Output) -> Table {
     let mut table = Table::new(&[
         "NodeId",
@@ -225,9 +226,15 @@ fn table(quorum: &DescribedQuorum, now_ms: Option<i64>, output: Output) -> Table
             json!(status),
         ]);
     };
-    voters().filter(is_leader).for_each(|node| add("Leader", node));
-    voters().filter(|voter| !is_leader(voter)).for_each(|node| add("Follower", node));
-    quorum.state.observers.iter().for_each(|node| add("Observer", node));
+    for node in voters().filter(is_leader) {
+        add("Leader", node);
+    }
+    for node in voters().filter(|voter| !is_leader(voter)) {
+        add("Follower", node);
+    }
+    for node in quorum.state.observers.iter() {
+        add("Observer", node);
+    }
     table
 }
 
@@ -263,7 +270,8 @@ impl Status<'_> {
 fn show_status(status: &Status<'_>, output: Output) -> String {
     let state = &status.quorum.state;
     let nodes = |replicas: &[ReplicaState]| replicas.iter().map(|it| node(it, status.quorum)).collect();
-    let (voters, observers): (Vec<Value>, Vec<Value>) = (nodes(&state.current_voters), nodes(&state.observers));
+    let voters: Vec<Value> = nodes(&state.current_voters);
+    let observers: Vec<Value> = nodes(&state.observers);
     if output == Output::Json {
         let json = json!({
             "clusterId": status.cluster_id,

@@ -1,4 +1,5 @@
-//! The tools, one file for each. The file contains the command's flags and does its I/O; the files beside it contain the pure rules.
+//! The tools, one file for each. The file contains the command's flags and does its I/O; the files beside it contain
+//! the pure rules.
 
 mod acls;
 mod broker_api_versions;

@@ -1,4 +1,5 @@
-//! `yeoul reassign-partitions`: moves partitions between brokers and log directories. Replaces `kafka-reassign-partitions`.
+//! `yeoul reassign-partitions`: moves partitions between brokers and log directories. Replaces
+//! `kafka-reassign-partitions`.
 
 mod arguments;
 mod current;

@@ -26,7 +26,8 @@ use crate::terminal::failure::{Failure, say, say_error};
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output, Report, Table};
 
-/// Runs the command. Under the name of Kafka's script, it prints most errors on standard output and returns 0, unless the output is JSON.
+/// Runs the command. Under the name of Kafka's script, it prints most errors on standard output and returns 0, unless
+/// the output is JSON.
 pub fn run(args: &ShareGroupsArgs) -> Result<(), Failure> {
     match args.action(now_ms()).and_then(|action| block_on(act(args, action))) {
         Err(Failure::Failed(reason)) if !is_called_as_script() => {
@@ -111,7 +112,8 @@ async fn json(cluster: &mut Cluster, mut group: DescribedGroup, view: View) -> R
     })
 }
 
-/// Returns the progress in each partition. Like Kafka's tool, it omits the partitions with an error, and logs a warning.
+/// Returns the progress in each partition. Like Kafka's tool, it omits the partitions with an error, and logs a
+/// warning.
 async fn offsets(cluster: &mut Cluster, id: &str) -> Result<BTreeMap<TopicPartition, SharePartitionOffset>, Failure> {
     let found = cluster.share_group_offsets(id).await.map_err(|error| Failure::Failed(sentence(&error)))?;
     let known = |((topic, partition), offset): (TopicPartition, Result<_, ClientError>)| {
@@ -169,7 +171,8 @@ async fn alter(cluster: &mut Cluster, id: &str, offsets: &[(TopicPartition, i64)
     let Some(error) = error else { return Ok(()) };
     reset::sort_by_partition(&mut failed, |partition| partition);
     let names: Vec<String> = failed.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
-    let (reason, names) = (sentence(&error), names.join(", "));
+    let reason = sentence(&error);
+    let names = names.join(", ");
     Err(Failure::Failed(format!("{reason} Failed altering group offsets for the following partitions: [{names}]")))
 }
 
@@ -184,7 +187,9 @@ async fn delete_offsets(cluster: &mut Cluster, id: &str, topics: &[String], outp
     let results: Vec<_> = topics.iter().map(|topic| (topic.as_str(), error(topic).map(sentence))).collect();
     if output == Output::Json {
         let mut table = Table::new(&["Topic", "Error"]);
-        results.iter().for_each(|(topic, error)| table.add([json!(topic), json!(error)]));
+        for (topic, error) in results.iter() {
+            table.add([json!(topic), json!(error)]);
+        }
         return deletion_results::print_json(&table, &mut io::stdout());
     }
     print(topics.iter().find_map(error).and_then(deletion_headline))?;

@@ -1,5 +1,5 @@
-//! `yeoul streams-application-reset`: resets the input offsets of a Kafka Streams application, and deletes its internal topics.
-//! Replaces `kafka-streams-application-reset`.
+//! `yeoul streams-application-reset`: resets the input offsets of a Kafka Streams application, and deletes its internal
+//! topics. Replaces `kafka-streams-application-reset`.
 
 mod positions;
 
@@ -107,7 +107,8 @@ impl<'a> Application<'a> {
         if self.args.dry_run {
             print(["----Dry run displays the actions which will be performed when running Streams Reset Tool----"])?;
         }
-        let (inputs, intermediates) = (&self.args.input_topics, &self.args.intermediate_topics);
+        let inputs = &self.args.input_topics;
+        let intermediates = &self.args.intermediate_topics;
         print(positions::announcements(inputs, intermediates, &topics))?;
         self.reset_offsets(goal, &topics).await?;
         self.delete_internal_topics(&topics).await?;
@@ -117,7 +118,8 @@ impl<'a> Application<'a> {
 
     /// Fails if the application's classic group has members. With `--force`, removes them instead.
     async fn stop_classic_members(&mut self) -> Result<(), Failure> {
-        let (id, group) = (self.id, if_found(self.cluster.describe_group(self.id).await).map_err(failure)?);
+        let id = self.id;
+        let group = if_found(self.cluster.describe_group(self.id).await).map_err(failure)?;
         let members = group.map(|group| group.members).unwrap_or_default();
         if members.is_empty() {
             return Ok(());
@@ -137,7 +139,8 @@ impl<'a> Application<'a> {
         if self.args.dry_run { Ok(()) } else { self.cluster.remove_members(id, &members).await.map_err(failure) }
     }
 
-    /// Fails if the application runs with the streams protocol. Kafka's tool would delete the internal topics of that application.
+    /// Fails if the application runs with the streams protocol.
+    /// Kafka's tool would delete the internal topics of that application.
     async fn check_streams_members(&mut self) -> Result<(), Failure> {
         let group = match self.cluster.describe_streams_group(self.id, false).await {
             Err(ClientError::UnsupportedApi(_) | ClientError::Refused { code: ErrorCode::UnsupportedVersion, .. }) => {
@@ -235,7 +238,9 @@ impl<'a> Application<'a> {
         };
         print([format!("Deleting {source} internal topics [{}]", topics.join(", "))])?;
         let failed = if args.dry_run { Vec::new() } else { delete_topics(&mut self.cluster, topics).await };
-        failed.iter().for_each(|(topic, error)| say_error(format_args!("ERROR: deleting topic {topic}: {error}")));
+        for (topic, error) in failed.iter() {
+            say_error(format_args!("ERROR: deleting topic {topic}: {error}"));
+        }
         if failed.is_empty() {
             print(["Done."])
         } else {

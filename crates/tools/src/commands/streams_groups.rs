@@ -1,4 +1,5 @@
-//! `yeoul streams-groups`: lists, describes, resets and deletes streams groups (KIP-1071). Replaces `kafka-streams-groups`.
+//! `yeoul streams-groups`: lists, describes, resets and deletes streams groups (KIP-1071).
+//! Replaces `kafka-streams-groups`.
 
 mod arguments;
 mod description;
@@ -75,7 +76,8 @@ async fn describe(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let ids = GroupKind::Streams.select(cluster, &args.group).await?;
-    let (mut rows, mut is_complete) = (Vec::new(), true);
+    let mut rows = Vec::new();
+    let mut is_complete = true;
     for id in &ids {
         let (coordinator, group) = cluster.describe_streams_group(id, view == View::Topology).await.map_err(failure)?;
         match (view, args.general.form.output) {
@@ -118,7 +120,8 @@ async fn describe(
     if is_complete { Ok(()) } else { Err(Failure::Reported) }
 }
 
-/// Returns the progress in the partitions of the active tasks. `with_unassigned` adds the other partitions with a committed offset.
+/// Returns the progress in the partitions of the active tasks.
+/// `with_unassigned` adds the other partitions with a committed offset.
 async fn progress(
     cluster: &mut Cluster,
     group: &DescribedGroup,
@@ -135,7 +138,8 @@ async fn progress(
     let starts = new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Earliest, false).await?;
     let ends = new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Latest, false).await?;
     let row = |partition: TopicPartition| {
-        let (start, end) = (*starts.get(&partition)?, *ends.get(&partition)?);
+        let start = *starts.get(&partition)?;
+        let end = *ends.get(&partition)?;
         Some(Progress { committed: committed.get(&partition).copied(), start, end, partition })
     };
     Ok(partitions.into_iter().filter_map(row).collect())
@@ -229,7 +233,8 @@ async fn delete_topics_after_reset(
     Ok(report.error(format_args!("Deleting internal topics for group '{}' failed {cause}", group.group_id))?)
 }
 
-/// Returns the internal topics whose names show that Kafka Streams created them for this group. Prints an error for the others.
+/// Returns the internal topics whose names show that Kafka Streams created them for this group.
+/// Prints an error for the others.
 fn deletable_topics(group: &DescribedGroup, report: &mut Report) -> Result<Vec<String>, Failure> {
     let id = &group.group_id;
     let (own, others): (Vec<_>, Vec<_>) =
@@ -244,7 +249,8 @@ fn deletable_topics(group: &DescribedGroup, report: &mut Report) -> Result<Vec<S
 
 /// Deletes topics. Returns those that were not deleted, with their errors.
 pub async fn delete_topics<'a>(cluster: &mut Cluster, topics: &'a [String]) -> Vec<(&'a str, ClientError)> {
-    let (mut failed, mut known) = (Vec::new(), BTreeSet::new());
+    let mut failed = Vec::new();
+    let mut known = BTreeSet::new();
     for topic in topics.iter().filter(|topic| known.insert(*topic)) {
         let error = cluster.delete_topics(std::slice::from_ref(topic)).await.err();
         failed.extend(error.map(|error| (topic.as_str(), error)));
@@ -274,7 +280,9 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
         topic_results.push((id.clone(), failed.first().map(|(_, error)| exception(error))));
     }
     GroupKind::Streams.print_deletion(&results, output)?;
-    tables::deleted_topics(&topic_results).iter().try_for_each(|line| report.remark(line))?;
+    for line in tables::deleted_topics(&topic_results).iter() {
+        report.remark(line)?;
+    }
     let has_failed = topic_results.iter().any(|(_, error)| error.is_some());
     if has_failed && output == Output::Json { Err(Failure::Reported) } else { Ok(()) }
 }

@@ -91,7 +91,9 @@ async fn list(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) ->
     let names = names(cluster, args).await?;
     if args.form.output == Output::Json {
         let mut table = Table::new(&["Topic"]);
-        names.iter().for_each(|name| table.add([json!(name)]));
+        for name in names.iter() {
+            table.add([json!(name)]);
+        }
         return Ok(write!(out, "{}", table.show(Output::Json))?);
     }
     Ok(writeln!(out, "{}", names.join("\n"))?)
@@ -161,7 +163,8 @@ async fn configs(
     if names.is_empty() { Ok(Vec::new()) } else { cluster.topic_configs(names).await }
 }
 
-/// Returns the reassignments by topic and partition. Returns none after an error, because operators need `--describe` during an outage.
+/// Returns the reassignments by topic and partition.
+/// Returns none after an error, because operators need `--describe` during an outage.
 async fn reassignments(cluster: &mut Cluster) -> BTreeMap<String, BTreeMap<i32, PartitionReassignment>> {
     let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     if let Ok(Ok(ongoing)) = tokio::time::timeout(CONTROLLER_TIMEOUT, cluster.partition_reassignments(None)).await {

@@ -88,13 +88,15 @@ fn both_names_in_consoles((old, new): Name) -> String {
     format!("Options --{old} and --{new} cannot be specified together.")
 }
 
-/// The tool that also accepts its values without flags, and the flags in the order of the values. The last value is optional.
+/// The tool that also accepts its values without flags, and the flags in the order of the values.
+/// The last value is optional.
 const POSITIONAL: (&str, [&str; 6]) = (
     "e2e-latency",
     ["--bootstrap-server", "--topic", "--num-records", "--producer-acks", "--record-size", "--command-config"],
 );
 
-/// Adds the flags to the values of a command line that uses Kafka's deprecated positional arguments. The line starts with the tool's name.
+/// Adds the flags to the values of a command line that uses Kafka's deprecated positional arguments.
+/// The line starts with the tool's name.
 pub fn with_flags(line: &[OsString]) -> Option<Vec<OsString>> {
     let (tool, flags) = POSITIONAL;
     let (name, words) = line.split_first()?;

@@ -13,13 +13,15 @@ pub fn parse_double(text: &str) -> Option<f64> {
 
 /// Formats a number like `Double.toString`: with an exponent below 0.001 and from 10 million.
 pub fn format_double(number: f64) -> String {
-    let (plain, exponential) = (format!("{number:?}"), format!("{number:E}"));
+    let plain = format!("{number:?}");
+    let exponential = format!("{number:E}");
     as_in_java(number, plain, exponential, || format!("{number:.1E}"))
 }
 
 /// Formats a number like `Float.toString`.
 pub fn format_float(number: f32) -> String {
-    let (plain, exponential) = (format!("{number:?}"), format!("{number:E}"));
+    let plain = format!("{number:?}");
+    let exponential = format!("{number:E}");
     as_in_java(number.into(), plain, exponential, || format!("{number:.1E}"))
 }
 

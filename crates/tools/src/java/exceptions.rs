@@ -1,4 +1,5 @@
-//! Errors of a cluster, printed like Kafka's tools do: with the class name of the Java exception, which scripts search for.
+//! Errors of a cluster, printed like Kafka's tools do: with the class name of the Java exception, which scripts search
+//! for.
 
 use client::ClientError;
 use protocol::ErrorCode;
@@ -84,7 +85,8 @@ mod tests {
         let class = "org.apache.kafka.common.errors.GroupNotEmptyException";
         assert_eq!(exception(&error), format!("{class}: The group is not empty."));
         assert_eq!(sentence(&error), "The group is not empty.");
-        let (code, message) = (ErrorCode::GroupIdNotFound, Some("Group g not found.".to_owned()));
+        let code = ErrorCode::GroupIdNotFound;
+        let message = Some("Group g not found.".to_owned());
         let error = ClientError::Refused { code, message };
         let class = "org.apache.kafka.common.errors.GroupIdNotFoundException";
         assert_eq!(exception(&error), format!("{class}: Group g not found."));

@@ -7,7 +7,8 @@ use clap::{Arg, ArgAction, Command, Parser};
 use crate::commands;
 use crate::java::deprecated_flags;
 
-/// The commands whose Kafka tools parse their flags with jopt-simple. The other tools use argparse4j, which parses like clap.
+/// The commands whose Kafka tools parse their flags with jopt-simple.
+/// The other tools use argparse4j, which parses like clap.
 const BY_JOPT: [&str; 23] = [
     "acls",
     "broker-api-versions",
@@ -36,9 +37,9 @@ const BY_JOPT: [&str; 23] = [
 
 /// Parses the words of a command line. `program` is the definition of `C`.
 ///
-/// For tools that use jopt-simple, the word after a flag is its value even if it starts with a hyphen. Flags without a value can be
-/// repeated, long flags can start with one hyphen, and words without a flag are ignored. For other Kafka tools, a unique prefix of a flag's
-/// name suffices.
+/// For tools that use jopt-simple, the word after a flag is its value even if it starts with a hyphen. Flags without a
+/// value can be repeated, long flags can start with one hyphen, and words without a flag are ignored. For other Kafka
+/// tools, a unique prefix of a flag's name suffices.
 ///
 /// # Errors
 /// Returns clap's error for invalid arguments. Requests for help and for the version are errors too.

@@ -1,4 +1,5 @@
-//! Imitations of Java and its libraries, where a script can see the difference: the syntax of flags, numbers, text, order and exceptions.
+//! Imitations of Java and its libraries, where a script can see the difference: the syntax of flags, numbers, text,
+//! order and exceptions.
 
 pub mod deprecated_flags;
 pub mod kafka_syntax;

@@ -1,10 +1,11 @@
-//! Sorts entries in the order of a Java hash map, in which Kafka's tools print them. Scripts compare the output, so it must be the same.
+//! Sorts entries in the order of a Java hash map, in which Kafka's tools print them.
+//! Scripts compare the output, so it must be the same.
 
 /// The default capacity of Java's `HashMap`.
 pub const DEFAULT_CAPACITY: usize = 16;
 
-/// Sorts entries in the iteration order of a Java `HashMap` that was created with this capacity and filled in the current order. `hash`
-/// returns the hash of an entry's key.
+/// Sorts entries in the iteration order of a Java `HashMap` that was created with this capacity and filled in the
+/// current order. `hash` returns the hash of an entry's key.
 pub fn sort_as_java_map<T>(entries: &mut [T], capacity: usize, hash: impl Fn(&T) -> u32) {
     let buckets = buckets(entries.len(), capacity);
     entries.sort_by_key(|entry| bucket(hash(entry), buckets));

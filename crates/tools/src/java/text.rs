@@ -40,7 +40,11 @@ pub fn uuid(text: &str) -> Option<String> {
     };
     let numbers: Vec<i64> = text.split('-').map(number).collect::<Option<_>>()?;
     let [a, b, c, d, e] = numbers[..] else { return None };
-    let (a, b, c, d, e) = (a & 0xffff_ffff, b & 0xffff, c & 0xffff, d & 0xffff, e & 0xffff_ffff_ffff);
+    let a = a & 0xffff_ffff;
+    let b = b & 0xffff;
+    let c = c & 0xffff;
+    let d = d & 0xffff;
+    let e = e & 0xffff_ffff_ffff;
     Some(format!("{a:08x}-{b:04x}-{c:04x}-{d:04x}-{e:012x}"))
 }
 
@@ -87,8 +91,8 @@ impl Charset {
     }
 }
 
-/// Decodes UTF-8 like Java's `String`: a surrogate of three bytes, of which the last can be missing, becomes a single U+FFFD. Rust returns
-/// one for each byte. Other invalid bytes have the same result in both.
+/// Decodes UTF-8 like Java's `String`: a surrogate of three bytes, of which the last can be missing, becomes a single
+/// U+FFFD. Rust returns one for each byte. Other invalid bytes have the same result in both.
 pub fn utf8(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| replaced(bytes).into(), Cow::from)
 }

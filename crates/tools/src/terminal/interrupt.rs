@@ -34,9 +34,11 @@ impl Interrupt {
     }
 }
 
-/// Ends the program at the second signal, or `grace` after the first one. An operation that never returns could block a clean exit.
+/// Ends the program at the second signal, or `grace` after the first one.
+/// An operation that never returns could block a clean exit.
 pub(crate) fn exit_on_second_signal(grace: Duration) -> Result<(), Failure> {
-    let (mut first, mut second) = (Interrupt::listen()?, Interrupt::listen()?);
+    let mut first = Interrupt::listen()?;
+    let mut second = Interrupt::listen()?;
     tokio::spawn(async move {
         let code = first.exit_code().await;
         // The second listener also receives the first signal.

@@ -1,6 +1,7 @@
 //! Progress of operations that take longer than a second: what they do, how many steps are done, and the elapsed time.
 //!
-//! The progress line is on standard error, and only if that is a terminal. It is removed before anything else is written.
+//! The progress line is on standard error, and only if that is a terminal.
+//! It is removed before anything else is written.
 
 use std::future::Future;
 use std::io::{self, IsTerminal, Write};
@@ -71,7 +72,8 @@ impl Work {
         self.wait_with(work, Work::show).await
     }
 
-    /// Like [`Work::wait`], for a step that reports how far it is. `describe` returns the current name of the operation.
+    /// Like [`Work::wait`], for a step that reports how far it is.
+    /// `describe` returns the current name of the operation.
     pub async fn follow<T>(&mut self, work: impl Future<Output = T>, describe: impl Fn() -> String) -> T {
         let show = |this: &mut Work| {
             this.operation = describe();

@@ -1,4 +1,5 @@
-//! Values that shell completion suggests for a flag, although the command accepts other values or rejects them with Kafka's message.
+//! Values that shell completion suggests for a flag, although the command accepts other values or rejects them with
+//! Kafka's message.
 
 use std::ffi::OsStr;
 

@@ -26,7 +26,8 @@ impl Form {
     }
 }
 
-/// Prints the errors after which a tool for groups continues. Kafka's tools print them on standard output, and exit with 0.
+/// Prints the errors after which a tool for groups continues.
+/// Kafka's tools print them on standard output, and exit with 0.
 pub(crate) struct Report {
     form: Form,
     has_errors: bool,
@@ -86,7 +87,9 @@ impl Table {
     /// Like [`Table::show`], but the text has `-` for a missing value, where Kafka's tools print `None`.
     pub fn show_plainly(mut self, output: Output) -> String {
         let missing = self.rows.iter_mut().flatten().filter(|cell| output == Output::Text && cell.is_null());
-        missing.for_each(|cell| *cell = "-".into());
+        for cell in missing {
+            *cell = "-".into();
+        }
         self.show(output)
     }
 

@@ -26,7 +26,8 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     bytes.map(i64::cast_unsigned).ok_or_else(|| format!("expected 1 to {} bytes", i64::MAX))
 }
 
-/// Parses a rate such as `10MiB/s` or `0.5MB/s`, and returns bytes per second. As in [`parse_size`], `K`, `M` and `G` are binary.
+/// Parses a rate such as `10MiB/s` or `0.5MB/s`, and returns bytes per second.
+/// As in [`parse_size`], `K`, `M` and `G` are binary.
 pub fn parse_rate(text: &str) -> Result<f64, String> {
     let factor = |unit: &str| match unit.strip_suffix("/s").unwrap_or(unit) {
         "B" => Some(1.0),

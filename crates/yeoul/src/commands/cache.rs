@@ -29,8 +29,8 @@ const EXAMPLES: &str = "\
   yeoul cache --broker 1 --topic flights --output json
   yeoul cache --http 127.0.0.1:9095";
 
-/// Shows the size of each partition in the memory tail, in the page cache and on disk. Also shows where consumers found their records
-/// in the last minute.
+/// Shows the size of each partition in the memory tail, in the page cache and on disk. Also shows where consumers found
+/// their records in the last minute.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct CacheArgs {
@@ -58,7 +58,9 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
     let mut views = Vec::new();
     for (broker, response) in responses {
         let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
-        args.topic.iter().for_each(|topic| keep_topic(&mut view, topic));
+        if let Some(topic) = &args.topic {
+            keep_topic(&mut view, topic);
+        }
         views.push((broker, view));
     }
     let has_partitions = views.iter().any(|(_, view)| view["partitions"].get(0).is_some());
@@ -196,5 +198,7 @@ fn keep_topic(view: &mut Value, topic: &str) {
         partitions.retain(|partition| partition.get("topic").and_then(Value::as_str) == Some(topic));
     }
     let readers = view.get_mut("readers").and_then(Value::as_array_mut);
-    readers.into_iter().flatten().for_each(|reader| keep_topic(reader, topic));
+    for reader in readers.into_iter().flatten() {
+        keep_topic(reader, topic);
+    }
 }

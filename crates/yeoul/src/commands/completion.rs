@@ -46,8 +46,12 @@ mod tests {
     /// Counts in how many commands each flag exists.
     fn count(command: &Command, counts: &mut BTreeMap<String, usize>) {
         let flags = command.get_arguments().filter(|arg| !arg.is_hide_set());
-        flags.filter_map(|arg| arg.get_long()).for_each(|flag| *counts.entry(flag.to_owned()).or_default() += 1);
-        command.get_subcommands().for_each(|inner| count(inner, counts));
+        for flag in flags.filter_map(|arg| arg.get_long()) {
+            *counts.entry(flag.to_owned()).or_default() += 1;
+        }
+        for inner in command.get_subcommands() {
+            count(inner, counts);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `yeoul demo`: a temporary broker with a small shop, whose consumer groups have typical problems.
 //!
-//! The broker and its clients run in a single process, so nothing outlives it. The clients use the Kafka protocol like any other.
+//! The broker and its clients run in a single process, so nothing outlives it.
+//! The clients use the Kafka protocol like any other.
 
 mod directory;
 mod login;
@@ -116,7 +117,8 @@ pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
     })
 }
 
-/// Runs the clients, and ends all their tasks. The task of a dropped producer would keep sending, and warn that the broker is gone.
+/// Runs the clients, and ends all their tasks. The task of a dropped producer would keep sending, and warn that the
+/// broker is gone.
 fn on_own_runtime(clients: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     block_in_place(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -205,7 +207,8 @@ async fn look_at(console: String, login: Option<Login>) {
     }
 }
 
-/// Waits until the reader of standard output has left, as `head` does. The demo prints nothing more, so no write would tell it.
+/// Waits until the reader of standard output has left, as `head` does.
+/// The demo prints nothing more, so no write would tell it.
 async fn output_closed() {
     let (closed, is_closed) = oneshot::channel();
     std::thread::spawn(move || {
@@ -234,7 +237,8 @@ fn greeting(
     let third =
         if has_duckdb { format!("sql{broker} '{query}'") } else { format!("topics{broker} --describe --topic orders") };
     let registry = registry.map(|url| format!("Schema registry: {url}\n")).unwrap_or_default();
-    let (program, data) = (shell_word(program), data.display());
+    let program = shell_word(program);
+    let data = data.display();
     format!(
         "The demo is ready: any Kafka client can connect to {address}\n\
          Console: {console}\n\

@@ -44,8 +44,9 @@ const EXAMPLES: &str = "\
   yeoul erase --list
   yeoul erase --status 4L6g3nShT-eMCtK--X86sw";
 
-/// Erases single records from all replicas and from the topic's table. All other records keep their offsets. Without --execute, it only
-/// shows the selected records. Needs Yeoul brokers, and Read and Delete on the topic. Exits with 3 if no record matches.
+/// Erases single records from all replicas and from the topic's table. All other records keep their offsets. Without
+/// --execute, it only shows the selected records. Needs Yeoul brokers, and Read and Delete on the topic.
+/// Exits with 3 if no record matches.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 #[command(group(ArgGroup::new("action").required(true).args(["offset", "key", "key_hex", "offsets", "list", "status"])))]
@@ -69,11 +70,12 @@ pub struct EraseArgs {
     /// Like --key, for a binary key in hexadecimal digits
     #[arg(long, value_name = "HEX", requires = "topics", value_parser = hex)]
     key_hex: Option<Bytes>,
-    /// Select the records in a file, or on standard input with `-`. It is the CSV of `yeoul sql` with the columns _partition, _offset and
-    /// _timestamp, or has lines `partition,offset` or `topic,partition,offset`
+    /// Select the records in a file, or on standard input with `-`. It is the CSV of `yeoul sql` with the columns
+    /// _partition, _offset and _timestamp, or has lines `partition,offset` or `topic,partition,offset`
     #[arg(long, value_name = "FILE")]
     offsets: Option<PathBuf>,
-    /// With --offsets: if an offset has a record with another timestamp, or is beyond the log's end, erase only the table's row with your timestamp
+    /// With --offsets: if an offset has a record with another timestamp, or is beyond the log's end, erase only the
+    /// table's row with your timestamp
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "list", "status"])]
     reused_offsets: bool,
     /// A note for the receipt, such as a ticket number. It stays, so leave out the data that you erase
@@ -91,15 +93,17 @@ pub struct EraseArgs {
     /// Print the receipt of an erasure as JSON. Exits with 0 only if it is complete
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     status: Option<Uuid>,
-    /// With --status: stop waiting for a lake that will not run again. The receipt then says that the table was not checked
+    /// With --status: stop waiting for a lake that will not run again.
+    /// The receipt then says that the table was not checked
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list"])]
     skip_table: bool,
-    /// With --skip-table: other erasures of the topic no longer wait for this --location of a lake. Drop its table first
+    /// With --skip-table: other erasures of the topic no longer wait for this --location of a lake.
+    /// Drop its table first
     #[arg(long, value_name = "LOCATION", requires = "skip_table", conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     forget_location: Option<String>,
-    /// Drop the erasures of --topic with their receipts, to make room for others. The records stay erased. Without --execute, it only
-    /// counts them. Needs Alter on the cluster
+    /// Drop the erasures of --topic with their receipts, to make room for others. The records stay erased. Without
+    /// --execute, it only counts them. Needs Alter on the cluster
     #[arg(long, group = "action", requires = "topic")]
     #[arg(conflicts_with_all = ["all_topics", "partition", "reused_offsets", "reason", "wait", "skip_table", "forget_location"])]
     drop_receipts: bool,
@@ -188,14 +192,16 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     let readers = waiting("asking for the groups", timeout(GROUPS_TIMEOUT, Readers::gather(client, &topics)))
         .await
         .unwrap_or_default();
-    let (reason, random) = (args.reason.as_deref().unwrap_or_default(), Host::real().random);
+    let reason = args.reason.as_deref().unwrap_or_default();
+    let random = Host::real().random;
     let split = |selection: &Selection| selection.requests(reason, &readers, || random_uuid(&*random));
     let mut requests: Vec<EraseRecordsRequest> = selections.iter().flat_map(split).collect();
     // The copies come first, so that a failure leaves no receipt that wrongly omits them.
     requests.sort_by_key(|request| request.covered_topics.len());
     let raises_feature = client.validate(&requests).await.map_err(rejected)?;
 
-    let (is_text, flags) = (args.form.output == Output::Text, client.flags.clone());
+    let is_text = args.form.output == Output::Text;
+    let flags = client.flags.clone();
     let show = |line: &str| if is_text { print(line) } else { Ok(()) };
     notices.extend(selections.iter().flat_map(|selection| text::notices(selection, &readers)));
     // The output of --execute often ends in a ticket or a log, which must not become a new copy.
@@ -206,7 +212,9 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     if raised_feature {
         show(text::RAISED_FEATURE)?;
     }
-    erasures.iter().try_for_each(|erasure| show(&text::erasure(erasure, &flags)))?;
+    for erasure in erasures.iter() {
+        show(&text::erasure(erasure, &flags))?;
+    }
     if !args.execute && !requests.is_empty() {
         show("This is a preview, and nothing has changed. Add --execute to erase. You cannot undo an erasure.")?;
     }
@@ -218,7 +226,9 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
         }
     }
     if !is_text {
-        notices.iter().filter(|it| it.starts_with(text::WARNING)).for_each(|it| say(format_args!("{it}")));
+        for it in notices.iter().filter(|it| it.starts_with(text::WARNING)) {
+            say(format_args!("{it}"));
+        }
         print(json!({
             "executed": args.execute, "records": records, "selected": table, "notices": notices,
             "raisedFeature": raised_feature, "erasures": erasures, "unsearched": unsearched,

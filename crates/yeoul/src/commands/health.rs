@@ -1,7 +1,7 @@
 //! `yeoul health`: the health check of a container, and the socket on which its node answers.
 //!
-//! The answer is that of `/health/ready`. But the HTTP listener can be disabled, need a client certificate, or have an address that only
-//! the node's own process knows. An abstract socket needs no setting, no login and no writable file.
+//! The answer is that of `/health/ready`. But the HTTP listener can be disabled, need a client certificate, or have an
+//! address that only the node's own process knows. An abstract socket needs no setting, no login and no writable file.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -65,7 +65,8 @@ impl HealthSocket {
         HealthSocket(bound.inspect_err(warn).ok().flatten())
     }
 
-    /// Answers each check. The answers stop when the threads that process requests hang, because these threads poll the socket.
+    /// Answers each check. The answers stop when the threads that process requests hang, because these threads poll the
+    /// socket.
     pub async fn serve(self, server: &Server) -> Infallible {
         let Some(listener) = self.0 else { return std::future::pending().await };
         loop {

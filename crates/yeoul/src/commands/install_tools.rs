@@ -23,7 +23,8 @@ pub struct InstallToolsArgs {
     directory: PathBuf,
 }
 
-/// Creates the links. Replaces links to Yeoul. If there is another file or link under one of the names, it creates none.
+/// Creates the links. Replaces links to Yeoul. If there is another file or link under one of the names, it creates
+/// none.
 pub fn run(args: &InstallToolsArgs) -> Result<(), Failure> {
     let program = std::env::current_exe()?;
     fs::create_dir_all(&args.directory).map_err(|error| at(&args.directory, &error))?;
@@ -31,8 +32,11 @@ pub fn run(args: &InstallToolsArgs) -> Result<(), Failure> {
         .flat_map(|name| [args.directory.join(&name), args.directory.join(format!("{name}.sh"))])
         .collect();
     check(&program, &links)?;
-    links.iter().try_for_each(|link| replace(&program, link).map_err(|error| at(link, &error)))?;
-    let (count, directory) = (links.len(), args.directory.display());
+    for link in links.iter() {
+        replace(&program, link).map_err(|error| at(link, &error))?;
+    }
+    let count = links.len();
+    let directory = args.directory.display();
     Ok(writeln!(io::stdout(), "Created {count} links to {} in {directory}.", program.display())?)
 }
 

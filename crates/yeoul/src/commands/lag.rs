@@ -1,4 +1,5 @@
-//! `yeoul lag`: shows how far each group is behind, the cause, and the remedy. The broker applies the rules of `diagnostics`.
+//! `yeoul lag`: shows how far each group is behind, the cause, and the remedy.
+//! The broker applies the rules of `diagnostics`.
 
 mod text;
 
@@ -34,8 +35,8 @@ const EXAMPLES: &str = "\
   yeoul lag invoices --output json
   yeoul lag --watch";
 
-/// Lists the groups with their lag, its cause and the remedy, worst first. With a group, shows the evidence and the commands that help.
-/// Needs Yeoul's brokers.
+/// Lists the groups with their lag, its cause and the remedy, worst first. With a group, shows the evidence and the
+/// commands that help. Needs Yeoul's brokers.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct LagArgs {

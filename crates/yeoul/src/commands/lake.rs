@@ -1,4 +1,5 @@
-//! `yeoul lake`: starts the program `yeoul-lake`. It is separate so that the broker builds without Parquet and object storage.
+//! `yeoul lake`: starts the program `yeoul-lake`. It is separate so that the broker builds without Parquet and object
+//! storage.
 
 #[path = "../../../data/lake/src/flags.rs"]
 mod flags;
@@ -22,7 +23,8 @@ pub struct LakeArgs {
     _flags: flags::Flags,
 }
 
-/// Replaces this process with `yeoul-lake` from the directory of this program, or else from the `PATH`. Returns only after a failure.
+/// Replaces this process with `yeoul-lake` from the directory of this program, or else from the `PATH`.
+/// Returns only after a failure.
 pub fn run() -> Result<(), Failure> {
     let mut words: Vec<_> = std::env::args_os().skip(1).collect();
     if let Some(command) = words.iter().position(|word| word == "lake") {

@@ -1,6 +1,7 @@
 //! `yeoul local-cluster`: a cluster on this machine, for experiments with failures.
 //!
-//! `start` runs the supervisor, which is the parent of one `yeoul server` process for each node. The other subcommands send requests to it.
+//! `start` runs the supervisor, which is the parent of one `yeoul server` process for each node.
+//! The other subcommands send requests to it.
 
 mod changes;
 mod control;
@@ -94,7 +95,8 @@ struct NodeArgs {
 
 #[derive(Args, Debug)]
 struct StartArgs {
-    /// Number of brokers in a new cluster, from 2 to 9; two brokers get a witness as node 3, and the first three nodes vote [default: 3]
+    /// Number of brokers in a new cluster, from 2 to 9; two brokers get a witness as node 3, and the first three nodes
+    /// vote [default: 3]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(2..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
     /// First port of a new cluster; each node uses two ports, and the consoles start 19 ports later [default: 9092]

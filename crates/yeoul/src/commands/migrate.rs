@@ -69,7 +69,8 @@ fn is_unreachable(error: &ClientError) -> bool {
     matches!(error, ClientError::Connect { .. } | ClientError::NoBroker(_) | ClientError::TimedOut { .. })
 }
 
-/// Other commands suggest `yeoul server`. During a move, that would start an empty cluster at the address of the clients.
+/// Other commands suggest `yeoul server`. During a move, that would start an empty cluster at the address of the
+/// clients.
 fn connection_failure(error: ClientError) -> Failure {
     let advice = "Check that the brokers run, and that --bootstrap-server has the addresses that your clients use";
     if is_unreachable(&error) { Failure::failed(format_args!("{error}. {advice}")) } else { error.into() }

@@ -1,4 +1,5 @@
-//! The program's own commands, one file for each. The file contains the command's flags and does its I/O; the files beside it contain the pure rules.
+//! The program's own commands, one file for each. The file contains the command's flags and does its I/O; the files
+//! beside it contain the pure rules.
 
 mod cache;
 mod completion;
@@ -26,7 +27,8 @@ use yeoul_tools::terminal::failure::Failure;
 
 pub use self::server::limit_arenas;
 
-/// Removes the permissions of other users from all new files. The umask still decides about the group, which containers often need.
+/// Removes the permissions of other users from all new files.
+/// The umask still decides about the group, which containers often need.
 fn hide_new_files() {
     use rustix::fs::Mode;
     rustix::process::umask(rustix::process::umask(Mode::RWXO) | Mode::RWXO);

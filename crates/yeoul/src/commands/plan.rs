@@ -29,7 +29,8 @@ const EXAMPLES: &str = "\
 #[derive(Args, Debug)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct PlanArgs {
-    /// Average rate of all producers after compression, such as 10MiB/s; --bootstrap-server measures it and other inputs
+    /// Average rate of all producers after compression, such as 10MiB/s; --bootstrap-server measures it and other
+    /// inputs
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
     write: Option<f64>,
     /// Average rate of all consumers together [default: twice the write rate]

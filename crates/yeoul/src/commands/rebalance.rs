@@ -64,7 +64,8 @@ pub struct RebalanceArgs {
     /// Add replicas to each partition that has fewer, also in the internal topics; moves no other replicas
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(2..=9), conflicts_with_all = ["cancel", "drain", "remove"])]
     min_replicas: Option<u8>,
-    /// Bytes per second that a broker sends or receives for moves, with K, M or G [default: the broker's own throttle, or 50M]
+    /// Bytes per second that a broker sends or receives for moves, with K, M or G
+    /// [default: the broker's own throttle, or 50M]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     throttle: Option<u64>,
     /// Number of partitions that a broker sends or receives at the same time
@@ -161,7 +162,9 @@ async fn show_plan(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(Plan,
         Output::Text => writeln!(io::stdout(), "{}", report::text(&plan, &rates))?,
         Output::Json => writeln!(io::stdout(), "{}", report::json(&plan, &rates))?,
     }
-    plan.warnings.iter().for_each(|warning| say(format_args!("Warning: {warning}")));
+    for warning in plan.warnings.iter() {
+        say(format_args!("Warning: {warning}"));
+    }
     Ok((plan, rates))
 }
 
@@ -232,7 +235,8 @@ fn is_temporary(error: &ClientError) -> bool {
     error.is_retriable() || error.code() == Some(ErrorCode::BrokerNotAvailable)
 }
 
-/// Repeats requests after temporary errors. It has no time limit, because a run of several hours must outlast an outage.
+/// Repeats requests after temporary errors. It has no time limit, because a run of several hours must outlast an
+/// outage.
 async fn retry<T>(mut requests: impl AsyncFnMut() -> Result<T, ClientError>) -> Result<T, ClientError> {
     let mut reported = String::new();
     loop {

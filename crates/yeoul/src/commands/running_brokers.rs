@@ -44,7 +44,9 @@ impl RunningBroker {
 impl fmt::Display for RunningBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "process {}", self.id)?;
-        self.addresses().iter().try_for_each(|address| write!(f, ", {address}"))?;
+        for address in self.addresses().iter() {
+            write!(f, ", {address}")?;
+        }
         self.log_dirs.iter().try_for_each(|dir| write!(f, ", {}", dir.display()))
     }
 }
@@ -54,7 +56,8 @@ pub fn running_brokers() -> Vec<RunningBroker> {
     host::other_processes().iter().filter_map(broker_in).collect()
 }
 
-/// Explains that the console of another broker probably has a port. `None` for other ports than the default of the HTTP listener.
+/// Explains that the console of another broker probably has a port.
+/// `None` for other ports than the default of the HTTP listener.
 pub fn console_conflict(port: u16) -> Option<String> {
     let has_default = |broker: &RunningBroker| broker.settings.text(YEOUL_HTTP_LISTENER).is_none();
     let broker = (port == DEFAULT_PORT).then(running_brokers)?.into_iter().find(has_default)?;

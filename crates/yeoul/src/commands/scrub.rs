@@ -28,8 +28,9 @@ const EXAMPLES: &str = "\
   yeoul scrub
   yeoul scrub --bootstrap-server 127.0.0.1:9092 --status --output json";
 
-/// Checks the stored records of all replicas now, and waits until the brokers have repaired the damage from other replicas. The brokers
-/// also do this by themselves, once a month and when a read meets damage. Exits with 0 if all replicas are whole. Needs Yeoul brokers.
+/// Checks the stored records of all replicas now, and waits until the brokers have repaired the damage from other
+/// replicas. The brokers also do this by themselves, once a month and when a read meets damage. Exits with 0 if all
+/// replicas are whole. Needs Yeoul brokers.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct ScrubArgs {
@@ -42,7 +43,8 @@ pub struct ScrubArgs {
     /// Start no check, and show what the brokers have found so far
     #[arg(long)]
     status: bool,
-    /// Give up the records of the topic that no replica has, so that consumers can pass them. Without this flag, the command only lists them
+    /// Give up the records of the topic that no replica has, so that consumers can pass them.
+    /// Without this flag, the command only lists them
     #[arg(long, requires = "topic", conflicts_with = "status")]
     accept_data_loss: bool,
     #[command(flatten)]
@@ -70,7 +72,8 @@ struct Survey<'a> {
     has_witness: bool,
     /// The number of selected replicas on each broker.
     replicas: BTreeMap<i32, usize>,
-    /// The broker epoch in the first answer of each broker. `None` if there was no answer, so that the check has not started.
+    /// The broker epoch in the first answer of each broker.
+    /// `None` if there was no answer, so that the check has not started.
     epochs: BTreeMap<i32, Option<i64>>,
 }
 
@@ -119,7 +122,9 @@ impl Survey<'_> {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let selected = partitions.filter(|known| args.partition.is_none_or(|number| number == known.partition_index));
         let mut replicas = BTreeMap::new();
-        selected.flat_map(|known| &known.replica_nodes).for_each(|id| *replicas.entry(*id).or_default() += 1);
+        for id in selected.flat_map(|known| &known.replica_nodes) {
+            *replicas.entry(*id).or_default() += 1;
+        }
         if args.topic.is_some() && replicas.is_empty() {
             return Err(Failure::failed(format_args!(
                 "The topic or the partition does not exist, or you may not describe it. `yeoul topics {} --describe` lists them",
@@ -132,7 +137,9 @@ impl Survey<'_> {
     }
 
     async fn follow(&mut self, action: ScrubAction) -> Result<Summary, Failure> {
-        let (mut summary, mut changed, mut shown) = (self.ask(action).await?, Instant::now(), Instant::now());
+        let mut summary = self.ask(action).await?;
+        let mut changed = Instant::now();
+        let mut shown = Instant::now();
         while changed.elapsed() < summary.patience() {
             sleep(POLL).await;
             let next = self.ask(ScrubAction::Describe).await?;

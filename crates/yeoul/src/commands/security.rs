@@ -51,7 +51,8 @@ struct InitArgs {
     /// Directory for the files; created if it does not exist. No file is overwritten
     #[arg(value_name = "DIR", default_value = "yeoul-security")]
     directory: PathBuf,
-    /// Host name or address for the certificates; can be repeated. A single node advertises the first [default: 127.0.0.1]
+    /// Host name or address for the certificates; can be repeated.
+    /// A single node advertises the first [default: 127.0.0.1]
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<String>,
     /// Host of each node of a cluster, separated by commas; a host can occur several times
@@ -103,7 +104,9 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
         write(path, content).map_err(|error| Failure::failed(format_args!("{}: {error}", path.display())))?;
     }
     let cluster_id = Uuid::from_random(random(&host)).to_string();
-    plan.nodes.iter().try_for_each(|node| format(&host, &plan, node, &cluster_id))?;
+    for node in &plan.nodes {
+        format(&host, &plan, node, &cluster_id)?;
+    }
     Ok(write!(io::stdout(), "{}", plan.instructions(&super::server::program()))?)
 }
 

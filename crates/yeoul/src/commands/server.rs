@@ -50,7 +50,8 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// The time limit for the runtime's threads after the shutdown.
 const RUNTIME_STOP_MAX: Duration = Duration::from_secs(2);
 
-/// The limit on open files below which the broker logs a warning. It suffices for some thousand connections and segments.
+/// The limit on open files below which the broker logs a warning.
+/// It suffices for some thousand connections and segments.
 const OPEN_FILES_MIN: u64 = 16_384;
 
 const LOST_DISK_HINT: &str =
@@ -87,14 +88,15 @@ pub struct ServerArgs {
     /// Run in the background, with the log in `$LOG_DIR/kafkaServer.out`; returns when the broker is ready
     #[arg(long)]
     daemon: bool,
-    /// Take the place of a dead node with the same `node.id`: format the empty log directories, and copy the data from the cluster.
-    /// Also copies a damaged metadata log again
+    /// Take the place of a dead node with the same `node.id`: format the empty log directories, and copy the data from
+    /// the cluster. Also copies a damaged metadata log again
     #[arg(long)]
     replace: bool,
     /// With --replace, continue even if only the dead node had all records of some partitions
     #[arg(long, requires = "replace")]
     accept_data_loss: bool,
-    /// Continue alone after the other of exactly two voters has failed. Switch that machine off first, and bring it back with --replace
+    /// Continue alone after the other of exactly two voters has failed.
+    /// Switch that machine off first, and bring it back with --replace
     #[arg(long, conflicts_with = "allow_missing_voters")]
     take_over: bool,
     /// Start a new cluster with only a majority of its controllers. Never use it after the first start
@@ -151,8 +153,10 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
     let has_peers = config.has_peers();
-    let (is_standalone, is_witness) = (args.file.is_none(), config.node.roles.witness);
-    let (node_id, cluster_id) = (config.node.id, args.cluster_id(&config));
+    let is_standalone = args.file.is_none();
+    let is_witness = config.node.roles.witness;
+    let node_id = config.node.id;
+    let cluster_id = args.cluster_id(&config);
     if (is_standalone || cluster_id.is_some()) && !args.replace {
         format_standalone(&host, &config, cluster_id)
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
@@ -206,7 +210,8 @@ fn explain_start(error: &StartError, has_peers: bool, log_dirs: &[PathBuf]) -> S
     }
 }
 
-/// Reports that the node is ready, and stops it after a signal or a failure. `early_signal` has arrived during the start.
+/// Reports that the node is ready, and stops it after a signal or a failure.
+/// `early_signal` has arrived during the start.
 async fn run_until_stopped(
     server: Server,
     health: HealthSocket,
@@ -284,7 +289,8 @@ async fn start(
     finish(starting, next_signal).await
 }
 
-/// Waits for the start, whose recovery signals cannot interrupt. Returns the last signal, so that the caller can stop the broker.
+/// Waits for the start, whose recovery signals cannot interrupt.
+/// Returns the last signal, so that the caller can stop the broker.
 async fn finish<T>(
     mut starting: JoinHandle<T>,
     mut next_signal: impl AsyncFnMut() -> &'static str,
@@ -307,8 +313,8 @@ async fn finish<T>(
     }
 }
 
-/// Waits until the broker has stopped, or until the time limit. After the limit the process can exit without a clean shutdown, because the
-/// journal contains all records that the segments lack.
+/// Waits until the broker has stopped, or until the time limit. After the limit the process can exit without a clean
+/// shutdown, because the journal contains all records that the segments lack.
 pub async fn stop_within(
     limit: Duration,
     stop: impl Future<Output = Result<(), StorageError>> + Send + 'static,
@@ -392,7 +398,8 @@ pub fn read_config(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>
     BrokerConfig::new(&resolve_references(properties)?).map_err(|errors| all(properties, &errors))
 }
 
-/// The settings of a broker that was started with these arguments in this directory; none if they cannot be read any more.
+/// The settings of a broker that was started with these arguments in this directory; none if they cannot be read any
+/// more.
 pub fn settings_in(directory: &Path, args: ServerArgs) -> Option<Properties> {
     let file = args.file.as_ref().map(|file| directory.join(file));
     // The other process has other environment variables.
@@ -474,7 +481,8 @@ fn is_in_cluster(properties: &Properties) -> bool {
         || [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS].map(is_list).contains(&Some(true))
 }
 
-/// Adds the settings of a node without a properties file. A node of a cluster keeps Kafka's defaults for the quorum and for replication.
+/// Adds the settings of a node without a properties file.
+/// A node of a cluster keeps Kafka's defaults for the quorum and for replication.
 fn add_defaults(properties: &mut Properties, defaults: &Properties) {
     let given = properties.clone();
     for (key, value) in defaults.iter() {
@@ -521,7 +529,8 @@ fn all(properties: &Properties, errors: &[ConfigError]) -> String {
     lines.join("\n")
 }
 
-/// Warns about values in UTF-8. Yeoul reads properties files as ISO 8859-1, like Apache Kafka, but many editors write UTF-8.
+/// Warns about values in UTF-8. Yeoul reads properties files as ISO 8859-1, like Apache Kafka, but many editors write
+/// UTF-8.
 fn warn_of_utf8(properties: &Properties) {
     for key in properties.misread() {
         let message = format!(
@@ -551,7 +560,8 @@ fn log_open_files_limit(limit: u64) {
     }
 }
 
-/// Fails for a directory that has records, but no valid `meta.properties`. With a new directory id, its partitions would stay offline.
+/// Fails for a directory that has records, but no valid `meta.properties`.
+/// With a new directory id, its partitions would stay offline.
 fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
     let list = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter();
     let is_segment = |file: DirEntry| file.name.ends_with(names::LOG) && file.len > 0;
@@ -579,7 +589,9 @@ pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<
     if is_formatted()? {
         return Ok(());
     }
-    node.log_dirs.iter().try_for_each(|dir| refuse_lost_identity(&*host.disk, dir))?;
+    for dir in node.log_dirs.iter() {
+        refuse_lost_identity(&*host.disk, dir)?;
+    }
     let cluster_id = cluster_id.map_or_else(|| new_cluster_id(host, config), Ok)?;
     // Another broker may format the directories at the same time.
     let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
@@ -635,8 +647,8 @@ fn listed(log_dirs: &[PathBuf]) -> String {
     dirs.join(", ")
 }
 
-/// Returns the program's name, so that the printed commands can be copied: as the user typed it, or its path if it was called by the name
-/// of a Kafka script.
+/// Returns the program's name, so that the printed commands can be copied: as the user typed it, or its path if it was
+/// called by the name of a Kafka script.
 pub fn program() -> String {
     let path = || Some(std::env::current_exe().ok()?.display().to_string());
     let called = if is_called_as_script() { path() } else { std::env::args().next() };
@@ -649,7 +661,8 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
     // Only a listener on the loopback interface certainly needs no other address.
     let is_local = server.addresses().iter().all(|(_, bound)| bound.ip().is_loopback());
     let other_address = (!is_local || !advertised.is_loopback()).then(|| other_address(advertised, reads_environment));
-    let (console, registry) = (server.console_url(), server.registry_url());
+    let console = server.console_url();
+    let registry = server.registry_url();
     if is_json() {
         tracing::info!(
             address,
@@ -662,7 +675,8 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
         );
     } else {
         let console = console.map(|url| format!("{url}{}", container::console_note(server.http_address())));
-        let (other_address, console) = (other_address.as_deref(), console.as_deref());
+        let other_address = other_address.as_deref();
+        let console = console.as_deref();
         crate::logging::print(&greeting(
             &program(),
             address,

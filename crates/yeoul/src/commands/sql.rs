@@ -40,8 +40,8 @@ const EXAMPLES: &str = "\
 #[derive(Args, Debug)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct SqlArgs {
-    /// Statements in DuckDB's SQL; each topic is a table with its fields, _partition, _offset, _timestamp, _key and _headers
-    /// [default: standard input, or a prompt on a terminal]
+    /// Statements in DuckDB's SQL; each topic is a table with its fields, _partition, _offset, _timestamp, _key and
+    /// _headers [default: standard input, or a prompt on a terminal]
     #[arg(value_name = "QUERY")]
     query: Option<String>,
     /// Format of the result
@@ -56,7 +56,8 @@ pub struct SqlArgs {
     /// Topics for the prompt [default: all], or in addition to the topics of the query
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
-    /// Catalog of `yeoul lake`; if it answers, topics get the types of their tables, and queries can use lake.topics.NAME
+    /// Catalog of `yeoul lake`; if it answers, topics get the types of their tables, and queries can use
+    /// lake.topics.NAME
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8181")]
     catalog: String,
     /// DuckDB's program [default: duckdb in $PATH or in ~/.duckdb/cli/latest]
@@ -124,7 +125,9 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
     for snapshot in reader.snapshots(&topics).await? {
         tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
     }
-    tables.iter().flat_map(Table::notices).for_each(|notice| say(format_args!("{notice}")));
+    for notice in tables.iter().flat_map(Table::notices) {
+        say(format_args!("{notice}"));
+    }
     let mut views = views(&tables);
     if query.lists_tables {
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
@@ -158,7 +161,9 @@ async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<Lak
             "The table `{name}` at {url} belongs to another cluster. Check --catalog and --bootstrap-server"
         ));
     }
-    table.notices(name).iter().for_each(|notice| say(format_args!("Table `{name}`: {notice}.")));
+    for notice in table.notices(name).iter() {
+        say(format_args!("Table `{name}`: {notice}."));
+    }
     Ok(table)
 }
 
@@ -174,8 +179,11 @@ async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>
             tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
         }
     }
-    tables.iter().flat_map(Table::notices).for_each(|notice| say(format_args!("{notice}")));
-    let (topics, bytes) = (counted(tables.len(), "topic"), size(tables.iter().map(|table| table.bytes).sum()));
+    for notice in tables.iter().flat_map(Table::notices) {
+        say(format_args!("{notice}"));
+    }
+    let topics = counted(tables.len(), "topic");
+    let bytes = size(tables.iter().map(|table| table.bytes).sum());
     say(format_args!(
         "Read {topics} ({bytes}). `show tables;` lists them. To see newer records, start the command again."
     ));

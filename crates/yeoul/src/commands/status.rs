@@ -35,8 +35,8 @@ const EXAMPLES: &str = "\
   yeoul status --bootstrap-server 127.0.0.1:9092 --output json
   yeoul status --wait --timeout-seconds 600";
 
-/// Shows the nodes, and each problem with its cause and the next step, as the console does. Exits with 0 if producers and consumers can
-/// work, and otherwise with 1. Needs a Yeoul broker.
+/// Shows the nodes, and each problem with its cause and the next step, as the console does. Exits with 0 if producers
+/// and consumers can work, and otherwise with 1. Needs a Yeoul broker.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct StatusArgs {
@@ -78,7 +78,8 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
     })
 }
 
-/// Only a client can try the advertised addresses. They can be right for other machines, so they do not change the exit code.
+/// Only a client can try the advertised addresses.
+/// They can be right for other machines, so they do not change the exit code.
 async fn warn_of_unreachable(report: &StatusReport) {
     let brokers = report.nodes.iter().filter(|node| node.state == NodeState::Running && node.leads.is_some());
     let attempts = brokers.filter_map(|node| node.address.clone()).map(|address| async {
@@ -107,10 +108,11 @@ async fn wait_or_ask(args: &StatusArgs) -> Result<(Option<Answer>, Option<Failur
     }
 }
 
-/// The surveys of `yeoul wait` prove that each node works now. The report then adds the topics that the caller may not describe, and the
-/// faults that Kafka's requests do not show.
+/// The surveys of `yeoul wait` prove that each node works now. The report then adds the topics that the caller may not
+/// describe, and the faults that Kafka's requests do not show.
 async fn wait(args: &StatusArgs) -> Result<Option<Answer>, Failure> {
-    let (begin, time_max) = (Instant::now(), Duration::from_secs(args.timeout_seconds));
+    let begin = Instant::now();
+    let time_max = Duration::from_secs(args.timeout_seconds);
     loop {
         migrate::until_healthy(&args.brokers, begin, time_max).await?;
         let obstacle = match ask(&args.brokers).await {
@@ -128,7 +130,8 @@ async fn wait(args: &StatusArgs) -> Result<Option<Answer>, Failure> {
 /// Returns `None` if no broker with this report answers.
 async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
     let options = client::ClientOptions { request_timeout: REPORT_MAX, ..brokers.options_within(CONNECT_MAX)? };
-    let (servers, deadline) = (brokers.bootstrap_server.join(","), Instant::now() + CONNECT_MAX);
+    let servers = brokers.bootstrap_server.join(",");
+    let deadline = Instant::now() + CONNECT_MAX;
     let query = Bytes::from(serde_json::to_vec(&brokers.words()).expect("a query contains only strings"));
     let attempts = async {
         loop {

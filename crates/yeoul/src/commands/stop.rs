@@ -1,4 +1,5 @@
-//! `yeoul stop`: stops a broker on this machine. Under the name `kafka-server-stop.sh`, it stops all brokers, as Kafka's script does.
+//! `yeoul stop`: stops a broker on this machine. Under the name `kafka-server-stop.sh`, it stops all brokers, as
+//! Kafka's script does.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

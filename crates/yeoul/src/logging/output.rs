@@ -1,5 +1,5 @@
-//! The output of the server's log. A separate thread writes the lines, so that a full disk, a closed terminal or a blocked pipe neither
-//! stops nor delays the broker. Lines that cannot be written are dropped and counted.
+//! The output of the server's log. A separate thread writes the lines, so that a full disk, a closed terminal or a
+//! blocked pipe neither stops nor delays the broker. Lines that cannot be written are dropped and counted.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -50,8 +50,8 @@ impl Queue {
         Some(line)
     }
 
-    /// Records whether the line was written or lost. Returns the number of lost lines to report, once the output works and the queue has
-    /// space.
+    /// Records whether the line was written or lost.
+    /// Returns the number of lost lines to report, once the output works and the queue has space.
     fn finish(&mut self, was_written: bool) -> Option<u64> {
         self.is_writing = false;
         if !was_written {
@@ -182,7 +182,9 @@ mod tests {
     fn lines_that_do_not_fit_are_dropped_and_reported_once_when_the_output_works_again() {
         let mut queue = Queue::default();
         let line = vec![b'x'; WAITING_BYTES_MAX / 4];
-        (0..6).for_each(|_| queue.push(&line));
+        for _ in 0..6 {
+            queue.push(&line);
+        }
         assert_eq!((queue.lines.len(), queue.dropped), (4, 2));
         let mut reports = Vec::new();
         while queue.pop().is_some() {
@@ -195,7 +197,9 @@ mod tests {
     #[test]
     fn a_line_that_cannot_be_written_is_lost_and_the_next_ones_are_tried() {
         let mut queue = Queue::default();
-        (0..3).for_each(|_| queue.push(b"line\n"));
+        for _ in 0..3 {
+            queue.push(b"line\n");
+        }
         let reports = [false, false, true].map(|was_written| {
             queue.pop();
             queue.finish(was_written)
@@ -225,7 +229,8 @@ mod tests {
 
     #[test]
     fn the_line_after_a_partial_line_starts_on_a_new_line() {
-        let (mut file, mut is_torn) = (Full(7, Vec::new()), false);
+        let mut file = Full(7, Vec::new());
+        let mut is_torn = false;
         let written =
             ["first\n", "second\n", "third\n"].map(|line| write_line(&mut file, line.as_bytes(), &mut is_torn).is_ok());
         assert_eq!(written, [true, false, true]);
@@ -235,7 +240,9 @@ mod tests {
     #[test]
     fn a_blocked_output_does_not_block_the_loggers() {
         let output = Output::default();
-        (0..3).for_each(|_| output.push(&vec![b'x'; WAITING_BYTES_MAX / 2]));
+        for _ in 0..3 {
+            output.push(&vec![b'x'; WAITING_BYTES_MAX / 2]);
+        }
         output.flush(Duration::from_millis(1));
         assert_eq!(output.dropped(), 1);
     }

@@ -28,7 +28,8 @@ fn simulated_sources() -> Vec<PathBuf> {
     SIMULATED.iter().flat_map(|name| rust_files(&crates.join(name).join("src"))).collect()
 }
 
-/// Returns the lines of a file before its tests, and writes grouped imports such as `std::time::{Duration, Instant}` as single ones.
+/// Returns the lines of a file before its tests, and writes grouped imports such as `std::time::{Duration, Instant}` as
+/// single ones.
 fn lines(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).expect("a source file is text");
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();

@@ -37,7 +37,9 @@ impl Cluster {
     /// The error of the first filter or ACL that fails. Other ACLs may be deleted then.
     pub async fn delete_acls(&mut self, filters: Vec<DeleteAclsFilter>) -> Result<usize, ClientError> {
         let results = self.call_controller(&DeleteAclsRequest { filters }).await?.filter_results;
-        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?;
+        for result in results.iter() {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
         let mut deleted = results.iter().flat_map(|result| &result.matching_acls);
         deleted.try_fold(0, |count, acl| check(acl.error_code, acl.error_message.as_deref()).map(|()| count + 1))
     }

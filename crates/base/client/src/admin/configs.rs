@@ -56,7 +56,8 @@ impl Cluster {
     /// Returns the settings of a resource and the source of each value, in the order of the response.
     ///
     /// # Errors
-    /// UNKNOWN_TOPIC_OR_PARTITION for a missing topic, or BROKER_NOT_AVAILABLE for a broker that does not run. It sends the request once.
+    /// UNKNOWN_TOPIC_OR_PARTITION for a missing topic, or BROKER_NOT_AVAILABLE for a broker that does not run.
+    /// It sends the request once.
     pub async fn describe_configs(
         &mut self,
         resource: &ConfigResource,
@@ -83,8 +84,8 @@ impl Cluster {
     /// Sets the settings that have a value and deletes the others.
     ///
     /// # Errors
-    /// INVALID_CONFIG or INVALID_REQUEST if one change is invalid. No setting changes then. It sends the request once, and repeating it is
-    /// safe.
+    /// INVALID_CONFIG or INVALID_REQUEST if one change is invalid. No setting changes then. It sends the request once,
+    /// and repeating it is safe.
     pub async fn alter_configs(
         &mut self,
         resource: &ConfigResource,
@@ -110,8 +111,8 @@ impl Cluster {
     /// Returns the names of all resources of a type that have their own settings.
     ///
     /// # Errors
-    /// If the cluster is older than Kafka 4.1: [`ClientError::Encode`] or [`ClientError::UnsupportedApi`], because its request has no
-    /// types.
+    /// If the cluster is older than Kafka 4.1: [`ClientError::Encode`] or [`ClientError::UnsupportedApi`], because its
+    /// request has no types.
     pub async fn config_resources(&mut self, kind: ConfigResourceType) -> Result<Vec<String>, ClientError> {
         let request = ListConfigResourcesRequest { resource_types: vec![kind.code()] };
         let response = self.call_any(&request).await?;
@@ -119,8 +120,9 @@ impl Cluster {
         Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
     }
 
-    /// Connects to the node that handles requests for a resource: the broker itself for broker settings and loggers, any broker for others.
-    /// A client of controllers uses the active controller for other resources, and if the request `needs_active`.
+    /// Connects to the node that handles requests for a resource: the broker itself for broker settings and loggers,
+    /// any broker for others. A client of controllers uses the active controller for other resources, and if the
+    /// request `needs_active`.
     async fn responsible(&mut self, resource: &ConfigResource, needs_active: bool) -> Result<Connection, ClientError> {
         let any = self.current_connection().await?;
         let is_of_a_node = matches!(resource.kind, ConfigResourceType::Broker | ConfigResourceType::BrokerLogger);

@@ -37,10 +37,12 @@ pub enum ScramChange {
 }
 
 impl Cluster {
-    /// Returns users and their credentials, in the order of the response: all users, or those of the list that have credentials.
+    /// Returns users and their credentials, in the order of the response: all users, or those of the list that have
+    /// credentials.
     ///
     /// # Errors
-    /// The first error of a user, such as DUPLICATE_RESOURCE for a name that is in the list twice. An unknown user is no error.
+    /// The first error of a user, such as DUPLICATE_RESOURCE for a name that is in the list twice.
+    /// An unknown user is no error.
     pub async fn describe_scram_users(&mut self, names: Option<&[String]>) -> Result<Vec<ScramUser>, ClientError> {
         let user = |name: &String| UserName { name: name.clone() };
         let request =
@@ -65,8 +67,9 @@ impl Cluster {
     /// Changes the credentials of a user.
     ///
     /// # Errors
-    /// RESOURCE_NOT_FOUND for the deletion of a missing credential, UNACCEPTABLE_CREDENTIAL for an empty name or a number of iterations out
-    /// of range, or DUPLICATE_RESOURCE for more than one change. No credential of the user changes then.
+    /// RESOURCE_NOT_FOUND for the deletion of a missing credential, UNACCEPTABLE_CREDENTIAL for an empty name or a
+    /// number of iterations out of range, or DUPLICATE_RESOURCE for more than one change.
+    /// No credential of the user changes then.
     pub async fn alter_scram_user(&mut self, user: &str, changes: &[ScramChange]) -> Result<(), ClientError> {
         let mut request = AlterUserScramCredentialsRequest::default();
         for change in changes {

@@ -35,11 +35,12 @@ pub struct DelegationToken {
 }
 
 impl Cluster {
-    /// Creates a token. Without an owner, it belongs to this client's principal. A lifetime of -1 selects the maximum of the cluster.
+    /// Creates a token. Without an owner, it belongs to this client's principal.
+    /// A lifetime of -1 selects the maximum of the cluster.
     ///
     /// # Errors
-    /// DELEGATION_TOKEN_AUTH_DISABLED if the cluster has no secret key, or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED without a login or after a
-    /// login with a token. A retry after a lost response can create a second token.
+    /// DELEGATION_TOKEN_AUTH_DISABLED if the cluster has no secret key, or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED without
+    /// a login or after a login with a token. A retry after a lost response can create a second token.
     pub async fn create_delegation_token(
         &mut self,
         owner: Option<&Principal>,
@@ -70,20 +71,24 @@ impl Cluster {
         })
     }
 
-    /// Renews a token for a period from now, and returns its new expiry. A period of -1 selects the maximum of the cluster.
+    /// Renews a token for a period from now, and returns its new expiry.
+    /// A period of -1 selects the maximum of the cluster.
     ///
     /// # Errors
-    /// DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, or DELEGATION_TOKEN_OWNER_MISMATCH if this client may not renew the token.
+    /// DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, or DELEGATION_TOKEN_OWNER_MISMATCH if this client may not
+    /// renew the token.
     pub async fn renew_delegation_token(&mut self, hmac: &Secret, period_ms: i64) -> Result<i64, ClientError> {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let renewed = self.call_controller(&RenewDelegationTokenRequest { hmac, renew_period_ms: period_ms }).await?;
         check(renewed.error_code, None).map(|()| renewed.expiry_timestamp_ms)
     }
 
-    /// Lets a token expire after a period from now, and returns its new expiry. A negative period removes the token at once.
+    /// Lets a token expire after a period from now, and returns its new expiry.
+    /// A negative period removes the token at once.
     ///
     /// # Errors
-    /// Those of [`renew_delegation_token`](Cluster::renew_delegation_token), but a negative period also removes an expired token.
+    /// Those of [`renew_delegation_token`](Cluster::renew_delegation_token), but a negative period also removes an
+    /// expired token.
     pub async fn expire_delegation_token(&mut self, hmac: &Secret, period_ms: i64) -> Result<i64, ClientError> {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let request = ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: period_ms };
@@ -91,10 +96,12 @@ impl Cluster {
         check(expired.error_code, None).map(|()| expired.expiry_timestamp_ms)
     }
 
-    /// Returns the tokens that this client may see: all of them, or those whose owner, requester or renewer is in the list.
+    /// Returns the tokens that this client may see: all of them, or those whose owner, requester or renewer is in the
+    /// list.
     ///
     /// # Errors
-    /// DELEGATION_TOKEN_AUTH_DISABLED or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, as for [a new token](Cluster::create_delegation_token).
+    /// DELEGATION_TOKEN_AUTH_DISABLED or DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, as for
+    /// [a new token](Cluster::create_delegation_token).
     pub async fn describe_delegation_tokens(
         &mut self,
         principals: Option<&[Principal]>,

@@ -21,7 +21,8 @@ impl Cluster {
     /// Elects leaders for these partitions, or for all partitions that need it. Returns a result for each partition.
     ///
     /// # Errors
-    /// Only if the whole request fails. A partition that has the wanted leader already has ELECTION_NOT_NEEDED in its own result.
+    /// Only if the whole request fails. A partition that has the wanted leader already has ELECTION_NOT_NEEDED in its
+    /// own result.
     pub async fn elect_leaders(
         &mut self,
         kind: ElectionType,

@@ -75,7 +75,8 @@ pub struct DescribedMember {
     pub regex: Option<String>,
     /// Its member epoch. The classic protocol has none.
     pub epoch: Option<i32>,
-    /// Whether it uses the consumer protocol, in a group of that protocol. `None` if the broker does not report it (KIP-1099).
+    /// Whether it uses the consumer protocol, in a group of that protocol.
+    /// `None` if the broker does not report it (KIP-1099).
     pub is_upgraded: Option<bool>,
 }
 
@@ -145,7 +146,8 @@ impl Cluster {
         described_classic(group, coordinator)
     }
 
-    /// Returns the last rebalance of a group of any type. Only Yeoul reports it, and only if the current coordinator has started it.
+    /// Returns the last rebalance of a group of any type.
+    /// Only Yeoul reports it, and only if the current coordinator has started it.
     ///
     /// # Errors
     /// Only if no coordinator responds. An error code for the group, such as GROUP_ID_NOT_FOUND, yields `None`.
@@ -167,10 +169,12 @@ impl Cluster {
         self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await
     }
 
-    /// Removes members from a classic group or a consumer group (KIP-571). A member that has already left is not an error.
+    /// Removes members from a classic group or a consumer group (KIP-571).
+    /// A member that has already left is not an error.
     ///
     /// # Errors
-    /// The first other error of a member, such as FENCED_INSTANCE_ID, or that of the group. The other members may be removed then.
+    /// The first other error of a member, such as FENCED_INSTANCE_ID, or that of the group.
+    /// The other members may be removed then.
     pub async fn remove_members(&mut self, group_id: &str, members: &[DescribedMember]) -> Result<(), ClientError> {
         let identity = |member: &DescribedMember| MemberIdentity {
             // A static member gets a new member id when it restarts.
@@ -189,7 +193,8 @@ impl Cluster {
     /// Returns all committed offsets of a group. A group that does not exist has none.
     ///
     /// # Errors
-    /// GROUP_AUTHORIZATION_FAILED at once, or the last error if the coordinator is still missing or loading after the time for retries.
+    /// GROUP_AUTHORIZATION_FAILED at once, or the last error if the coordinator is still missing or loading after the
+    /// time for retries.
     pub async fn group_offsets(
         &mut self,
         group_id: &str,
@@ -207,8 +212,8 @@ impl Cluster {
     /// Commits offsets for a group without members.
     ///
     /// # Errors
-    /// UNKNOWN_MEMBER_ID if the group has members. Otherwise the error of the first partition that fails, while the other offsets may be
-    /// committed. Repeating the call is safe.
+    /// UNKNOWN_MEMBER_ID if the group has members. Otherwise the error of the first partition that fails, while the
+    /// other offsets may be committed. Repeating the call is safe.
     pub async fn alter_group_offsets(
         &mut self,
         group_id: &str,
@@ -230,12 +235,13 @@ impl Cluster {
         check(code(&response), None)
     }
 
-    /// Asks Yeoul to move a group forward to these offsets, also while it has members. `member_id` marks the commit as a skip. Returns the
-    /// partitions whose skip still waits; repeat the call until there are none. A negative offset changes nothing.
+    /// Asks Yeoul to move a group forward to these offsets, also while it has members. `member_id` marks the commit as
+    /// a skip. Returns the partitions whose skip still waits; repeat the call until there are none.
+    /// A negative offset changes nothing.
     ///
     /// # Errors
-    /// The error of the first partition that fails. INCONSISTENT_GROUP_PROTOCOL if the members are no plain consumers, and
-    /// UNKNOWN_MEMBER_ID from Apache Kafka.
+    /// The error of the first partition that fails. INCONSISTENT_GROUP_PROTOCOL if the members are no plain consumers,
+    /// and UNKNOWN_MEMBER_ID from Apache Kafka.
     pub async fn skip_offsets(
         &mut self,
         group_id: &str,
@@ -245,7 +251,8 @@ impl Cluster {
         let request = OffsetCommitRequest {
             group_id: group_id.to_owned(),
             member_id: member_id.to_owned(),
-            // With a negative generation, Apache Kafka would store the offsets of an empty group, also those that move it backward.
+            // With a negative generation, Apache Kafka would store the offsets of an empty group, also those that move
+            // it backward.
             generation_id_or_member_epoch: i32::MAX,
             topics: commit_topics(offsets),
             ..OffsetCommitRequest::default()
@@ -267,8 +274,8 @@ impl Cluster {
     /// Deletes a group and its committed offsets.
     ///
     /// # Errors
-    /// NON_EMPTY_GROUP if it has members. GROUP_ID_NOT_FOUND if it does not exist, also if a lost response made this call repeat its own
-    /// request.
+    /// NON_EMPTY_GROUP if it has members. GROUP_ID_NOT_FOUND if it does not exist, also if a lost response made this
+    /// call repeat its own request.
     pub async fn delete_group(&mut self, group_id: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest { groups_names: vec![group_id.to_owned()] };
         let (_, result) =
@@ -305,7 +312,8 @@ impl Cluster {
         Ok(answers.collect())
     }
 
-    /// Sends a request that lists only this group, and returns the group's entry in the response. The caller checks its error code.
+    /// Sends a request that lists only this group, and returns the group's entry in the response.
+    /// The caller checks its error code.
     pub(super) async fn call_for_group<R: Request, Entry: Clone>(
         &mut self,
         group_id: &str,

@@ -43,7 +43,8 @@ impl Cluster {
     /// Returns the log directories of a broker with their contents. A failed directory has an error code.
     ///
     /// # Errors
-    /// Those of [`node`](Cluster::node), which needs earlier metadata, or the error of the whole response. It sends the request once.
+    /// Those of [`node`](Cluster::node), which needs earlier metadata, or the error of the whole response.
+    /// It sends the request once.
     pub async fn describe_log_dirs(&mut self, broker: i32) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
         self.log_dirs(broker, &DescribeLogDirsRequest { topics: None }).await
     }
@@ -61,7 +62,8 @@ impl Cluster {
     /// Returns the current and the future log directory of each replica.
     ///
     /// # Errors
-    /// Those of [`describe_log_dirs`](Cluster::describe_log_dirs), for the first broker that fails. A missing replica is no error.
+    /// Those of [`describe_log_dirs`](Cluster::describe_log_dirs), for the first broker that fails.
+    /// A missing replica is no error.
     pub async fn replica_log_dirs(
         &mut self,
         replicas: &BTreeSet<Replica>,
@@ -72,16 +74,19 @@ impl Cluster {
             let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions };
             let topics = by_topic(&partitions).into_iter().map(topic).collect();
             let directories = self.log_dirs(broker, &DescribeLogDirsRequest { topics: Some(topics) }).await?;
-            directories.into_iter().for_each(|directory| note(&mut found, broker, directory));
+            for directory in directories {
+                note(&mut found, broker, directory);
+            }
         }
         Ok(found)
     }
 
-    /// Moves replicas to other log directories of their brokers, given by path. Returns for each replica whether the move started.
+    /// Moves replicas to other log directories of their brokers, given by path.
+    /// Returns for each replica whether the move started.
     ///
     /// # Errors
-    /// Those of [`node`](Cluster::node) or of the connection, for the first broker that fails. The brokers with lower ids have started
-    /// their moves then, and their results are lost. Repeating the call is safe.
+    /// Those of [`node`](Cluster::node) or of the connection, for the first broker that fails. The brokers with lower
+    /// ids have started their moves then, and their results are lost. Repeating the call is safe.
     pub async fn alter_replica_log_dirs(
         &mut self,
         wanted: &BTreeMap<Replica, String>,

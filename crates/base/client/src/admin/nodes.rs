@@ -17,7 +17,8 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 impl Cluster {
-    /// Returns the cluster id and its nodes, sorted by id: brokers, or controllers if the client is connected to a controller.
+    /// Returns the cluster id and its nodes, sorted by id: brokers, or controllers if the client is connected to a
+    /// controller.
     ///
     /// # Errors
     /// [`ClientError::Encode`] if `with_fenced_brokers` is set and the cluster is older than Kafka 4.0.
@@ -51,8 +52,8 @@ impl Cluster {
         }
     }
 
-    /// Connects to any broker, because brokers forward requests. Controllers do not, so their client connects to the controller with
-    /// this id, or else to the active controller (KIP-919).
+    /// Connects to any broker, because brokers forward requests. Controllers do not, so their client connects to the
+    /// controller with this id, or else to the active controller (KIP-919).
     pub(super) async fn broker_or_controller(&mut self, id: Option<i32>) -> Result<Connection, ClientError> {
         let any = self.current_connection().await?;
         if any.version::<MetadataRequest>(i16::MAX).is_ok() {
@@ -82,7 +83,8 @@ impl Cluster {
     /// Removes a controller from the cluster metadata. This does not change the voters.
     ///
     /// # Errors
-    /// [`ClientError::UnsupportedApi`] if the cluster is too old for this request, or the controller's refusal of the id.
+    /// [`ClientError::UnsupportedApi`] if the cluster is too old for this request, or the controller's refusal of the
+    /// id.
     pub async fn unregister_controller(&mut self, controller_id: i32) -> Result<(), ClientError> {
         let response = self.call_controller(&UnregisterControllerRequest { controller_id }).await?;
         check(response.error_code, response.error_message.as_deref())
@@ -108,7 +110,8 @@ impl Cluster {
     }
 }
 
-/// Whether the responding controller does not lead. During an election, the other controllers can still name it as the leader.
+/// Whether the responding controller does not lead.
+/// During an election, the other controllers can still name it as the leader.
 fn is_from_follower(response: &impl Struct) -> bool {
     let mut is_found = false;
     response.visit_errors(&mut |code| {

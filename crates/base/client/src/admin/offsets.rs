@@ -46,7 +46,8 @@ impl OffsetSpec {
         }
     }
 
-    /// Returns the first version of ListOffsets that supports this. Older brokers would treat the number as a timestamp.
+    /// Returns the first version of ListOffsets that supports this.
+    /// Older brokers would treat the number as a timestamp.
     fn since(self) -> i16 {
         match self {
             OffsetSpec::Latest | OffsetSpec::Earliest | OffsetSpec::Timestamp(_) => 1,
@@ -84,7 +85,8 @@ impl Cluster {
             .await
     }
 
-    /// Deletes the records before the given offset of each partition; -1 stands for the high watermark. Returns the new log start offsets.
+    /// Deletes the records before the given offset of each partition; -1 stands for the high watermark.
+    /// Returns the new log start offsets.
     ///
     /// # Errors
     /// If no broker can be reached.

@@ -21,7 +21,8 @@ pub struct DescribedQuorum {
     pub nodes: Vec<Node>,
 }
 
-/// Asks for the only partition of the metadata log. A controller that does not lead answers `NOT_LEADER_OR_FOLLOWER` (KIP-595).
+/// Asks for the only partition of the metadata log.
+/// A controller that does not lead answers `NOT_LEADER_OR_FOLLOWER` (KIP-595).
 pub fn describe_quorum_request() -> DescribeQuorumRequest {
     let partitions = vec![RequestPartition { partition_index: 0 }];
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions }] }
@@ -44,8 +45,9 @@ impl Cluster {
     /// Promotes an observer to a voter. The observer must be running and have caught up.
     ///
     /// # Errors
-    /// DUPLICATE_VOTER if the id is a voter already, or UNSUPPORTED_VERSION if the voters are in the settings. After REQUEST_TIMED_OUT, the
-    /// change may still be committed: [describe the quorum](Cluster::describe_quorum) to find out.
+    /// DUPLICATE_VOTER if the id is a voter already, or UNSUPPORTED_VERSION if the voters are in the settings.
+    /// After REQUEST_TIMED_OUT, the change may still be committed: [describe the quorum](Cluster::describe_quorum) to
+    /// find out.
     pub async fn add_raft_voter(
         &mut self,
         id: i32,
@@ -67,8 +69,8 @@ impl Cluster {
     /// Removes a voter from the quorum.
     ///
     /// # Errors
-    /// VOTER_NOT_FOUND unless a voter has both ids and another voter remains. UNSUPPORTED_VERSION and REQUEST_TIMED_OUT mean the same as in
-    /// [`add_raft_voter`](Cluster::add_raft_voter).
+    /// VOTER_NOT_FOUND unless a voter has both ids and another voter remains. UNSUPPORTED_VERSION and REQUEST_TIMED_OUT
+    /// mean the same as in [`add_raft_voter`](Cluster::add_raft_voter).
     pub async fn remove_raft_voter(&mut self, id: i32, directory: Uuid) -> Result<(), ClientError> {
         let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
         let response = self.call_controller(&request).await?;

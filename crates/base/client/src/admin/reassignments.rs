@@ -52,11 +52,12 @@ impl Cluster {
         Ok(ongoing)
     }
 
-    /// Reassigns partitions to these brokers, the preferred leader first. `None` cancels an ongoing reassignment. Returns for each
-    /// partition whether the request was accepted.
+    /// Reassigns partitions to these brokers, the preferred leader first. `None` cancels an ongoing reassignment.
+    /// Returns for each partition whether the request was accepted.
     ///
     /// # Errors
-    /// If the whole request is rejected, or if `allow_replication_factor_change` is false and the cluster is older than Kafka 4.1.
+    /// If the whole request is rejected, or if `allow_replication_factor_change` is false and the cluster is older than
+    /// Kafka 4.1.
     pub async fn alter_partition_reassignments(
         &mut self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,

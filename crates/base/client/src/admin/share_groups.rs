@@ -55,7 +55,8 @@ impl Cluster {
     /// Returns the progress of a share group in all its partitions. A group that does not exist has no partitions.
     ///
     /// # Errors
-    /// If the coordinator rejects the request for the whole group. A partition whose state is unavailable has its own error.
+    /// If the coordinator rejects the request for the whole group.
+    /// A partition whose state is unavailable has its own error.
     pub async fn share_group_offsets(
         &mut self,
         group_id: &str,
@@ -71,7 +72,8 @@ impl Cluster {
         Ok(offsets.collect())
     }
 
-    /// Sets the start offsets of a share group without members, and creates the group if necessary. Returns a result for each partition.
+    /// Sets the start offsets of a share group without members, and creates the group if necessary.
+    /// Returns a result for each partition.
     ///
     /// # Errors
     /// If the coordinator rejects the request for the whole group.
@@ -100,7 +102,8 @@ impl Cluster {
         Ok(results.collect())
     }
 
-    /// Deletes the start offsets and the delivery state of a share group without members. Returns a result for each topic.
+    /// Deletes the start offsets and the delivery state of a share group without members.
+    /// Returns a result for each topic.
     ///
     /// # Errors
     /// If the coordinator rejects the request for the whole group.

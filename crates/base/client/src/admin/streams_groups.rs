@@ -12,7 +12,8 @@ const DISABLED: &str = "streams groups are disabled: run `yeoul features upgrade
                         and check that group.coordinator.rebalance.protocols of the brokers contains streams";
 
 impl Cluster {
-    /// Describes a streams group, and returns its coordinator. `with_description` also requests the processors of the topology.
+    /// Describes a streams group, and returns its coordinator.
+    /// `with_description` also requests the processors of the topology.
     ///
     /// # Errors
     /// [`GroupIdNotFound`](ErrorCode::GroupIdNotFound) if no streams group has this id.

@@ -72,8 +72,8 @@ impl Cluster {
     /// Lists the transactions of each coordinator, by broker id.
     ///
     /// # Errors
-    /// INVALID_REGULAR_EXPRESSION for the pattern, or [`ClientError::Encode`] for a filter that a broker is too old for. One unreachable
-    /// broker fails the call without a retry, so the list is never partial.
+    /// INVALID_REGULAR_EXPRESSION for the pattern, or [`ClientError::Encode`] for a filter that a broker is too old
+    /// for. One unreachable broker fails the call without a retry, so the list is never partial.
     pub async fn list_transactions(
         &mut self,
         filter: &TransactionFilter,
@@ -129,8 +129,8 @@ impl Cluster {
     /// Returns the active producers of each partition, from the partition's leader or from the given broker.
     ///
     /// # Errors
-    /// One partition that is missing or forbidden fails the whole call. With `broker`, so does NOT_LEADER_OR_FOLLOWER if it has no replica.
-    /// A lost connection is not retried.
+    /// One partition that is missing or forbidden fails the whole call. With `broker`, so does NOT_LEADER_OR_FOLLOWER
+    /// if it has no replica. A lost connection is not retried.
     pub async fn describe_producers(
         &mut self,
         partitions: &[TopicPartition],
@@ -211,8 +211,8 @@ impl Cluster {
     /// Aborts a hanging transaction: the partition leader writes an abort marker.
     ///
     /// # Errors
-    /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED if the partition has seen a newer epoch than `spec` has. No marker is
-    /// written then.
+    /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED if the partition has seen a newer epoch than `spec`
+    /// has. No marker is written then.
     pub async fn abort_transaction(&mut self, spec: &AbortSpec) -> Result<(), ClientError> {
         let (topic, partition) = &spec.partition;
         let topics = vec![WritableTxnMarkerTopic { name: topic.clone(), partition_indexes: vec![*partition] }];
@@ -249,12 +249,12 @@ impl Cluster {
         }
     }
 
-    /// Aborts the open transaction of a transactional id, if there is one, and fences its producer. If the transactional id is new, the
-    /// coordinator creates it.
+    /// Aborts the open transaction of a transactional id, if there is one, and fences its producer. If the
+    /// transactional id is new, the coordinator creates it.
     ///
     /// # Errors
-    /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, or CONCURRENT_TRANSACTIONS if the abort has not ended within the time for retries. The
-    /// producer may be fenced already then, and repeating the call is safe.
+    /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, or CONCURRENT_TRANSACTIONS if the abort has not ended within the time for
+    /// retries. The producer may be fenced already then, and repeating the call is safe.
     pub async fn fence_producer(&mut self, id: &str) -> Result<(), ClientError> {
         let request = InitProducerIdRequest {
             transactional_id: Some(id.to_owned()),
@@ -274,8 +274,8 @@ impl Cluster {
     }
 }
 
-/// Checks the error code of a ListTransactions response. The messages are those of Kafka's client, which names the broker and not the
-/// error.
+/// Checks the error code of a ListTransactions response. The messages are those of Kafka's client, which names the
+/// broker and not the error.
 fn check_listing(broker: i32, code: i16) -> Result<(), ClientError> {
     match ErrorCode::from(code) {
         ErrorCode::CoordinatorNotAvailable => check(

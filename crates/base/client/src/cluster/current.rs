@@ -46,7 +46,8 @@ pub(super) async fn ask(
 }
 
 impl Cluster {
-    /// Like [`any_connection`](Cluster::any_connection), but leaves a broker that has lost contact with its cluster if another answers.
+    /// Like [`any_connection`](Cluster::any_connection), but leaves a broker that has lost contact with its cluster if
+    /// another answers.
     ///
     /// # Errors
     /// Also those of one Metadata request.
@@ -58,7 +59,8 @@ impl Cluster {
         Ok(self.best_answer_once(&metadata_request(Some(&[]), false), self.retry_deadline()).await?.0)
     }
 
-    /// Like [`metadata`](Cluster::metadata), for decisions that old metadata would make wrong. Also returns the broker's connection.
+    /// Like [`metadata`](Cluster::metadata), for decisions that old metadata would make wrong.
+    /// Also returns the broker's connection.
     ///
     /// # Errors
     /// Also NOT_CONTROLLER if each reachable broker may have missed changes.
@@ -70,7 +72,8 @@ impl Cluster {
         if answer.is_confirmed() { Ok((connection, answer.metadata)) } else { Err(outdated()) }
     }
 
-    /// Stores the leader epoch of a record of a known topic. Metadata with an older epoch then needs the agreement of most brokers.
+    /// Stores the leader epoch of a record of a known topic.
+    /// Metadata with an older epoch then needs the agreement of most brokers.
     pub fn know_leader_epoch(&mut self, topic: &str, partition: i32, epoch: i32) {
         locked(&self.known).raise_epoch(topic, partition, epoch);
     }
@@ -118,13 +121,15 @@ impl Cluster {
         addresses.remove(&first.address);
         let mut attempts = JoinSet::new();
         for address in addresses {
-            let (opening, request) = (self.watch(&address, Duration::ZERO).open(), request.clone());
+            let opening = self.watch(&address, Duration::ZERO).open();
+            let request = request.clone();
             attempts.spawn(timeout(SECOND_OPINION_TIMEOUT, async move {
                 let connection = opening.await?;
                 ask(&connection, &request, SECOND_OPINION_TIMEOUT).await.map(|answer| (connection, answer))
             }));
         }
-        let (mut connections, mut answers) = (vec![connection], vec![first]);
+        let mut connections = vec![connection];
+        let mut answers = vec![first];
         while let Some(attempt) = attempts.join_next().await {
             let Ok(Ok(Ok((connection, answer)))) = attempt else { continue };
             if locked(&self.known).trusts(&answer) {

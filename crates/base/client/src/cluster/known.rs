@@ -1,7 +1,7 @@
 //! The newest metadata that a client has seen, and the rules for which response may replace it (pure).
 //!
-//! Metadata has no version. A former leader shows old epochs and topic ids, but so does a restored cluster. A client therefore goes back
-//! only with the broker from which it has its knowledge, or with most brokers.
+//! Metadata has no version. A former leader shows old epochs and topic ids, but so does a restored cluster. A client
+//! therefore goes back only with the broker from which it has its knowledge, or with most brokers.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -59,8 +59,8 @@ pub(super) struct Known {
     topics: HashMap<String, (TopicVersion, Option<String>)>,
     /// The addresses of all brokers that were ever listed.
     pub(super) brokers: BTreeMap<i32, String>,
-    /// The broker behind each address that has answered. A broker of Yeoul names itself as the controller. With Apache Kafka, the id can
-    /// be wrong, which costs a timeout or a needless retry.
+    /// The broker behind each address that has answered. A broker of Yeoul names itself as the controller. With Apache
+    /// Kafka, the id can be wrong, which costs a timeout or a needless retry.
     responders: HashMap<String, i32>,
     /// The address for requests that any broker can answer. The metadata of one broker never goes back.
     pub(super) preferred: Option<String>,
@@ -72,7 +72,8 @@ impl Known {
         answer.is_confirmed() && !self.contradicts(answer)
     }
 
-    /// Returns the index of the best of several answers that are not [trusted](Self::trusts), or `None` if the client must wait.
+    /// Returns the index of the best of several answers that are not [trusted](Self::trusts), or `None` if the client
+    /// must wait.
     pub(super) fn choose(&self, answers: &[Answer]) -> Option<usize> {
         let confirms = |address: &String| answers.iter().any(|it| it.address == *address && it.is_confirmed());
         let has_majority = |it: &Answer| 2 * it.brokers().filter(confirms).count() > it.brokers().count();
@@ -126,7 +127,8 @@ impl Known {
         self.topics.keys().min().cloned()
     }
 
-    /// Whether an answer shows that the broker at an address is fenced. A bootstrap address can be another name of a broker.
+    /// Whether an answer shows that the broker at an address is fenced.
+    /// A bootstrap address can be another name of a broker.
     pub(super) fn shows_fenced(&self, answer: &Answer, address: &str) -> bool {
         let advertiser = self.brokers.iter().find(|(_, known)| *known == address).map(|(id, _)| id);
         let Some(id) = advertiser.or(self.responders.get(address)) else { return false };
@@ -155,7 +157,8 @@ mod tests {
             partitions,
             ..Default::default()
         };
-        let (brokers, topics) = ((1..=3).map(broker).collect(), Vec::from_iter((id > 0).then_some(topic)));
+        let brokers = (1..=3).map(broker).collect();
+        let topics = Vec::from_iter((id > 0).then_some(topic));
         let metadata = MetadataResponse { brokers, topics, controller_id: from, ..Default::default() };
         Answer { address: format!("b:{from}"), metadata, has_all_topics: true }
     }

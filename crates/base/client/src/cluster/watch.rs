@@ -1,4 +1,5 @@
-//! Notices that the cluster has replaced a silent broker. Such a broker closes no connection, so only the other brokers can tell.
+//! Notices that the cluster has replaced a silent broker.
+//! Such a broker closes no connection, so only the other brokers can tell.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -55,7 +56,8 @@ impl BrokerWatch {
         }
     }
 
-    /// Returns when the broker at this address reports the fence. The box ends a cycle of types, because requests contain their watch.
+    /// Returns when the broker at this address reports the fence.
+    /// The box ends a cycle of types, because requests contain their watch.
     fn await_report(self: Arc<Self>, address: String) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             while self.keep_asking(&address).await.is_err() {
@@ -79,7 +81,8 @@ impl BrokerWatch {
     }
 }
 
-/// Waits until a response is overdue, and then until the cluster has fenced the broker. For a broker that is only slow, it never returns.
+/// Waits until a response is overdue, and then until the cluster has fenced the broker.
+/// For a broker that is only slow, it never returns.
 pub(crate) async fn fenced(watch: Option<&Arc<BrokerWatch>>) {
     let Some(watch) = watch.filter(|watch| locked(&watch.known).brokers.len() > 1) else { return pending().await };
     sleep(watch.overdue_after).await;

@@ -1,6 +1,7 @@
 //! Finds the security protocol of a listener that closes connections without an error message.
 //!
-//! A probe sends no credentials and no data. Its result only chooses an error message, so the client never lowers its protection.
+//! A probe sends no credentials and no data. Its result only chooses an error message, so the client never lowers its
+//! protection.
 
 use std::pin::Pin;
 use std::time::Duration;

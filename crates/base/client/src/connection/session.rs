@@ -1,7 +1,8 @@
 //! The SASL session of a connection: the login (KIP-152), and re-authentication before the session expires (KIP-368).
 //!
-//! The task that writes the requests also logs in. So no other request interrupts an exchange, and a canceled call cannot abandon it.
-//! The connection stays open, which matters for heartbeats: the controller takes a closed connection as a sign of death.
+//! The task that writes the requests also logs in. So no other request interrupts an exchange, and a canceled call
+//! cannot abandon it. The connection stays open, which matters for heartbeats: the controller takes a closed connection
+//! as a sign of death.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ impl Session {
         Session { renewal: Some(now), next_login_min: now }
     }
 
-    /// `sent` is the time of the client's last message, so the server's session began later. A lifetime of 0 means no expiry.
+    /// `sent` is the time of the client's last message, so the server's session began later.
+    /// A lifetime of 0 means no expiry.
     fn new(sent: Instant, now: Instant, lifetime_ms: i64) -> Session {
         let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         let renewal = lifetime.map(|lifetime| sent + lifetime.min(LIFETIME_MAX) * RENEWAL_PERCENT / 100);
@@ -103,9 +105,12 @@ impl Authenticator<'_> {
     }
 
     async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
-        let (shared, after) = (self.shared, self.shared.options.request_timeout);
-        let (id, version) = (shared.next_id(), shared.version::<R>(R::MAX_VERSION)?);
-        let (parts, answer) = (shared.frame(request, version, id)?, shared.expect_answer(id)?);
+        let shared = self.shared;
+        let after = self.shared.options.request_timeout;
+        let id = shared.next_id();
+        let version = shared.version::<R>(R::MAX_VERSION)?;
+        let parts = shared.frame(request, version, id)?;
+        let answer = shared.expect_answer(id)?;
         let exchange = async {
             write_parts(self.stream, parts.iter()).await.map_err(|_| shared.lost())?;
             answer.await.map_err(|_| shared.lost())
@@ -116,7 +121,8 @@ impl Authenticator<'_> {
     }
 
     fn failure(&self, why: String) -> ClientError {
-        let (address, mechanism) = (self.shared.address.clone(), self.login.mechanism().to_owned());
+        let address = self.shared.address.clone();
+        let mechanism = self.login.mechanism().to_owned();
         SecurityError::Login { address, mechanism, why: why.replace(char::is_control, " ") }.into()
     }
 }

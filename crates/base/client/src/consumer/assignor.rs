@@ -57,7 +57,8 @@ impl Assignor {
         Assignor::ALL.into_iter().find(|assignor| assignor.name() == name || assignor.class() == name)
     }
 
-    /// Whether a member with these assignors keeps its partitions during a rebalance. All of its assignors must be cooperative.
+    /// Whether a member with these assignors keeps its partitions during a rebalance.
+    /// All of its assignors must be cooperative.
     pub fn are_cooperative(assignors: &[Assignor]) -> bool {
         assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
     }
@@ -103,8 +104,8 @@ fn assign_in_turn(topics: &Counts, members: &Members) -> Assignments {
     partitions.into_iter().map(|(member, partitions)| (member.to_owned(), by_topic(partitions))).collect()
 }
 
-/// Splits each topic into ranges, one for each member in the order of the member ids. The first ranges are longer if the partitions do not
-/// divide evenly.
+/// Splits each topic into ranges, one for each member in the order of the member ids. The first ranges are longer if
+/// the partitions do not divide evenly.
 fn assign_ranges(topics: &Counts, members: &Members) -> Assignments {
     let mut assigned: Assignments = members.keys().map(|member| (member.clone(), Vec::new())).collect();
     for (topic, partitions) in topics {
@@ -121,7 +122,8 @@ fn assign_ranges(topics: &Counts, members: &Members) -> Assignments {
 
 fn runs(partitions: i32, members: usize) -> impl Iterator<Item = Vec<i32>> {
     let members = i32::try_from(members).unwrap_or(i32::MAX).max(1);
-    let (each, more) = (partitions / members, partitions % members);
+    let each = partitions / members;
+    let more = partitions % members;
     (0..members).map(move |at| {
         let first = at * each + at.min(more);
         (first..first + each + i32::from(at < more)).collect()

@@ -21,7 +21,8 @@ const FETCH_VERSION_MAX: i16 = 12;
 /// How much longer than `wait_max` to wait for a response in one call.
 const EXTRA_WAIT: Duration = Duration::from_millis(100);
 
-/// A redirection lasts at least this long, so that the consumer reads from the follower even with `metadata.max.age.ms=0`.
+/// A redirection lasts at least this long, so that the consumer reads from the follower even with
+/// `metadata.max.age.ms=0`.
 const REDIRECTION_MIN: Duration = Duration::from_secs(1);
 
 /// Timeout for closing a fetch session. Without the request, the broker removes the session later.
@@ -41,7 +42,8 @@ struct FetchResult {
 /// Fetches records ahead of the caller.
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
-    /// Separate connections: a broker handles the requests of a connection in order, and a fetch may wait for new records.
+    /// Separate connections: a broker handles the requests of a connection in order, and a fetch may wait for new
+    /// records.
     connections: HashMap<i32, Connection>,
     sessions: HashMap<i32, FetchSession>,
     requests: JoinSet<FetchResult>,
@@ -50,14 +52,14 @@ pub(super) struct Fetcher {
     /// Number of brokers that serve the assigned partitions.
     brokers: usize,
     read_replicas: ReadReplicas,
-    /// Fetched records, in the order in which they are returned. Records that do not start at the position of their partition are
-    /// discarded.
+    /// Fetched records, in the order in which they are returned.
+    /// Records that do not start at the position of their partition are discarded.
     fetched: VecDeque<Fetched>,
 }
 
 impl Fetcher {
-    /// Returns the records at the positions, waits if there are none, and advances the positions. It returns an error only if it has no
-    /// records: the next fetch reports the error again.
+    /// Returns the records at the positions, waits if there are none, and advances the positions. It returns an error
+    /// only if it has no records: the next fetch reports the error again.
     ///
     /// Cancelling this call loses nothing: positions change in the last step, which does not wait.
     pub(super) async fn poll(
@@ -77,13 +79,15 @@ impl Fetcher {
             if let Ok(Some(result)) = timeout_at(deadline, self.requests.join_next()).await {
                 self.on_result(cluster, options, positions, result.ok())?;
             }
-            // Fetch the next records while the caller handles these. A call that has to wait for them reports any error.
+            // Fetch the next records while the caller handles these.
+            // A call that has to wait for them reports any error.
             let _ = self.send_requests(cluster, options, positions).await;
         }
         self.take_records(options, positions)
     }
 
-    /// Sends fetch requests to all brokers without an outstanding request. An unreachable broker is an error only if no other broker remains.
+    /// Sends fetch requests to all brokers without an outstanding request.
+    /// An unreachable broker is an error only if no other broker remains.
     async fn send_requests(
         &mut self,
         cluster: &mut Cluster,
@@ -98,7 +102,9 @@ impl Fetcher {
             let connection = match self.connection(cluster, broker, options.wait_max).await {
                 Ok(connection) => connection,
                 Err(error) if error.is_retriable() => {
-                    wanted.keys().for_each(|(topic, _)| cluster.forget(topic));
+                    for (topic, _) in wanted.keys() {
+                        cluster.forget(topic);
+                    }
                     self.read_replicas.remove_broker(broker);
                     cluster.warn(unreachable.insert(error));
                     continue;
@@ -119,7 +125,8 @@ impl Fetcher {
     }
 
     /// Returns the partitions to fetch from each broker. Skips a broker while one of its partitions has enough fetched
-    /// records. A request for only its other partitions could wait for `wait_max`, and would delay the next fetch of that partition.
+    /// records. A request for only its other partitions could wait for `wait_max`, and would delay the next fetch of
+    /// that partition.
     async fn wanted(
         &mut self,
         cluster: &mut Cluster,
@@ -189,7 +196,9 @@ impl Fetcher {
     ) -> Result<(), ClientError> {
         let Some(FetchResult { broker, requested, response }) = result else {
             self.outstanding.clear();
-            self.sessions.values_mut().for_each(FetchSession::restart);
+            for session in self.sessions.values_mut() {
+                session.restart();
+            }
             return Err(ClientError::refused(ErrorCode::UnknownServerError));
         };
         self.outstanding.retain(|other| *other != broker);
@@ -203,7 +212,9 @@ impl Fetcher {
         let response = self.sessions.entry(broker).or_default().on_response(response);
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
         if taken.is_err() && !self.fetched.is_empty() {
-            positions.keys().for_each(|(topic, _)| cluster.forget(topic));
+            for (topic, _) in positions.keys() {
+                cluster.forget(topic);
+            }
             return Ok(());
         }
         taken
@@ -298,9 +309,9 @@ impl<'a> Ahead<'a> {
         ahead
     }
 
-    /// Returns the next fetch offset of a partition, or `None` while enough records are buffered. Enough is more than `partition_bytes_max`
-    /// for the partition, or more than half of `fetch_bytes_max` in total. This way the broker prepares the next response while the caller
-    /// reads this one.
+    /// Returns the next fetch offset of a partition, or `None` while enough records are buffered. Enough is more than
+    /// `partition_bytes_max` for the partition, or more than half of `fetch_bytes_max` in total. This way the broker
+    /// prepares the next response while the caller reads this one.
     fn next(&self, tp: &TopicPartition, position: i64, options: &ConsumerOptions) -> Option<i64> {
         let (end, bytes) = self.by_partition.get(tp).copied().unwrap_or((position, 0));
         let much = |bytes: usize, max: i32| bytes > usize::try_from(max).unwrap_or(0);

@@ -1,4 +1,5 @@
-//! Fetch sessions (pure): the leader remembers the partitions of a consumer, so that each request contains only changes. See
+//! Fetch sessions (pure): the leader remembers the partitions of a consumer, so that each request contains only
+//! changes. See
 //! [KIP-227](https://cwiki.apache.org/confluence/display/KAFKA/KIP-227%3A+Introduce+Incremental+FetchRequests+to+Increase+Partition+Scalability).
 
 use std::collections::BTreeMap;
@@ -34,7 +35,8 @@ pub(super) struct FetchSession {
 }
 
 impl FetchSession {
-    /// Creates a request for exactly these partitions. It contains all of them in a new session, and only the changes in an existing one.
+    /// Creates a request for exactly these partitions.
+    /// It contains all of them in a new session, and only the changes in an existing one.
     pub(super) fn next(&mut self, wanted: BTreeMap<TopicPartition, Wanted>, partition_bytes_max: i32) -> FetchRequest {
         let known = std::mem::replace(&mut self.known, wanted);
         let known = if self.epoch == FIRST { BTreeMap::new() } else { known };
@@ -48,7 +50,8 @@ impl FetchSession {
         request
     }
 
-    /// Updates the session after a response. If the leader does not know the session, this is no error: the next request starts a new one.
+    /// Updates the session after a response. If the leader does not know the session, this is no error: the next
+    /// request starts a new one.
     pub(super) fn on_response(
         &mut self,
         response: Result<FetchResponse, ClientError>,
@@ -69,7 +72,8 @@ impl FetchSession {
         }
     }
 
-    /// Continues the session. The id 0 means that the leader has no room for a session, so the next request contains all partitions again.
+    /// Continues the session. The id 0 means that the leader has no room for a session, so the next request contains
+    /// all partitions again.
     fn advance(&mut self, id: i32) {
         self.epoch = match (id, self.epoch) {
             (0, _) => FIRST,

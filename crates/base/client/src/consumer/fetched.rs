@@ -64,8 +64,8 @@ impl Fetched {
         self.rest.len()
     }
 
-    /// Adds records until `found` has `count_max`. Returns whether the partition is exhausted. After an error, the next call continues at
-    /// the same place.
+    /// Adds records until `found` has `count_max`. Returns whether the partition is exhausted. After an error, the next
+    /// call continues at the same place.
     pub(super) fn take_records(
         &mut self,
         found: &mut Vec<ConsumerRecord>,
@@ -280,7 +280,8 @@ mod tests {
         let bytes = [batch(0, &["a", "b", "c"], None), batch(3, &["d"], None)].concat();
         let data = PartitionData { records: Records::Bytes(bytes.into()), ..PartitionData::default() };
         let mut fetched = Fetched::new(("t".to_owned(), 0), 0, false, data);
-        let (mut offsets, mut steps) = (Vec::new(), Vec::new());
+        let mut offsets = Vec::new();
+        let mut steps = Vec::new();
         for _ in 0..3 {
             let mut found = Vec::new();
             let is_all = fetched.take_records(&mut found, 2).unwrap();

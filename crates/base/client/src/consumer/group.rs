@@ -1,5 +1,5 @@
-//! Membership of a consumer in a group. This side executes the steps that need the caller, such as assigning partitions. A background task
-//! does the rest, even while the caller is busy.
+//! Membership of a consumer in a group. This side executes the steps that need the caller, such as assigning
+//! partitions. A background task does the rest, even while the caller is busy.
 
 mod classic;
 mod commit;
@@ -105,8 +105,8 @@ impl Membership {
         std::mem::take(&mut self.changes)
     }
 
-    /// Executes all due steps: commits, updates the subscription, and continues a rebalance. Cancelling it is safe: the next call
-    /// continues.
+    /// Executes all due steps: commits, updates the subscription, and continues a rebalance.
+    /// Cancelling it is safe: the next call continues.
     pub(super) async fn run_due_steps(
         &mut self,
         cluster: &mut Cluster,
@@ -208,8 +208,8 @@ impl Membership {
         offsets: &[(TopicPartition, i64)],
     ) {
         if self.commits_automatically() {
-            // The last chance to commit before other members get the partitions. If the commit is late, those members read some records
-            // again.
+            // The last chance to commit before other members get the partitions.
+            // If the commit is late, those members read some records again.
             let last: Vec<_> = offsets.iter().filter(|(tp, _)| partitions.contains(tp)).cloned().collect();
             if let Err(error) = self.commit_once(cluster, &last).await {
                 tracing::debug!(%error, "cannot commit the offsets of revoked partitions");

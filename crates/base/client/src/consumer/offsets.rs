@@ -10,7 +10,8 @@ use crate::admin::{OffsetSpec, list_offsets};
 use crate::cluster::{Cluster, leader_of};
 use crate::error::ClientError;
 
-/// Looks up the offset of every unresolved position. Skips partitions without a leader, so that the consumer can read the others.
+/// Looks up the offset of every unresolved position.
+/// Skips partitions without a leader, so that the consumer can read the others.
 pub(super) async fn resolve(
     cluster: &mut Cluster,
     options: &ConsumerOptions,

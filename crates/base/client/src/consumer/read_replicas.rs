@@ -30,8 +30,8 @@ impl ReadReplicas {
         self.0.retain(|_, (follower, _)| *follower != broker);
     }
 
-    /// Lets the leaders choose again, because an isolated follower does not know that it lags. Keeps the followers in `outstanding`, because
-    /// their next response must not count as the leader's.
+    /// Lets the leaders choose again, because an isolated follower does not know that it lags. Keeps the followers in
+    /// `outstanding`, because their next response must not count as the leader's.
     pub(super) fn expire(&mut self, now: Instant, age_max: Duration, outstanding: &[i32]) {
         self.0.retain(|_, (follower, since)| now - *since < age_max || outstanding.contains(follower));
     }

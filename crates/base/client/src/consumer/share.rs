@@ -57,7 +57,8 @@ pub struct ShareOptions {
     pub member_id: Uuid,
     /// How strictly leaders limit the number of records.
     pub acquire_mode: AcquireMode,
-    /// The maximum time between two calls of [`ShareConsumer::poll`]. After this time the member leaves the group until the next call.
+    /// The maximum time between two calls of [`ShareConsumer::poll`].
+    /// After this time the member leaves the group until the next call.
     pub poll_interval_max: Duration,
 }
 
@@ -70,7 +71,8 @@ pub struct AcknowledgeOutcome {
     pub partition: i32,
     /// The acknowledged offsets, in ascending order.
     pub ranges: Vec<AcknowledgedRange>,
-    /// After an error, the group can deliver the records again. The consumer does not retry, because a lost lock does not return.
+    /// After an error, the group can deliver the records again.
+    /// The consumer does not retry, because a lost lock does not return.
     pub result: Result<(), ClientError>,
 }
 
@@ -120,11 +122,11 @@ impl ShareConsumer {
         }
     }
 
-    /// Sends the queued acknowledgements and returns the next records. Returns no records after a response without records, or after
-    /// `wait_max`. It waits for a cluster that does not respond.
+    /// Sends the queued acknowledgements and returns the next records. Returns no records after a response without
+    /// records, or after `wait_max`. It waits for a cluster that does not respond.
     ///
-    /// A record stays locked until the caller acknowledges it, its lock expires, or the consumer closes. Cancelling this call loses no
-    /// records.
+    /// A record stays locked until the caller acknowledges it, its lock expires, or the consumer closes. Cancelling
+    /// this call loses no records.
     ///
     /// # Errors
     /// Only errors that a retry does not resolve, such as a missing permission or a corrupt batch.
@@ -253,7 +255,9 @@ impl ShareConsumer {
 
     /// Keeps the more severe error for the caller. The leaders may have changed.
     fn note_error(&mut self, error: ClientError) {
-        self.deliveries.names.values().for_each(|topic| self.cluster.forget(topic));
+        for topic in self.deliveries.names.values() {
+            self.cluster.forget(topic);
+        }
         if self.error.as_ref().is_none_or(is_temporary) {
             self.error = Some(error);
         }
@@ -264,12 +268,14 @@ impl ShareConsumer {
         self.deliveries.acknowledge(record, kind);
     }
 
-    /// Sends the queued acknowledgements without waiting. A session with an outstanding request sends them in a later call.
+    /// Sends the queued acknowledgements without waiting.
+    /// A session with an outstanding request sends them in a later call.
     pub fn start_commit(&mut self) {
         self.send_requests(&Wanted::new());
     }
 
-    /// Sends the queued acknowledgements, and waits until [`take_outcomes`](ShareConsumer::take_outcomes) has all results.
+    /// Sends the queued acknowledgements, and waits until [`take_outcomes`](ShareConsumer::take_outcomes) has all
+    /// results.
     pub async fn commit(&mut self) {
         self.start_commit();
         while self.deliveries.sessions.values().any(Session::is_acknowledging)
@@ -280,13 +286,14 @@ impl ShareConsumer {
         }
     }
 
-    /// Returns the results of acknowledgements since the last call. Call it regularly: the consumer keeps the results until then.
+    /// Returns the results of acknowledgements since the last call.
+    /// Call it regularly: the consumer keeps the results until then.
     pub fn take_outcomes(&mut self) -> Vec<AcknowledgeOutcome> {
         self.deliveries.take_outcomes()
     }
 
-    /// Sends the queued acknowledgements and closes the sessions, which releases all other records. Then leaves the group. Returns the
-    /// remaining results of acknowledgements, and the result of leaving.
+    /// Sends the queued acknowledgements and closes the sessions, which releases all other records. Then leaves the
+    /// group. Returns the remaining results of acknowledgements, and the result of leaving.
     pub async fn close(mut self) -> (Vec<AcknowledgeOutcome>, Result<(), ClientError>) {
         loop {
             self.send_each(|_, session, template| session.close(template));

@@ -22,8 +22,8 @@ pub enum Topics {
     Named(Vec<String>),
     /// All topics whose names this function accepts.
     Matching(Arc<dyn Fn(&str) -> bool + Send + Sync>),
-    /// All topics that match an RE2 expression. With the consumer protocol (KIP-848) the broker evaluates the expression; otherwise the
-    /// client uses the function.
+    /// All topics that match an RE2 expression. With the consumer protocol (KIP-848) the broker evaluates the
+    /// expression; otherwise the client uses the function.
     Expression(String, Arc<dyn Fn(&str) -> bool + Send + Sync>),
 }
 

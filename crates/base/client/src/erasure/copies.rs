@@ -7,7 +7,8 @@ use crate::error::check;
 use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
 
 impl Cluster {
-    /// Makes the receipts of later erasures in `source` name `target`. Call it before the copy. It does nothing with Apache Kafka.
+    /// Makes the receipts of later erasures in `source` name `target`. Call it before the copy.
+    /// It does nothing with Apache Kafka.
     ///
     /// # Errors
     /// A topic is missing, the client may not read `source` or write `target`, or the controller stays unreachable.

@@ -63,7 +63,8 @@ impl Readers {
     async fn ask_broker(&mut self, transport: &mut impl Transport, broker: Option<i32>) -> Option<()> {
         let listed = transport.send(broker, &ListGroupsRequest::default()).await?;
         self.is_complete &= listed.error_code == 0;
-        let (mut share_groups, mut groups) = (Vec::new(), Vec::new());
+        let mut share_groups = Vec::new();
+        let mut groups = Vec::new();
         for ListedGroup { group_id, group_type, .. } in listed.groups {
             match group_type.eq_ignore_ascii_case("share") {
                 true => share_groups.push(group_id),
@@ -165,9 +166,11 @@ async fn describe(transport: &mut impl Transport, topic: &str) -> Option<Metadat
 
 /// Returns the high watermark of each partition whose leader answers.
 async fn ends(transport: &mut impl Transport, topic: &str) -> BTreeMap<i32, i64> {
-    let (mut by_leader, mut ends) = (BTreeMap::<i32, Vec<_>>::new(), BTreeMap::new());
+    let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
+    let mut ends = BTreeMap::new();
     for it in describe(transport, topic).await.unwrap_or_default().partitions {
-        let (partition_index, timestamp) = (it.partition_index, OffsetSpec::Latest.timestamp());
+        let partition_index = it.partition_index;
+        let timestamp = OffsetSpec::Latest.timestamp();
         let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
         by_leader.entry(it.leader_id).or_default().push(partition);
     }

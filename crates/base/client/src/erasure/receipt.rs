@@ -125,7 +125,8 @@ pub struct Place {
 impl Receipt {
     /// `flags` are the connection flags for the commands in obstacles, each after a space.
     pub fn new(erasure: &DescribedErasure, flags: &str) -> Receipt {
-        let (request, finished_ms) = (&erasure.request, Some(erasure.completed_ms).filter(|time| *time >= 0));
+        let request = &erasure.request;
+        let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
         let limits = [
             Some(if places.iter().any(|place| place.kind == "table") { FIELD_NAMES } else { NO_TABLE }),

@@ -35,8 +35,8 @@ pub enum Wanted {
     },
 }
 
-/// Reads a partition, including the records of aborted and open transactions. Send each [request](Scan::request) to the leader, in
-/// version 12, and pass the response to [`Scan::accept`].
+/// Reads a partition, including the records of aborted and open transactions. Send each [request](Scan::request) to the
+/// leader, in version 12, and pass the response to [`Scan::accept`].
 #[derive(Debug)]
 pub struct Scan {
     partition: i32,
@@ -45,7 +45,8 @@ pub struct Scan {
     wanted: Wanted,
     /// The first unread offset. `None` after the end of the scan.
     position: Option<i64>,
-    /// The last stable offset. The scan uses `read_committed` below it, because only that level says which records are aborted.
+    /// The last stable offset. The scan uses `read_committed` below it, because only that level says which records are
+    /// aborted.
     stable_end: i64,
     records_read: i64,
     /// Whether a whole batch is missing. An erasure keeps each header, so this is a sign of compaction.
@@ -107,7 +108,8 @@ impl Scan {
     /// Adds the wanted records of the response to the selection.
     ///
     /// # Errors
-    /// After [`Refusal::Unreadable`] with a [retriable](ClientError::is_retriable) error, repeat the request. All other errors are final.
+    /// After [`Refusal::Unreadable`] with a [retriable](ClientError::is_retriable) error, repeat the request.
+    /// All other errors are final.
     pub fn accept(&mut self, response: FetchResponse, selection: &mut Selection) -> Result<(), Refusal> {
         let Some((from, _)) = self.next_read() else { return Ok(()) };
         // A quota or a new leader can cause an empty response. It does not prove that the records are gone.
@@ -119,9 +121,11 @@ impl Scan {
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(empty)?;
         let has_moved = data.error_code == ErrorCode::OffsetOutOfRange.code();
         check(data.error_code, has_moved.then_some("the broker has deleted records during the read. Try again"))?;
-        let (was_stable, stable_end) = (from < self.stable_end, data.last_stable_offset);
+        let was_stable = from < self.stable_end;
+        let stable_end = data.last_stable_offset;
         let next = self.read(from, data, selection)?;
-        (self.position, self.stable_end) = (Some(next), stable_end);
+        self.position = Some(next);
+        self.stable_end = stable_end;
         if self.next_read().is_some_and(|(offset, _)| offset >= self.offsets.end) {
             self.finish(selection);
         } else if next == from && was_stable == (from < stable_end) {
@@ -137,10 +141,12 @@ impl Scan {
             Records::Chunks(chunks) => chunks.concat().into(),
             Records::Null | Records::External { .. } => Bytes::new(),
         };
-        let (topic, partition) = (selection.topic.clone(), self.partition);
+        let topic = selection.topic.clone();
+        let partition = self.partition;
         let corrupt =
             |error: BatchError| ClientError::Corrupt { topic: topic.clone(), partition, why: error.to_string() };
-        let (mut aborted, mut next) = (Aborted::new(true, data.aborted_transactions), from);
+        let mut aborted = Aborted::new(true, data.aborted_transactions);
+        let mut next = from;
         for batch in Batches::new(&bytes).take_while(|batch| !matches!(batch, Err(BatchError::Short { .. }))) {
             let (header, batch) = batch.map_err(corrupt)?;
             verify(batch).map_err(corrupt)?;
@@ -188,11 +194,14 @@ impl Scan {
 
     /// Adds the entries for records that the leader no longer has.
     fn finish(&mut self, selection: &mut Selection) {
-        let (partition, Range { start, end }) = (self.partition, self.offsets.clone());
+        let partition = self.partition;
+        let Range { start, end } = self.offsets.clone();
         self.position = None;
         match &self.wanted {
             Wanted::Offsets(rest) => {
-                rest.iter().for_each(|&(offset, time)| selection.add_absent(partition, offset, time, Kind::NotInLog))
+                for &(offset, time) in rest.iter() {
+                    selection.add_absent(partition, offset, time, Kind::NotInLog);
+                }
             }
             Wanted::Key { encodings, leader_epoch } => {
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
@@ -204,7 +213,9 @@ impl Scan {
                 let scanned = ErasureEntry { partition, leader_epoch: *leader_epoch, ..Default::default() };
                 if unseen_end > 0 {
                     let bounds = ErasureEntry { offset: unseen_end - 1, scanned_end: end, ..scanned };
-                    encodings.iter().for_each(|key| selection.add_unseen(&bounds, Some(key)));
+                    for key in encodings.iter() {
+                        selection.add_unseen(&bounds, Some(key));
+                    }
                 }
                 if start > 0 {
                     selection.add_unseen(&ErasureEntry { offset: start - 1, ..scanned }, None);

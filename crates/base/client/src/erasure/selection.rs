@@ -12,7 +12,8 @@ use crate::ClientError;
 
 /// The controller keeps at most this number of entries, so a larger selection cannot succeed.
 pub const RECORDS_MAX: usize = 1_000_000;
-/// The hash of no key. An entry with it matches no record of a log, not even a future one. A table still erases the named row.
+/// The hash of no key. An entry with it matches no record of a log, not even a future one.
+/// A table still erases the named row.
 const NO_KEY: Uuid = Uuid([0xff; 16]);
 const EXCERPTS_MAX: usize = 1000;
 const EXCERPT_BYTES_MAX: usize = 200;
@@ -56,7 +57,8 @@ pub enum Kind {
     Open,
     /// The leader has no record at this offset. The table or a follower can still have it.
     NotInLog,
-    /// The leader has another record at this offset, which stays, or its log ends before. The table can still have the wanted record.
+    /// The leader has another record at this offset, which stays, or its log ends before.
+    /// The table can still have the wanted record.
     Replaced,
     /// No single record: the entry covers a key, or all keys, in offsets that the leader no longer has.
     Unseen,
@@ -131,7 +133,8 @@ impl Selection {
         self.records.iter().filter(|selected| selected.kind != Kind::Unseen)
     }
 
-    /// Adds a record. In a compacted topic, its entry also covers the older values of the key, which would otherwise become current.
+    /// Adds a record. In a compacted topic, its entry also covers the older values of the key, which would otherwise
+    /// become current.
     ///
     /// # Errors
     /// [`Refusal::TooMany`], or [`Refusal::OpenTransaction`] in a compacted topic.
@@ -163,7 +166,8 @@ impl Selection {
         ErasureEntry { key_hash: hash(key), table_key_hash, ..Default::default() }
     }
 
-    /// Adds a record that the leader does not have. Only its timestamp distinguishes it from other records with this offset.
+    /// Adds a record that the leader does not have.
+    /// Only its timestamp distinguishes it from other records with this offset.
     pub(super) fn add_absent(&mut self, partition: i32, offset: i64, timestamp: Option<i64>, kind: Kind) {
         let Some(timestamp) = timestamp else { return self.missing.push((partition, offset)) };
         let entry = ErasureEntry { partition, offset, leader_epoch: NO_LEADER_EPOCH, timestamp, ..Default::default() };

@@ -56,7 +56,8 @@ fn topic(is_compacted: bool, has_table: bool) -> Selection {
 fn select_in(offsets: Range<i64>, mut selection: Selection, wanted: Wanted) -> Result<Selection, Refusal> {
     let mut scan = Scan::new(0, offsets, wanted)?;
     while let Some(request) = scan.request(&selection) {
-        let (from, is_stable) = (request.topics[0].partitions[0].fetch_offset, request.isolation_level == 1);
+        let from = request.topics[0].partitions[0].fetch_offset;
+        let is_stable = request.isolation_level == 1;
         let sent = (10..).zip(log()).filter(|(offset, _)| *offset >= from && (!is_stable || *offset < STABLE_END));
         let data = PartitionData {
             records: Records::Bytes(sent.take(2).flat_map(|(_, batch)| batch).collect()),
@@ -160,7 +161,8 @@ fn a_key_also_covers_the_offsets_that_the_leader_no_longer_has() {
 
 #[test]
 fn an_empty_response_is_no_proof_that_a_record_is_gone() {
-    let (mut selection, mut scan) = (topic(false, false), Scan::new(0, 0..9, offsets(&[5])).unwrap());
+    let mut selection = topic(false, false);
+    let mut scan = Scan::new(0, 0..9, offsets(&[5])).unwrap();
     let request = scan.request(&selection);
     for empty in [FetchResponse::default(), response(PartitionData { last_stable_offset: 9, ..Default::default() })] {
         assert!(matches!(scan.accept(empty, &mut selection), Err(Refusal::Unreadable(error)) if error.is_retriable()));
@@ -177,7 +179,9 @@ fn readers(next: i64) -> Readers {
 #[test]
 fn a_long_selection_is_split_and_each_request_names_the_groups_past_its_records() {
     let mut selection = topic(false, true);
-    (0..10_001).for_each(|offset| selection.add_absent(0, offset, Some(TIME), NotInLog));
+    for offset in 0..10_001 {
+        selection.add_absent(0, offset, Some(TIME), NotInLog);
+    }
     let requests = selection.requests("", &readers(10_000), Uuid::default);
     let parts: Vec<_> = requests.iter().map(|it| (it.entries.len(), it.passed_groups.concat())).collect();
     assert_eq!(parts, [(10_000, "g".into()), (1, String::new())]);
@@ -238,7 +242,8 @@ fn a_key_covers_the_table_of_an_empty_topic_in_its_first_epoch() {
 
 #[test]
 fn a_row_beyond_the_end_of_the_log_gets_an_entry_that_matches_no_future_record() {
-    let (mut selection, mut wanted) = (topic(false, true), Wanted::Offsets([(19, Some(TIME))].into()));
+    let mut selection = topic(false, true);
+    let mut wanted = Wanted::Offsets([(19, Some(TIME))].into());
     topic(false, false).take_lost_rows(0, 19, &mut wanted);
     selection.take_lost_rows(0, 19, &mut wanted);
     let erased = protocol::records::ErasedRecords::new(selection.topic_id, [&selection.records[0].entry]);

@@ -77,7 +77,8 @@ impl Accumulator {
         let next = self.topics.len();
         let at = *self.by_name.entry(topic.clone()).or_insert(next);
         if at == next {
-            let (name, sticky) = (topic.clone(), Sticky::starting_anywhere());
+            let name = topic.clone();
+            let sticky = Sticky::starting_anywhere();
             self.topics.push(TopicBatches { name, partitions: 0, offline: BTreeSet::new(), sticky, open: Vec::new() });
         }
         let batches = &mut self.topics[at];
@@ -171,8 +172,8 @@ impl Accumulator {
         std::mem::take(&mut self.must_notify)
     }
 
-    /// Returns the batches to send: all full ones, and those that have lingered if their partition is free. With `all` it returns every
-    /// batch.
+    /// Returns the batches to send: all full ones, and those that have lingered if their partition is free.
+    /// With `all` it returns every batch.
     pub(super) fn take_due(
         &mut self,
         now: Instant,
@@ -193,7 +194,8 @@ impl Accumulator {
         std::mem::take(&mut self.sealed)
     }
 
-    /// Returns when the next batch of a free partition is due. New batches notify the task only if this has returned `None`.
+    /// Returns when the next batch of a free partition is due.
+    /// New batches notify the task only if this has returned `None`.
     pub(super) fn next_due(&mut self, can_send: impl Fn(&TopicPartition) -> bool) -> Option<Instant> {
         let open = self.topics.iter().flat_map(|topic| {
             let opened = (0..).zip(&topic.open).filter_map(|(partition, open)| Some((partition, open.as_ref()?)));
@@ -267,7 +269,8 @@ mod tests {
 
     #[test]
     fn a_full_batch_is_due_immediately_and_others_after_linger_ms() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         for _ in 0..5 {
             accumulator.append(&record(1, 100), || now);
         }
@@ -280,7 +283,8 @@ mod tests {
 
     #[test]
     fn a_batch_grows_while_the_previous_one_is_in_flight() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         accumulator.append(&record(0, 1), || now);
         accumulator.append(&record(1, 1), || now);
         let later = now + Duration::from_secs(1);
@@ -291,7 +295,8 @@ mod tests {
 
     #[test]
     fn the_task_is_notified_about_full_batches_and_about_the_first_open_one() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         let mut must_notify = |partition, bytes| {
             accumulator.append(&record(partition, bytes), || now);
             accumulator.take_notification()
@@ -304,7 +309,8 @@ mod tests {
 
     #[test]
     fn a_full_buffer_accepts_records_after_memory_is_released() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         let mut taken = 0;
         while let Appended::Taken(_) = accumulator.append(&record(0, 300), || now) {
             taken += 1;
@@ -318,7 +324,8 @@ mod tests {
 
     #[test]
     fn batches_do_not_linger_while_a_caller_waits_for_memory() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         while let Appended::Taken(_) = accumulator.append(&record(0, 300), || now) {}
         accumulator.take_due(now, false, |_| true);
         assert!(accumulator.is_empty(), "the open batch is due");
@@ -336,7 +343,8 @@ mod tests {
 
     #[test]
     fn an_invalid_record_is_rejected_immediately() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         let mut append = |record: &ProducerRecord| accumulator.append(record, || now);
         assert_eq!(error(&append(&record(0, 700))), Some(ErrorCode::MessageTooLarge));
         assert_eq!(error(&append(&record(2, 1))), Some(ErrorCode::UnknownTopicOrPartition));
@@ -349,7 +357,8 @@ mod tests {
 
     #[test]
     fn the_records_of_a_dropped_batch_get_an_error() {
-        let (mut accumulator, now) = (accumulator(), Instant::now());
+        let mut accumulator = accumulator();
+        let now = Instant::now();
         let appended = accumulator.append(&record(0, 1), || now);
         accumulator.close();
         assert_eq!(error(&appended), Some(ErrorCode::UnknownServerError));

@@ -21,7 +21,8 @@ pub(super) struct Queue {
     /// The place of the last batch that was sent.
     place: u64,
     failed: Vec<(Batch, ClientError)>,
-    /// Whether a success has shown that the broker knows the sequence. Apache Kafka lets a second batch overtake the first.
+    /// Whether a success has shown that the broker knows the sequence.
+    /// Apache Kafka lets a second batch overtake the first.
     is_confirmed: bool,
     /// The last known leader, until a batch fails.
     pub(super) leader: Option<i32>,
@@ -67,7 +68,8 @@ impl Queue {
         self.failed.push((batch, error));
     }
 
-    /// Returns the oldest failed batch when all responses have arrived. The later ones return to the queue, and keep their retries.
+    /// Returns the oldest failed batch when all responses have arrived.
+    /// The later ones return to the queue, and keep their retries.
     pub(super) fn take_failure(&mut self) -> Option<(Batch, ClientError)> {
         if self.in_flight > 0 || self.failed.is_empty() {
             return None;
@@ -83,7 +85,9 @@ impl Queue {
 
     /// Notes that the broker will never store the batch before those that wait for a retry.
     pub(super) fn note_gap(&mut self) {
-        self.sealed.iter_mut().take_while(|batch| batch.identity.is_some()).for_each(|batch| batch.follows_gap = true);
+        for batch in self.sealed.iter_mut().take_while(|batch| batch.identity.is_some()) {
+            batch.follows_gap = true;
+        }
     }
 
     /// Returns the sequence number of a new batch. It wraps to 0 after the maximum.

@@ -45,9 +45,10 @@ impl Receipt {
     /// Waits for the result of the record. It always arrives: a stopped producer fails its records.
     ///
     /// # Errors
-    /// An error does not prove that the record is missing in the log. The broker may have written it in an attempt whose response was lost
-    /// (NETWORK_EXCEPTION) or late (REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS_AFTER_APPEND), and the error is only that of the last attempt.
-    /// The producer has used up its retries. Sending the record again can duplicate it, even with idempotence.
+    /// An error does not prove that the record is missing in the log. The broker may have written it in an attempt
+    /// whose response was lost (NETWORK_EXCEPTION) or late (REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS_AFTER_APPEND), and
+    /// the error is only that of the last attempt. The producer has used up its retries. Sending the record again can
+    /// duplicate it, even with idempotence.
     pub async fn result(&self) -> DeliveryResult {
         self.of_batch(self.outcome.wait().await)
     }
@@ -74,7 +75,8 @@ mod tests {
     #[test]
     fn the_offset_of_a_record_is_the_base_offset_plus_its_index() {
         let outcome = Outcome::default();
-        let (first, third) = (Receipt::new(outcome.clone(), 0), Receipt::new(outcome.clone(), 2));
+        let first = Receipt::new(outcome.clone(), 0);
+        let third = Receipt::new(outcome.clone(), 2);
         assert!(first.try_result().is_none());
         let delivery = Delivery { partition: 1, offset: 40, at: Instant::now() };
         outcome.set(Ok(delivery)).unwrap();

@@ -129,7 +129,8 @@ impl SenderTask {
         self.queues.values().filter_map(|queue| queue.not_before).chain(lingers).min()
     }
 
-    /// Takes due batches from the accumulator, or all. A partition with a batch to send keeps its open batch, which can grow.
+    /// Takes due batches from the accumulator, or all.
+    /// A partition with a batch to send keeps its open batch, which can grow.
     fn take_due(&mut self, all: bool) {
         let is_free = |tp: &TopicPartition| is_free(&self.queues, tp);
         let due = self.shared.accumulator().take_due(Instant::now(), all, is_free);
@@ -142,7 +143,8 @@ impl SenderTask {
         self.pipelines.get(&leader).is_none_or(|pipeline| pipeline.in_flight < self.options.in_flight_max.get())
     }
 
-    /// Sends the next batch of each ready partition, with one request for each leader. Returns whether more batches can be ready.
+    /// Sends the next batch of each ready partition, with one request for each leader.
+    /// Returns whether more batches can be ready.
     async fn send_ready(&mut self) -> bool {
         let now = Instant::now();
         let ready = self.queues.iter_mut().filter_map(|(tp, queue)| queue.poll_ready(now).then(|| tp.clone()));
@@ -186,7 +188,8 @@ impl SenderTask {
         }
     }
 
-    /// Returns the leader of a partition, and gets a producer id if necessary. A single attempt: the whole batch is retried later.
+    /// Returns the leader of a partition, and gets a producer id if necessary.
+    /// A single attempt: the whole batch is retried later.
     async fn prepare(&mut self, (topic, partition): &TopicPartition) -> Result<i32, ClientError> {
         let partitions = self.partitions(topic, Instant::now()).await?;
         if self.options.idempotent {
@@ -224,7 +227,8 @@ impl SenderTask {
         };
         let response = self.cluster.call_any_until(&request, Instant::now()).await?;
         check(response.error_code, None)?;
-        let (id, epoch) = (response.producer_id, response.producer_epoch);
+        let id = response.producer_id;
+        let epoch = response.producer_epoch;
         Ok(Identity { id, epoch, is_transactional: false })
     }
 
@@ -314,7 +318,8 @@ impl SenderTask {
             let pause = self.cluster.options().retry_backoff.pause(batch.sent, dice());
             queue.retry_later(batch, now + pause);
         } else {
-            // After other failures, the broker can have this batch and the later ones. A new producer id would duplicate them.
+            // After other failures, the broker can have this batch and the later ones.
+            // A new producer id would duplicate them.
             if error.code().is_some_and(|code| INVALID_BATCH.contains(&code)) {
                 queue.note_gap();
             }
@@ -322,7 +327,9 @@ impl SenderTask {
             queue.not_before = Some(now);
             queue.reset_identity();
             self.identity = None;
-            self.transaction.iter().for_each(|transaction| transaction.on_batch_failed(&error));
+            if let Some(transaction) = &self.transaction {
+                transaction.on_batch_failed(&error);
+            }
             self.shared.release(batch.bytes);
             batch.fail(error);
         }

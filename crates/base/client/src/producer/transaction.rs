@@ -1,5 +1,5 @@
-//! The state of a producer's transactions (KIP-98; pure). It decides which calls are allowed. [`transactional`](super::transactional) sends
-//! the requests.
+//! The state of a producer's transactions (KIP-98; pure). It decides which calls are allowed.
+//! [`transactional`](super::transactional) sends the requests.
 
 mod severity;
 
@@ -13,8 +13,8 @@ use super::batch::Identity;
 use crate::error::ClientError;
 pub(super) use severity::{Severity, of_delivery, of_response};
 
-/// Since this level of the feature `transaction.version`, brokers add partitions to a transaction themselves (KIP-890). The end of a
-/// transaction then returns the next producer epoch.
+/// Since this level of the feature `transaction.version`, brokers add partitions to a transaction themselves (KIP-890).
+/// The end of a transaction then returns the next producer epoch.
 const IMPLICIT_FROM: i16 = 2;
 
 /// How to end a transaction.
@@ -112,8 +112,8 @@ pub(super) struct Transaction {
     /// The partitions in the transaction.
     partitions: BTreeSet<TopicPartition>,
     has_offsets: bool,
-    /// Whether the producer needs a new epoch. A failed batch leaves a gap in a sequence, and the coordinator may still know the failed
-    /// transaction.
+    /// Whether the producer needs a new epoch. A failed batch leaves a gap in a sequence, and the coordinator may still
+    /// know the failed transaction.
     needs_epoch: bool,
 }
 

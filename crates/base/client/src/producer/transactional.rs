@@ -1,4 +1,5 @@
-//! Transactional producer (KIP-98). Sends the requests to the coordinators; [`transaction`](super::transaction) has the state.
+//! Transactional producer (KIP-98). Sends the requests to the coordinators; [`transaction`](super::transaction) has the
+//! state.
 
 mod requests;
 
@@ -31,7 +32,8 @@ pub struct TransactionOptions {
     pub timeout: Duration,
 }
 
-/// A producer that sends records in transactions. A `read_committed` consumer reads either all records of a transaction or none.
+/// A producer that sends records in transactions. A `read_committed` consumer reads either all records of a transaction
+/// or none.
 ///
 /// After a record fails, the transaction must be [aborted](TransactionalProducer::abort).
 #[derive(Debug)]
@@ -46,7 +48,8 @@ impl TransactionalProducer {
     /// Initializes the transactional id (InitProducerId) and starts the producer.
     ///
     /// # Errors
-    /// [`TransactionError::Fatal`] if the coordinator rejects the request or cannot be reached within the time for retries.
+    /// [`TransactionError::Fatal`] if the coordinator rejects the request or cannot be reached within the time for
+    /// retries.
     pub async fn start(
         mut cluster: Cluster,
         producer: ProducerOptions,
@@ -70,8 +73,8 @@ impl TransactionalProducer {
     /// Begins a transaction. The coordinator learns about it with the first record.
     ///
     /// # Errors
-    /// [`TransactionError::InvalidState`] until the previous transaction is committed or aborted, or [`TransactionError::Fatal`] after such
-    /// an error of an earlier call.
+    /// [`TransactionError::InvalidState`] until the previous transaction is committed or aborted, or
+    /// [`TransactionError::Fatal`] after such an error of an earlier call.
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         self.transaction.locked().begin()
     }
@@ -93,9 +96,9 @@ impl TransactionalProducer {
     /// Commits offsets of a consumer group as part of the transaction, for exactly-once processing.
     ///
     /// # Errors
-    /// [`TransactionError::InvalidState`] outside of a transaction. [`TransactionError::Abortable`] if the transaction has failed before,
-    /// or the coordinator does not accept the offsets, for example after a rebalance. [`TransactionError::Fatal`] if the producer is
-    /// fenced.
+    /// [`TransactionError::InvalidState`] outside of a transaction. [`TransactionError::Abortable`] if the transaction
+    /// has failed before, or the coordinator does not accept the offsets, for example after a rebalance.
+    /// [`TransactionError::Fatal`] if the producer is fenced.
     pub async fn send_offsets(
         &mut self,
         offsets: &[(consumer::TopicPartition, i64)],
@@ -105,7 +108,8 @@ impl TransactionalProducer {
         if offsets.is_empty() {
             return Ok(());
         }
-        let (transaction, cluster) = (&self.transaction, &mut self.cluster);
+        let transaction = &self.transaction;
+        let cluster = &mut self.cluster;
         let producer = transaction.member();
         let fail = |error: ClientError| transaction.fail(of_response(&error), &error);
         if !producer.is_implicit {
@@ -118,9 +122,12 @@ impl TransactionalProducer {
     /// Sends all batches and commits the transaction.
     ///
     /// # Errors
-    /// - [`TransactionError::Abortable`]: a record failed or the coordinator refused. Call [`abort`](TransactionalProducer::abort).
-    /// - [`TransactionError::Unknown`]: the transaction may be committed. Call this again, because an abort is no longer allowed.
-    /// - [`TransactionError::Fatal`]: close the producer. The transaction may be committed, if an earlier response was lost.
+    /// - [`TransactionError::Abortable`]: a record failed or the coordinator refused. Call
+    ///   [`abort`](TransactionalProducer::abort).
+    /// - [`TransactionError::Unknown`]: the transaction may be committed.
+    ///   Call this again, because an abort is no longer allowed.
+    /// - [`TransactionError::Fatal`]: close the producer.
+    ///   The transaction may be committed, if an earlier response was lost.
     /// - [`TransactionError::InvalidState`]: no transaction has begun, or an abort has not ended.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.producer.flush().await;
@@ -131,8 +138,9 @@ impl TransactionalProducer {
     /// Aborts the transaction and discards records that were not sent yet.
     ///
     /// # Errors
-    /// [`TransactionError::Unknown`] if the coordinator has not confirmed the abort: call this again. [`TransactionError::InvalidState`] if
-    /// no transaction has begun, or the result of a commit is unknown. After [`TransactionError::Fatal`], close the producer.
+    /// [`TransactionError::Unknown`] if the coordinator has not confirmed the abort: call this again.
+    /// [`TransactionError::InvalidState`] if no transaction has begun, or the result of a commit is unknown. After
+    /// [`TransactionError::Fatal`], close the producer.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
         self.transaction.locked().begin_abort()?;
         self.producer.flush().await;
@@ -254,7 +262,8 @@ impl SharedTransaction {
         transaction.error(refusal)
     }
 
-    /// Like [`fail`](SharedTransaction::fail), for errors at the end of a transaction. After a retriable error the result is unknown.
+    /// Like [`fail`](SharedTransaction::fail), for errors at the end of a transaction.
+    /// After a retriable error the result is unknown.
     fn fail_to_end(&self, error: &ClientError) -> TransactionError {
         match error.is_retriable() {
             true => self.locked().error(TransactionRefusal::of(error)),

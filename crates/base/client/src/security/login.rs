@@ -13,7 +13,8 @@ use crate::ClientError;
 /// The mechanisms of this client.
 const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
 
-/// A SASL mechanism with credentials. All connections of a client share it, and with it the salted password or the token.
+/// A SASL mechanism with credentials. All connections of a client share it, and with it the salted password or the
+/// token.
 #[derive(Debug)]
 pub(crate) struct Login {
     mechanism: String,
@@ -104,7 +105,8 @@ fn module_class(mechanism: &str) -> Option<&'static str> {
 }
 
 fn with_password(mechanism: &str, module: &LoginModule) -> Option<Credentials> {
-    let (user, password) = (module.text("username")?, module.option("password")?.clone());
+    let user = module.text("username")?;
+    let password = module.option("password")?.clone();
     let is_token = module.text("tokenauth").is_some_and(|text| text.eq_ignore_ascii_case("true"));
     Some(match ScramMechanism::from_name(mechanism) {
         Some(mechanism) => Credentials::Scram(ScramPassword::new(mechanism, user, password, is_token)),

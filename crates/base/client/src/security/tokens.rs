@@ -21,7 +21,8 @@ use crate::http::{Endpoint, Url};
 
 /// The default of `sasl.login.connect.timeout.ms` and of `sasl.login.read.timeout.ms`.
 const TIMEOUT_MS: u64 = 10_000;
-/// The part of a token's lifetime after which the client requests another token. Re-authentication starts later, so it has a new token.
+/// The part of a token's lifetime after which the client requests another token.
+/// Re-authentication starts later, so it has a new token.
 const REFRESH_PERCENT: i64 = 80;
 
 #[derive(Debug)]
@@ -67,7 +68,8 @@ impl TokenSource {
         let endpoint =
             Endpoint::external(url, |key| option(key).map(str::to_owned)).map_err(|error| error.to_string())?;
         let timeout = millis(settings, SASL_LOGIN_CONNECT_TIMEOUT_MS)? + millis(settings, SASL_LOGIN_READ_TIMEOUT_MS)?;
-        let (endpoint, credentials) = (Endpoint { timeout, ..endpoint }, client_credentials(settings, &option)?);
+        let endpoint = Endpoint { timeout, ..endpoint };
+        let credentials = client_credentials(settings, &option)?;
         Ok(TokenSource::Provider(Box::new(Provider { endpoint, credentials, cached: Mutex::default() })))
     }
 
@@ -118,7 +120,8 @@ impl Provider {
     }
 
     async fn request(&self) -> Result<AccessToken, ClientError> {
-        let (url, ClientCredentials { authorization, form }) = (&self.endpoint.url, &self.credentials);
+        let url = &self.endpoint.url;
+        let ClientCredentials { authorization, form } = &self.credentials;
         let unavailable = |why: String| SecurityError::ProviderUnavailable { url: url.to_string(), why };
         let response = self.endpoint.post_form(authorization, form.clone()).await;
         let response = response.map_err(|error| match super::tls_failure(&error) {

@@ -1,4 +1,5 @@
-//! The settings of the authorizer. Kafka's table of settings lacks two of them, because its authorizer reads them itself.
+//! The settings of the authorizer. Kafka's table of settings lacks two of them, because its authorizer reads them
+//! itself.
 
 use std::collections::BTreeSet;
 

@@ -32,7 +32,8 @@ fn queue(layers: &Layers) -> Option<ConfigError> {
 }
 
 fn idle(layers: &Layers) -> Option<ConfigError> {
-    let (idle, delay) = (layers.get(CONNECTIONS_MAX_IDLE_MS), layers.long(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
+    let idle = layers.get(CONNECTIONS_MAX_IDLE_MS);
+    let delay = layers.long(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
     (idle > 0 && delay >= idle).then(|| {
         ConfigError::new(format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \

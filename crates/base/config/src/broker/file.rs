@@ -20,11 +20,12 @@ pub(super) fn with_synonyms(properties: &Properties) -> Properties {
     filled
 }
 
-/// Returns errors for invalid values and missing settings, and notices for unknown and unsupported settings. `filled` also contains the
-/// synonyms of the settings in the file.
+/// Returns errors for invalid values and missing settings, and notices for unknown and unsupported settings. `filled`
+/// also contains the synonyms of the settings in the file.
 pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>, Vec<Notice>) {
     let mut errors: Vec<ConfigError> = missing(filled).collect();
-    let (mut notices, mut idle) = (Vec::new(), Vec::new());
+    let mut notices = Vec::new();
+    let mut idle = Vec::new();
     for (key, value) in file.iter() {
         match setting(Scope::Broker, key) {
             Some(row) => match parse(row, value) {
@@ -112,14 +113,16 @@ fn of_listener(key: &str) -> Option<&'static Setting> {
     setting(Scope::Broker, name).filter(|row| acts || row.supported && name.starts_with("ssl."))
 }
 
-/// The SASL setting that a key sets for one listener or one of its mechanisms, as `listener.name.external.plain.sasl.jaas.config`.
+/// The SASL setting that a key sets for one listener or one of its mechanisms, as
+/// `listener.name.external.plain.sasl.jaas.config`.
 fn of_login(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     let row = setting(Scope::Broker, name).or_else(|| setting(Scope::Broker, name.split_once('.')?.1))?;
     (row.supported && (row.name.starts_with("sasl.") || row.name == "connections.max.reauth.ms")).then_some(row)
 }
 
-/// Returns a notice for each prefix that applies to no listener. A misspelled prefix of `ssl.client.auth` would leave a listener open.
+/// Returns a notice for each prefix that applies to no listener.
+/// A misspelled prefix of `ssl.client.auth` would leave a listener open.
 pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
     let mapped = layers.text(LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or_default().split(',');
     let controllers = layers.get(CONTROLLER_LISTENER_NAMES);

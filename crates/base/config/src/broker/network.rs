@@ -13,11 +13,11 @@ pub struct Network {
     pub listeners: Vec<Listener>,
     /// `listeners` that serve controllers and the quorum.
     pub controller_listeners: Vec<Listener>,
-    /// `advertised.listeners`: the addresses that clients receive. An empty host or port 0 stands for the address to which the listener is
-    /// bound.
+    /// `advertised.listeners`: the addresses that clients receive. An empty host or port 0 stands for the address to
+    /// which the listener is bound.
     pub advertised: Vec<Listener>,
-    /// The addresses at which other nodes find this controller: for each controller listener that of `advertised.listeners`, or else that of
-    /// `listeners`.
+    /// The addresses at which other nodes find this controller: for each controller listener that of
+    /// `advertised.listeners`, or else that of `listeners`.
     pub advertised_controllers: Vec<Listener>,
     /// `controller.listener.names` in upper case.
     pub controller_listener_names: Vec<String>,
@@ -62,8 +62,8 @@ impl Network {
         self.listeners.iter().chain(&self.controller_listeners).filter(|listener| !listener.is_loopback())
     }
 
-    /// A notice for each address that clients receive although its port belongs to a controller listener. It can be right if another
-    /// program forwards the port.
+    /// A notice for each address that clients receive although its port belongs to a controller listener. It can be
+    /// right if another program forwards the port.
     pub(super) fn notices(&self) -> impl Iterator<Item = Notice> {
         let has_port = |listeners: &[Listener], port| listeners.iter().any(|listener| listener.port == port);
         let of_controller = move |listener: &&Listener| {
@@ -125,7 +125,8 @@ pub(super) fn controller_names(layers: &Layers) -> Vec<String> {
     layers.get(CONTROLLER_LISTENER_NAMES).iter().map(|name| name.to_uppercase()).collect()
 }
 
-/// The protocol of each listener name. Controller listeners use PLAINTEXT if `listener.security.protocol.map` is not set (KIP-631).
+/// The protocol of each listener name. Controller listeners use PLAINTEXT if `listener.security.protocol.map` is not
+/// set (KIP-631).
 pub(super) fn protocols(layers: &Layers, controllers: &[String]) -> Result<ProtocolMap, ConfigError> {
     let mut map = parse_protocol_map(&layers.get(LISTENER_SECURITY_PROTOCOL_MAP))?;
     if !layers.is_set(LISTENER_SECURITY_PROTOCOL_MAP) {
@@ -177,7 +178,8 @@ fn advertised(
     Ok(parsed.into_iter().partition(|listener| controllers.contains(&listener.name)))
 }
 
-/// The listeners, each with its advertised address if there is one. A host of 0.0.0.0 stands for the name of the machine.
+/// The listeners, each with its advertised address if there is one.
+/// A host of 0.0.0.0 stands for the name of the machine.
 fn advertised_or_bound(listeners: &[Listener], advertised: &[Listener]) -> Vec<Listener> {
     let address = |listener: &Listener| {
         let advertised = advertised.iter().find(|entry| entry.name == listener.name);

@@ -83,7 +83,8 @@ impl Node {
 
     fn check_voters(&self) -> Result<(), ConfigError> {
         let ids: Vec<String> = self.voters.iter().map(|voter| voter.id.to_string()).collect();
-        let (id, ids) = (self.id, ids.join(", "));
+        let id = self.id;
+        let ids = ids.join(", ");
         let votes = self.voters.iter().any(|voter| voter.id == self.id);
         let wrong = match (self.roles.controller, votes) {
             _ if self.voters.is_empty() => return Ok(()),

@@ -118,8 +118,8 @@ pub struct Logs {
     pub moving_bytes_per_second_max: Option<i64>,
     /// `yeoul.journal.bytes.max`: maximum size of the journal of a log directory.
     pub journal_bytes_max: u64,
-    /// `yeoul.tail.bytes.max`: memory for the newest records of all partitions of a log directory; `None` for a fraction of the machine's
-    /// memory.
+    /// `yeoul.tail.bytes.max`: memory for the newest records of all partitions of a log directory; `None` for a
+    /// fraction of the machine's memory.
     pub tail_bytes_max: Option<usize>,
 }
 

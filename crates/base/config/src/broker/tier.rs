@@ -74,7 +74,8 @@ impl fmt::Debug for Tier {
 
 /// A broker with tiered storage needs an address. Controllers and witnesses use no store.
 pub(super) fn check(config: &BrokerConfig) -> Option<ConfigError> {
-    let (roles, enable) = (&config.node.roles, REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
+    let roles = &config.node.roles;
+    let enable = REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
     let hint = match config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
         true => "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/tiering.md",
         false => "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`",

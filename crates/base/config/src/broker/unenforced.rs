@@ -1,5 +1,5 @@
-//! Settings that restrict what clients may do, and that Yeoul does not enforce yet. A broker that ignored them would be more open than its
-//! file says, so it does not start.
+//! Settings that restrict what clients may do, and that Yeoul does not enforce yet. A broker that ignored them would be
+//! more open than its file says, so it does not start.
 
 use crate::error::ConfigError;
 use crate::keys::broker::*;
@@ -14,7 +14,8 @@ const RULES: &[(&str, &str)] = &[
     (SSL_ENGINE_FACTORY_CLASS.name, "does not call classes for TLS"),
 ];
 
-/// One error for each setting, so that all of them can be changed at once. The last one says how to start without these rules.
+/// One error for each setting, so that all of them can be changed at once.
+/// The last one says how to start without these rules.
 pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
     let rules = RULES.iter().filter(|(name, _)| is_set(layers, name));
     let rules = rules.map(|(name, lacking)| ConfigError::new(format!("`{name}` is set, but Yeoul {lacking} yet")));

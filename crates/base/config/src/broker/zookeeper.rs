@@ -4,7 +4,8 @@ use crate::error::ConfigError;
 use crate::keys::broker::{BROKER_ID, NODE_ID, PROCESS_ROLES};
 use crate::properties::Properties;
 
-/// Explains how to change a file that uses ZooKeeper instead of KRaft. Errors about single settings would not say what is wrong.
+/// Explains how to change a file that uses ZooKeeper instead of KRaft.
+/// Errors about single settings would not say what is wrong.
 pub(super) fn check(properties: &Properties) -> Result<(), Vec<ConfigError>> {
     if properties.get("zookeeper.connect").is_none() || properties.text(PROCESS_ROLES).is_some() {
         return Ok(());

@@ -52,8 +52,8 @@ pub(super) fn validate(topic: &Resolver<'_>) -> Result<(), String> {
 }
 
 fn validate_lag(topic: &Resolver<'_>, key: Limit, local_key: Limit, total_key: Limit) -> Result<(), String> {
-    let (lag, local) =
-        (topic.get(key), topic.get(if topic.get(local_key) == AS_TOTAL { total_key } else { local_key }));
+    let lag = topic.get(key);
+    let local = topic.get(if topic.get(local_key) == AS_TOTAL { total_key } else { local_key });
     match local >= 0 && lag > local {
         true => Err(format!(
             "Invalid value {lag} for configuration {key}: Value must not exceed {local_key} (effective value: {local})"
@@ -63,7 +63,8 @@ fn validate_lag(topic: &Resolver<'_>, key: Limit, local_key: Limit, total_key: L
 }
 
 fn validate_retention(topic: &Resolver<'_>, local_key: Limit, total_key: Limit) -> Result<(), String> {
-    let (local, total) = (topic.get(local_key), topic.get(total_key));
+    let local = topic.get(local_key);
+    let total = topic.get(total_key);
     let invalid = |why| Err(format!("Invalid value {local} for configuration {local_key}: Value must not be {why}"));
     match local {
         AS_TOTAL => Ok(()),

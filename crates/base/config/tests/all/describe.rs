@@ -1,7 +1,7 @@
 //! Compares DescribeConfigs rows with those of Apache Kafka 4.4.0 for the same properties file.
 //!
-//! `fixtures/describe-4.4.0.tsv` was recorded with Kafka's admin client. The broker was started with `fixtures/describe.properties`, and
-//! its topic was created with the overrides below.
+//! `fixtures/describe-4.4.0.tsv` was recorded with Kafka's admin client. The broker was started with
+//! `fixtures/describe.properties`, and its topic was created with the overrides below.
 
 use config::{
     BrokerConfig, ConfigRow, Overrides, Properties, Source, describe_broker, describe_client_metrics,

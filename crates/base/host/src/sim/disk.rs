@@ -19,11 +19,12 @@ pub const SECTOR_BYTES: usize = 512;
 
 /// A simulated disk in memory. Clones refer to the same disk.
 ///
-/// After a [power failure](SimDisk::lose_power), all flushed data exists. For the rest, a random seed decides: for each write, all, none,
-/// or some of its sectors remain. This includes direct writes that have not ended. Of the unflushed names,
-/// the ones that changed first remain.
+/// After a [power failure](SimDisk::lose_power), all flushed data exists. For the rest, a random seed decides: for each
+/// write, all, none, or some of its sectors remain. This includes direct writes that have not ended. Of the unflushed
+/// names, the ones that changed first remain.
 ///
-/// Its operations panic outside a [simulation](crate::threads::simulate), because no seed determines the order of real threads.
+/// Its operations panic outside a [simulation](crate::threads::simulate), because no seed determines the order of real
+/// threads.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     machine: Arc<Machine>,
@@ -37,7 +38,8 @@ impl SimDisk {
         SimDisk::default()
     }
 
-    /// Returns a handle for a process that starts now. After the process is killed or the power fails, its operations have no effect.
+    /// Returns a handle for a process that starts now.
+    /// After the process is killed or the power fails, its operations have no effect.
     pub fn process(&self) -> SimDisk {
         SimDisk { machine: self.machine.clone(), process: Some(self.boot()) }
     }
@@ -62,14 +64,14 @@ impl SimDisk {
         self.machine.state.lock().device.counts
     }
 
-    /// Makes the disk as slow as a real one, for operations that start from now on. They wait for each other. A write to the page cache
-    /// needs no time until it is flushed. Reads need no time.
+    /// Makes the disk as slow as a real one, for operations that start from now on. They wait for each other. A write
+    /// to the page cache needs no time until it is flushed. Reads need no time.
     pub fn set_speed(&self, speed: DiskSpeed) {
         self.machine.state.lock().device.speed = speed;
     }
 
-    /// Cuts the power after this number of changes. If the next change is a write, its first `torn_bytes` bytes remain. After that, all
-    /// operations fail until [`lose_power`](SimDisk::lose_power) restores the power.
+    /// Cuts the power after this number of changes. If the next change is a write, its first `torn_bytes` bytes remain.
+    /// After that, all operations fail until [`lose_power`](SimDisk::lose_power) restores the power.
     pub fn cut_power_after(&self, changes: u64, torn_bytes: usize) {
         self.machine.state.lock().cut_after = Some((changes, torn_bytes));
     }
@@ -93,7 +95,9 @@ impl SimDisk {
     pub fn kill(&self) {
         let mut state = self.machine.state.lock();
         self.machine.boot.fetch_add(1, Ordering::SeqCst);
-        files(&state.names).for_each(|(_, inode)| inode.cancel_writes());
+        for (_, inode) in files(&state.names) {
+            inode.cancel_writes();
+        }
         state.locks.clear();
         state.cut_after = None;
         self.machine.off.store(false, Ordering::SeqCst);
@@ -106,7 +110,8 @@ impl SimDisk {
         self.machine.state.lock().flips_unflushed_bits = true;
     }
 
-    /// Flips one bit of a stored file. The index counts from the start of the file, with the lowest bit of each byte first.
+    /// Flips one bit of a stored file. The index counts from the start of the file, with the lowest bit of each byte
+    /// first.
     ///
     /// # Errors
     /// If the file does not exist or does not have this bit.
@@ -117,8 +122,8 @@ impl SimDisk {
         }
     }
 
-    /// Flips a random bit in the flushed part of a random file whose path contains `path_part`. Returns the file and the index of the bit,
-    /// or `None` if no such file has flushed bytes.
+    /// Flips a random bit in the flushed part of a random file whose path contains `path_part`. Returns the file and
+    /// the index of the bit, or `None` if no such file has flushed bytes.
     pub fn flip_flushed_bit(&self, path_part: &str, random: &dyn Random) -> Option<(PathBuf, u64)> {
         let state = self.machine.state.lock();
         let matching = files(&state.names).filter(|(path, _)| matches(path, path_part));
@@ -140,7 +145,8 @@ impl SimDisk {
         self.machine.state.lock().faults.of_changes.push((path_part.to_owned(), kind));
     }
 
-    /// Makes the next flush fail of a file whose path contains `path_part`, with the effect of [`DiskFault::FailedFlush`].
+    /// Makes the next flush fail of a file whose path contains `path_part`, with the effect of
+    /// [`DiskFault::FailedFlush`].
     pub fn fail_next_flush(&self, path_part: &str, kind: io::ErrorKind) {
         self.machine.state.lock().faults.of_next_flushes.push((path_part.to_owned(), kind));
     }
@@ -155,8 +161,8 @@ impl SimDisk {
         self.machine.state.lock().faults.of_reads.push((path_part.to_owned(), kind));
     }
 
-    /// Lets one of `one_in` operations have this fault, for all files whose path contains `path_part`. The seed chooses the operations.
-    /// The fault outlasts crashes, and ends with [`heal`](SimDisk::heal).
+    /// Lets one of `one_in` operations have this fault, for all files whose path contains `path_part`. The seed chooses
+    /// the operations. The fault outlasts crashes, and ends with [`heal`](SimDisk::heal).
     pub fn fail_at_random(&self, fault: DiskFault, path_part: &str, one_in: u64, seed: u64) {
         self.machine.state.lock().faults.add_random(fault, path_part, one_in, seed);
     }
@@ -171,8 +177,8 @@ impl SimDisk {
         self.machine.state.lock().faults.heal();
     }
 
-    /// Blocks writes, flushes and renames of all files whose path contains `path_part`, until the returned value is dropped or the process
-    /// is killed.
+    /// Blocks writes, flushes and renames of all files whose path contains `path_part`, until the returned value is
+    /// dropped or the process is killed.
     pub fn hold_writes(&self, path_part: &str) -> Hold {
         self.machine.state.lock().holds.push((path_part.to_owned(), false));
         Hold { machine: self.machine.clone(), path_part: path_part.to_owned() }

@@ -8,12 +8,13 @@ use super::SeededRandom;
 /// A fault of one operation of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// A write stores a random first part, and fails with `StorageFull`. A file system that copies on write can do so in reserved space.
+    /// A write stores a random first part, and fails with `StorageFull`.
+    /// A file system that copies on write can do so in reserved space.
     ShortWrite,
     /// A write fails with an I/O error, and stores nothing.
     FailedWrite,
-    /// A flush fails with an I/O error. As in Linux, processes see the unflushed writes until they evict the file from the page cache,
-    /// but no later flush makes them durable.
+    /// A flush fails with an I/O error. As in Linux, processes see the unflushed writes until they evict the file from
+    /// the page cache, but no later flush makes them durable.
     FailedFlush,
     /// A read fails with an I/O error.
     FailedRead,
@@ -59,7 +60,8 @@ pub(super) struct Faults {
 
 impl Faults {
     pub(super) fn add_random(&mut self, fault: DiskFault, path_part: &str, one_in: u64, seed: u64) {
-        let (path_part, random) = (path_part.to_owned(), SeededRandom::new(seed));
+        let path_part = path_part.to_owned();
+        let random = SeededRandom::new(seed);
         self.random.push(RandomFault { fault, path_part, one_in, random });
     }
 

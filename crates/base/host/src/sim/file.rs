@@ -28,7 +28,8 @@ impl Change {
         }
     }
 
-    /// Flips a random bit of a write, unless the disk already has this byte: a direct write repeats flushed bytes of its first block.
+    /// Flips a random bit of a write, unless the disk already has this byte: a direct write repeats flushed bytes of
+    /// its first block.
     fn flip_new_bit(&mut self, flushed: &[u8], random: &dyn Random, path: &Path) {
         let Change::Write { at, bytes } = self else { return };
         let index = (random.next_u64() % bytes.len() as u64) as usize;
@@ -96,7 +97,8 @@ struct Content {
     /// The flushed content.
     durable: Vec<u8>,
     changes: Vec<Change>,
-    /// Direct writes that wait for the disk, by position. Processes do not see them yet, but a power failure can leave parts of them.
+    /// Direct writes that wait for the disk, by position.
+    /// Processes do not see them yet, but a power failure can leave parts of them.
     unfinished_writes: BTreeMap<u64, Vec<u8>>,
     /// Number of changes that are no longer in `changes`.
     settled_changes: u64,
@@ -157,12 +159,14 @@ impl Inode {
         let mut content = self.0.lock();
         let Content { durable, changes, settled_changes, .. } = &mut *content;
         let count = up_to.saturating_sub(*settled_changes).min(changes.len() as u64);
-        changes.drain(..count as usize).for_each(|change| change.apply(durable));
+        for change in changes.drain(..count as usize) {
+            change.apply(durable);
+        }
         *settled_changes += count;
     }
 
-    /// Drops the unflushed writes after a failed flush. Processes still see them. A change of the length is in the journal of the file
-    /// system, so it remains.
+    /// Drops the unflushed writes after a failed flush. Processes still see them. A change of the length is in the
+    /// journal of the file system, so it remains.
     fn forget_writes(&self) {
         let mut content = self.0.lock();
         content.dirty.take_bytes();
@@ -172,12 +176,15 @@ impl Inode {
         content.has_lost_writes = true;
     }
 
-    /// Removes the writes from the page cache that a failed flush has lost. Other pages do not differ from the disk, or are dirty.
+    /// Removes the writes from the page cache that a failed flush has lost.
+    /// Other pages do not differ from the disk, or are dirty.
     fn evict_lost_writes(&self, position: usize) {
         let Content { now, durable, changes, has_lost_writes, .. } = &mut *self.0.lock();
         if *has_lost_writes && position <= now.len() {
             let mut stored = durable.clone();
-            changes.iter().for_each(|change| change.apply(&mut stored));
+            for change in changes.iter() {
+                change.apply(&mut stored);
+            }
             stored.resize(now.len(), 0);
             now[position..].copy_from_slice(&stored[position..]);
             *has_lost_writes = position > 0;
@@ -186,7 +193,8 @@ impl Inode {
 
     /// Flips a bit in both the visible and the flushed content.
     pub(super) fn flip_bit(&self, bit: u64) -> io::Result<()> {
-        let (index, mask) = ((bit / 8) as usize, 1 << (bit % 8));
+        let index = (bit / 8) as usize;
+        let mask = 1 << (bit % 8);
         let mut content = self.0.lock();
         *content.now.get_mut(index).ok_or(io::ErrorKind::UnexpectedEof)? ^= mask;
         if let Some(byte) = content.durable.get_mut(index) {
@@ -207,9 +215,13 @@ impl Inode {
         let Content { now, durable, changes, settled_changes, dirty, allocated_end, .. } = &mut *content;
         *settled_changes += changes.len() as u64;
         if flips_bits {
-            changes.iter_mut().for_each(|change| change.flip_new_bit(durable, random, path));
+            for change in changes.iter_mut() {
+                change.flip_new_bit(durable, random, path);
+            }
         }
-        changes.drain(..).for_each(|change| change.survive(durable, random, path));
+        for change in changes.drain(..) {
+            change.survive(durable, random, path);
+        }
         now.clone_from(durable);
         *dirty = DirtyBlocks::default();
         *allocated_end = 0;

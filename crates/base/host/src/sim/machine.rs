@@ -83,9 +83,12 @@ impl DiskState {
 
     pub(super) fn sync_dir(&mut self, dir: &Path) {
         tracing::trace!(path = ?dir, "flush");
-        // Changes refer to paths. The removal of an earlier directory with this path must come first, or it would remove the new files.
+        // Changes refer to paths. The removal of an earlier directory with this path must come first, or it would
+        // remove the new files.
         let earlier = self.changes.iter().rposition(|change| change.removes(dir)).map_or(0, |at| at + 1);
-        self.changes.drain(..earlier).for_each(|change| change.apply(&mut self.durable));
+        for change in self.changes.drain(..earlier) {
+            change.apply(&mut self.durable);
+        }
         for change in std::mem::take(&mut self.changes) {
             if change.directory() == Some(dir) {
                 change.apply(&mut self.durable);
@@ -100,11 +103,17 @@ impl DiskState {
     pub(super) fn lose_power(&mut self, random: &dyn Random) {
         let survive = (random.next_u64() % (self.changes.len() as u64 + 1)) as usize;
         let changes: Vec<NameChange> = self.changes.drain(..).collect();
-        changes[..survive].iter().for_each(|change| change.apply(&mut self.durable));
-        changes[survive..].iter().for_each(|change| tracing::debug!("the disk loses a change of names: {change}"));
+        for change in changes[..survive].iter() {
+            change.apply(&mut self.durable);
+        }
+        for change in changes[survive..].iter() {
+            tracing::debug!("the disk loses a change of names: {change}");
+        }
         self.names = reachable(&self.durable);
         self.durable = self.names.clone();
-        files(&self.names).for_each(|(path, inode)| inode.lose_power(random, self.flips_unflushed_bits, path));
+        for (path, inode) in files(&self.names) {
+            inode.lose_power(random, self.flips_unflushed_bits, path);
+        }
         self.locks.clear();
         self.cut_after = None;
         self.device.lose_power();
@@ -124,7 +133,8 @@ impl From<NoPower> for io::Error {
     }
 }
 
-/// The state that all open files share. A simulated thread never waits while it has one of these locks, because the disk outlives its process.
+/// The state that all open files share. A simulated thread never waits while it has one of these locks, because the
+/// disk outlives its process.
 #[derive(Default)]
 pub(super) struct Machine {
     pub(super) state: Mutex<DiskState>,

@@ -53,7 +53,8 @@ impl NameChange {
         matches!(self, NameChange::Remove(path) | NameChange::Rename(path, _) if dir.starts_with(path))
     }
 
-    /// Moves with its directory, so that it cannot reach a new directory of the same name. Returns false if `later` removes the directory.
+    /// Moves with its directory, so that it cannot reach a new directory of the same name.
+    /// Returns false if `later` removes the directory.
     pub(super) fn follow(&mut self, later: &NameChange) -> bool {
         let NameChange::Rename(from, to) = later else {
             return !self.directory().is_some_and(|dir| later.removes(dir));
@@ -75,7 +76,11 @@ impl NameChange {
             NameChange::Add(path, node) => {
                 names.insert(path.clone(), node.clone());
             }
-            NameChange::Remove(path) => tree(names, path).iter().for_each(|name| drop(names.remove(name))),
+            NameChange::Remove(path) => {
+                for name in tree(names, path).iter() {
+                    drop(names.remove(name));
+                }
+            }
             NameChange::Rename(from, to) => rename(names, from, to),
         }
     }

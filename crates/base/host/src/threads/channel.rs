@@ -81,8 +81,8 @@ impl<T> Receiver<T> {
     /// Like [`recv`](Receiver::recv), but blocks at most for this duration.
     ///
     /// # Errors
-    /// [`RecvTimeoutError::Timeout`] after the duration, or [`RecvTimeoutError::Disconnected`] when the queue is empty and all senders were
-    /// dropped.
+    /// [`RecvTimeoutError::Timeout`] after the duration, or [`RecvTimeoutError::Disconnected`] when the queue is empty
+    /// and all senders were dropped.
     pub fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         let end = uptime() + timeout;
         let mut queue = self.0.queue.lock();
@@ -117,7 +117,9 @@ mod tests {
         let (sender, receiver) = channel();
         let second = sender.clone();
         let sending = std::thread::spawn(move || [1, 2, 3].map(|value| sender.send(value)));
-        sending.join().expect("the thread ends").into_iter().for_each(|sent| assert_eq!(sent, Ok(())));
+        for sent in sending.join().expect("the thread ends") {
+            assert_eq!(sent, Ok(()));
+        }
         assert_eq!([receiver.recv(), receiver.recv(), receiver.recv()], [Ok(1), Ok(2), Ok(3)]);
         assert_eq!(receiver.recv_timeout(Duration::ZERO), Err(RecvTimeoutError::Timeout));
         drop(second);

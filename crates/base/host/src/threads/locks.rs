@@ -55,7 +55,8 @@ impl<T: ?Sized> RwLock<T> {
     }
 }
 
-/// Takes a lock. A simulated thread must not block in the operating system, because the owner of the lock could never run then.
+/// Takes a lock. A simulated thread must not block in the operating system, because the owner of the lock could never
+/// run then.
 fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
     let Some(scheduler) = scheduler::current() else { return lock() };
     scheduler.may_pause();
@@ -78,7 +79,8 @@ pub fn unlocked<T: ?Sized, R>(guard: &mut MutexGuard<'_, T>, work: impl FnOnce()
     })
 }
 
-/// Lets a simulated thread wait for a lock. This is a destructor, because a thread also takes its lock again when it unwinds.
+/// Lets a simulated thread wait for a lock. This is a destructor, because a thread also takes its lock again when it
+/// unwinds.
 struct WaitUntilFree<'a, T: ?Sized>(&'a parking_lot::Mutex<T>);
 
 impl<T: ?Sized> Drop for WaitUntilFree<'_, T> {

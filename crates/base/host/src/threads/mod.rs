@@ -1,7 +1,7 @@
 //! Threads, locks and waits that a simulation can control.
 //!
-//! On a real machine, these are the threads of the operating system and the locks of `parking_lot`. In a simulation, a [`Scheduler`] runs
-//! one thread at a time. So a run can be repeated, although the code uses ordinary threads.
+//! On a real machine, these are the threads of the operating system and the locks of `parking_lot`. In a simulation, a
+//! [`Scheduler`] runs one thread at a time. So a run can be repeated, although the code uses ordinary threads.
 
 mod channel;
 mod condvar;

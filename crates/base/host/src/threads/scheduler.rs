@@ -19,8 +19,8 @@ pub trait Scheduler {
     /// Lets other threads run until `try_lock` returns true.
     fn wait_for_lock(&self, try_lock: &mut dyn FnMut() -> bool);
 
-    /// Lets other threads run until one of them notifies `event`, or for this duration. Returns whether it was notified. `None` is an event
-    /// that never happens.
+    /// Lets other threads run until one of them notifies `event`, or for this duration. Returns whether it was
+    /// notified. `None` is an event that never happens.
     fn wait(&self, event: Option<usize>, limit: Option<Duration>) -> bool;
 
     /// Ends the waits of at most `count` threads for this event.

@@ -66,7 +66,9 @@ impl Pipe {
 }
 
 fn wake(waker: &mut Option<Waker>) {
-    waker.take().into_iter().for_each(Waker::wake);
+    if let Some(waker) = waker.take() {
+        waker.wake();
+    }
 }
 
 /// A timer that exists only while something is under way.
@@ -117,7 +119,8 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Creates a connection between two hosts.
     pub(super) fn pair(near: &SimulatedHost, far: &SimulatedHost) -> (Endpoint, Endpoint) {
-        let (there, back) = (Arc::default(), Arc::default());
+        let there = Arc::default();
+        let back = Arc::default();
         let end = |host: &SimulatedHost, peer: &SimulatedHost, incoming: &Arc<_>, outgoing: &Arc<_>| Endpoint {
             host: host.clone(),
             route: (host.address, peer.address),

@@ -18,7 +18,8 @@ pub(super) fn compress(data: &[u8], level: Option<i32>) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-/// Decompresses all members and ignores any other bytes after them. Java does the same, so Apache Kafka accepts such batches.
+/// Decompresses all members and ignores any other bytes after them.
+/// Java does the same, so Apache Kafka accepts such batches.
 pub(super) fn decoder(data: &[u8]) -> impl Read + '_ {
     Members(GzDecoder::new(data))
 }

@@ -53,7 +53,8 @@ const CONTENT_CHECKSUM: u8 = 0x04;
 const RESERVED: u8 = 0x02;
 const DICTIONARY_ID: u8 = 0x01;
 
-/// Returns why Kafka's Java clients cannot read a frame, from its header. The reference decoder of LZ4 accepts all of these frames.
+/// Returns why Kafka's Java clients cannot read a frame, from its header.
+/// The reference decoder of LZ4 accepts all of these frames.
 pub(super) fn unreadable_in_java(frame: &[u8]) -> Option<&'static str> {
     let flags = *frame.get(MAGIC.len())?;
     if !frame.starts_with(&MAGIC) {

@@ -1,7 +1,7 @@
 //! Snappy blocks, with or without the frame of snappy-java.
 //!
-//! The frame starts with a magic number of 8 bytes, its version, and the oldest compatible version (32 bits each). Blocks follow, each
-//! after its length (32 bits). All integers are big-endian.
+//! The frame starts with a magic number of 8 bytes, its version, and the oldest compatible version (32 bits each).
+//! Blocks follow, each after its length (32 bits). All integers are big-endian.
 
 use std::io::{self, Read};
 
@@ -12,7 +12,8 @@ const VERSION: u32 = 1;
 const HEADER_LEN: usize = 16;
 /// Uncompressed size of a block, the default of snappy-java.
 const BLOCK_LEN: usize = 32 * 1024;
-/// Maximum compression ratio. A copy of up to 64 bytes needs at least 2 bytes, so a block with a higher ratio is invalid.
+/// Maximum compression ratio. A copy of up to 64 bytes needs at least 2 bytes, so a block with a higher ratio is
+/// invalid.
 const EXPANSION_MAX: usize = 32;
 
 pub(super) fn compress(data: &[u8]) -> io::Result<Vec<u8>> {
@@ -46,7 +47,8 @@ pub(super) fn decoder(data: &[u8]) -> impl Read + '_ {
     Decoder { blocks: Blocks::new(data), block: Vec::new(), taken: 0 }
 }
 
-/// Returns why Kafka's Java clients cannot read the frames, from their headers. Java checks the version of every frame except the first.
+/// Returns why Kafka's Java clients cannot read the frames, from their headers.
+/// Java checks the version of every frame except the first.
 pub(super) fn unreadable_in_java(data: &[u8]) -> Option<&'static str> {
     let mut blocks = Blocks::new(data);
     blocks.by_ref().for_each(drop);

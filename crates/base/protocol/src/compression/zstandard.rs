@@ -18,7 +18,8 @@ pub(super) fn compress(data: &[u8], level: Option<i32>) -> io::Result<Vec<u8>> {
     zstd::stream::encode_all(data, level)
 }
 
-/// Finds repetitions at any distance that a producer can have used. Uses a slow level if the result still exceeds `wanted_bytes`.
+/// Finds repetitions at any distance that a producer can have used.
+/// Uses a slow level if the result still exceeds `wanted_bytes`.
 pub(super) fn compress_tightly(data: &[u8], wanted_bytes: usize) -> io::Result<Vec<u8>> {
     let at_level = |level| -> io::Result<Vec<u8>> {
         // The library reduces the window to the size of the data.

@@ -76,8 +76,8 @@ impl Checksum {
 
 /// Iterates over the batches in a slice and their headers, without copying and without computing checksums.
 ///
-/// An error ends the iteration. [`BatchError::Short`] may only mean that the slice ends within a batch, as at the end of a fetch response.
-/// [`rest`](Batches::rest) returns the unread bytes.
+/// An error ends the iteration. [`BatchError::Short`] may only mean that the slice ends within a batch, as at the end
+/// of a fetch response. [`rest`](Batches::rest) returns the unread bytes.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     rest: &'a [u8],

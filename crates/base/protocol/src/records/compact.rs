@@ -48,12 +48,14 @@ impl KeptRecords {
         self.count
     }
 
-    /// Builds a batch with only these records. Keeps the offsets, producer fields and compression type. Sets the delete horizon if it is
-    /// given (KIP-534), otherwise keeps the existing one. Snappy gets a frame only if the whole batch `original` has one, or has an old format.
+    /// Builds a batch with only these records. Keeps the offsets, producer fields and compression type. Sets the delete
+    /// horizon if it is given (KIP-534), otherwise keeps the existing one. Snappy gets a frame only if the whole batch
+    /// `original` has one, or has an old format.
     ///
     /// # Errors
-    /// Only if `original`, `header` and `payload` are not those from which the ranges came: [`BatchError::InvalidRecord`] or
-    /// [`BatchError::UnknownCompression`]. [`BatchError::Compression`] if the codec's library fails.
+    /// Only if `original`, `header` and `payload` are not those from which the ranges came:
+    /// [`BatchError::InvalidRecord`] or [`BatchError::UnknownCompression`].
+    /// [`BatchError::Compression`] if the codec's library fails.
     pub fn rebuild(
         &self,
         original: &[u8],
@@ -102,14 +104,16 @@ pub fn empty_batch(header: &BatchHeader) -> Bytes {
     without_records(header, NO_TIMESTAMP)
 }
 
-/// Like [`empty_batch`], for an erasure. It keeps the base timestamp, unless the batch [may lack a deletion](may_lack_deletion) already.
+/// Like [`empty_batch`], for an erasure. It keeps the base timestamp, unless the batch
+/// [may lack a deletion](may_lack_deletion) already.
 pub(super) fn erased_batch(header: &BatchHeader) -> Bytes {
     without_records(header, if may_lack_deletion(header) { NO_TIMESTAMP } else { header.base_timestamp })
 }
 
 /// Returns whether compaction may have removed an expired tombstone or transaction marker from a batch.
 ///
-/// Such a batch keeps its delete horizon (KIP-534). With its last record, it loses its base timestamp instead, also in Apache Kafka.
+/// Such a batch keeps its delete horizon (KIP-534).
+/// With its last record, it loses its base timestamp instead, also in Apache Kafka.
 pub fn may_lack_deletion(header: &BatchHeader) -> bool {
     match header.records_count {
         0 => header.base_timestamp == NO_TIMESTAMP,

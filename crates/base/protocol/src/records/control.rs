@@ -1,6 +1,7 @@
 //! Control records, which brokers write to partition logs for other brokers and for clients.
 //!
-//! The key consists of a version and a type, two bytes each. The value is a message that starts with its version (two bytes).
+//! The key consists of a version and a type, two bytes each.
+//! The value is a message that starts with its version (two bytes).
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -89,7 +90,8 @@ impl ControlRecord {
     /// Decodes a record of a control batch.
     ///
     /// # Errors
-    /// If the key has fewer than 4 bytes, or the value of a known type is damaged. Unknown types and newer versions are no errors.
+    /// If the key has fewer than 4 bytes, or the value of a known type is damaged.
+    /// Unknown types and newer versions are no errors.
     pub fn decode(key: &[u8], value: &Bytes) -> Result<ControlRecord, DecodeError> {
         let Some(kind) = ControlType::of_key(key)? else { return Ok(ControlRecord::Unknown) };
         Ok(match kind {
@@ -112,8 +114,8 @@ impl ControlRecord {
     /// Encodes the key and the value. `None` for a record of an unknown type.
     ///
     /// # Errors
-    /// Those of [`Message::encode`] if a Raft message does not fit the version in its own field `version`. A transaction marker cannot
-    /// fail.
+    /// Those of [`Message::encode`] if a Raft message does not fit the version in its own field `version`. A
+    /// transaction marker cannot fail.
     pub fn encode(&self) -> Result<Option<([u8; 4], Bytes)>, EncodeError> {
         let (kind, value) = match self {
             ControlRecord::EndTxn { committed, coordinator_epoch } => {
@@ -131,7 +133,8 @@ impl ControlRecord {
     }
 }
 
-/// Builds a control batch for a Raft partition or a snapshot. Transaction markers need a producer id: use [`end_txn_marker`] for them.
+/// Builds a control batch for a Raft partition or a snapshot. Transaction markers need a producer id: use
+/// [`end_txn_marker`] for them.
 ///
 /// # Errors
 /// Those of [`ControlRecord::encode`], for the first record that fails.
@@ -142,7 +145,9 @@ pub fn control_batch(
     records: &[ControlRecord],
 ) -> Result<Bytes, EncodeError> {
     let mut builder = BatchBuilder::new(base_offset, Compression::None).leader_epoch(leader_epoch).control();
-    records.iter().try_for_each(|record| builder.push_control(timestamp, record))?;
+    for record in records.iter() {
+        builder.push_control(timestamp, record)?;
+    }
     Ok(builder.build())
 }
 
@@ -168,8 +173,8 @@ pub struct EndTxn {
 /// Reads the transaction marker in a batch, without copying. `None` if the batch has none.
 ///
 /// # Errors
-/// Those of [`BatchHeader::parse`], or [`BatchError::InvalidRecord`] if the first record of a producer's control batch is damaged. It does
-/// not verify the checksum.
+/// Those of [`BatchHeader::parse`], or [`BatchError::InvalidRecord`] if the first record of a producer's control batch
+/// is damaged. It does not verify the checksum.
 pub fn read_end_txn(batch: &[u8]) -> Result<Option<EndTxn>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if !header.is_control() || !header.has_producer_id() {
@@ -191,7 +196,8 @@ pub fn read_end_txn(batch: &[u8]) -> Result<Option<EndTxn>, BatchError> {
     Ok(Some(EndTxn { committed, coordinator_epoch: i32::from_be_bytes([a, b, c, d]) }))
 }
 
-/// Builds the batch that ends a transaction on a partition. The broker sets offset and leader epoch when it appends the batch.
+/// Builds the batch that ends a transaction on a partition.
+/// The broker sets offset and leader epoch when it appends the batch.
 pub fn end_txn_marker(
     timestamp: i64,
     producer_id: i64,
@@ -221,7 +227,8 @@ fn encode<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     Ok(writer.into_bytes())
 }
 
-/// Decodes a message that starts with its version. Reads newer versions as the latest known one, because they only add tagged fields.
+/// Decodes a message that starts with its version.
+/// Reads newer versions as the latest known one, because they only add tagged fields.
 fn decode<M: Message>(value: &Bytes) -> Result<M, DecodeError> {
     let version = Reader::new(value.clone()).i16()?;
     M::decode(&mut Reader::new(value.clone()), version.min(M::MAX_VERSION))

@@ -13,8 +13,8 @@ pub fn set_base_offset_and_epoch(batch: &mut [u8], base_offset: i64, leader_epoc
     batch[EPOCH_AT..EPOCH_AT + 4].copy_from_slice(&leader_epoch.to_be_bytes());
 }
 
-/// Sets the timestamp type and the maximum timestamp in milliseconds. Updates the checksum if one of them changes. The slice must contain
-/// exactly one batch.
+/// Sets the timestamp type and the maximum timestamp in milliseconds. Updates the checksum if one of them changes. The
+/// slice must contain exactly one batch.
 ///
 /// # Panics
 /// If the slice is shorter than a header. Call this only for verified batches.

@@ -11,10 +11,12 @@ use super::{BatchError, BatchHeader, KeptRecords, NO_LEADER_EPOCH, open_batch, r
 use crate::Uuid;
 use crate::messages::ErasureEntry;
 
-/// The timestamp of an entry for the records of a key that the leader no longer has. Followers and tables can still have them.
+/// The timestamp of an entry for the records of a key that the leader no longer has.
+/// Followers and tables can still have them.
 pub const UNSEEN: i64 = i64::MIN;
 
-/// The key hash of an entry for the records below the log start offset, whose keys no client can read. Tables keep their rows.
+/// The key hash of an entry for the records below the log start offset, whose keys no client can read.
+/// Tables keep their rows.
 pub const ALL_KEYS: Uuid = Uuid([0xfe; 16]);
 
 /// Returns the key that stands for all spellings of this key in an [`UNSEEN`] entry, if it has several.
@@ -28,8 +30,9 @@ pub fn key_hash(topic_id: Uuid, key: &[u8]) -> Uuid {
 
 /// The erased records of one partition.
 ///
-/// An entry without a key hash names the record with its offset, timestamp and leader epoch, where -1 stands for any epoch. An entry with
-/// a hash names all records of that key up to its offset and epoch. So no entry hits a record that reuses an offset after an unclean election.
+/// An entry without a key hash names the record with its offset, timestamp and leader epoch, where -1 stands for any
+/// epoch. An entry with a hash names all records of that key up to its offset and epoch. So no entry hits a record that
+/// reuses an offset after an unclean election.
 #[derive(Clone, Debug, Default)]
 pub struct ErasedRecords {
     topic_id: Uuid,
@@ -48,7 +51,9 @@ impl ErasedRecords {
     /// Ignores the partitions of the entries.
     pub fn new<'a>(topic_id: Uuid, entries: impl IntoIterator<Item = &'a ErasureEntry>) -> ErasedRecords {
         let mut erased = ErasedRecords { topic_id, ..ErasedRecords::default() };
-        entries.into_iter().for_each(|entry| erased.add(entry));
+        for entry in entries {
+            erased.add(entry);
+        }
         erased.sort();
         erased
     }
@@ -62,7 +67,9 @@ impl ErasedRecords {
         for entry in entries {
             partitions.entry(entry.partition).or_insert_with(|| ErasedRecords::new(topic_id, [])).add(entry);
         }
-        partitions.values_mut().for_each(ErasedRecords::sort);
+        for records in partitions.values_mut() {
+            records.sort();
+        }
         partitions
     }
 
@@ -102,7 +109,8 @@ impl ErasedRecords {
         self.next_from(offsets.start).is_some_and(|offset| offset < offsets.end)
     }
 
-    /// Returns whether a record is erased. `leader_epoch` is that of its batch, or `None` for a row of a table, which matches any epoch.
+    /// Returns whether a record is erased. `leader_epoch` is that of its batch, or `None` for a row of a table, which
+    /// matches any epoch.
     pub fn contains(&self, offset: i64, leader_epoch: Option<i32>, timestamp: i64, key: Option<&[u8]>) -> bool {
         let is_erased_key = |key| self.has_hash(key_hash(self.topic_id, key), offset, leader_epoch);
         let mut named = sorted_from(&self.records, (offset, timestamp, i32::MIN))
@@ -124,17 +132,18 @@ impl ErasedRecords {
         is_erased(ALL_KEYS) || wildcard().is_some_and(|it| is_erased(key_hash(self.topic_id, &it)))
     }
 
-    /// Returns one whole batch without its erased records, or `None` if it has none. Never changes a transaction marker. A message of
-    /// format 0 or 1 becomes a batch of format 2.
+    /// Returns one whole batch without its erased records, or `None` if it has none. Never changes a transaction
+    /// marker. A message of format 0 or 1 becomes a batch of format 2.
     ///
     /// # Errors
-    /// The header is damaged. Or the batch can have an erased record, and is damaged or decompresses to more than `decompressed_bytes_max`.
+    /// The header is damaged. Or the batch can have an erased record, and is damaged or decompresses to more than
+    /// `decompressed_bytes_max`.
     pub fn erase(&self, batch: &[u8], decompressed_bytes_max: usize) -> Result<Option<Bytes>, BatchError> {
         self.erase_with_epoch(batch, decompressed_bytes_max, |header| Some(header.partition_leader_epoch))
     }
 
-    /// Like [`erase`](Self::erase), and also removes the records that match in the batch's `true_epoch`, where `None` is any epoch.
-    /// No checksum covers the epoch in the header.
+    /// Like [`erase`](Self::erase), and also removes the records that match in the batch's `true_epoch`, where `None`
+    /// is any epoch. No checksum covers the epoch in the header.
     ///
     /// # Errors
     /// Those of [`erase`](Self::erase).
@@ -151,7 +160,8 @@ impl ErasedRecords {
             return Ok(None);
         }
         let (header, payload) = open_batch(&header, batch, decompressed_bytes_max)?;
-        let (stored_epoch, true_epoch) = (Some(header.partition_leader_epoch), true_epoch(&header));
+        let stored_epoch = Some(header.partition_leader_epoch);
+        let true_epoch = true_epoch(&header);
         let mut kept = KeptRecords::default();
         for placed in records_with_ranges(header.records_count, &payload) {
             let (place, record) = placed?;

@@ -69,14 +69,14 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Parses the header at the start of `bytes`, which does not need to contain the records. A message of format 0 or 1 [counts as a
-    /// batch](BatchHeader::is_legacy).
+    /// Parses the header at the start of `bytes`, which does not need to contain the records. A message of format 0 or
+    /// 1 [counts as a batch](BatchHeader::is_legacy).
     ///
     /// # Errors
     /// - [`BatchError::Short`] if the bytes end within the header. More bytes can make it valid.
     /// - [`BatchError::UnsupportedMagic`] for a format other than 0, 1 and 2.
-    /// - [`BatchError::InvalidLength`] if the length field is too small for a header, or [`BatchError::InvalidRecord`] if it is too small
-    ///   for the timestamp of format 1.
+    /// - [`BatchError::InvalidLength`] if the length field is too small for a header, or [`BatchError::InvalidRecord`]
+    ///   if it is too small for the timestamp of format 1.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let short = |needed| BatchError::Short { needed, remaining: bytes.len() };
         let magic = *bytes.get(MAGIC_AT).ok_or(short(HEADER_BYTES))? as i8;
@@ -131,14 +131,14 @@ impl BatchHeader {
         bytes
     }
 
-    /// Whether this is a message of format 0 or 1. It has no producer and no leader epoch. A compressed one has no base offset; its header
-    /// contains the last offset instead. Brokers reject these formats from clients.
+    /// Whether this is a message of format 0 or 1. It has no producer and no leader epoch. A compressed one has no base
+    /// offset; its header contains the last offset instead. Brokers reject these formats from clients.
     pub fn is_legacy(&self) -> bool {
         legacy::is_legacy(self.magic)
     }
 
-    /// Returns the header of a batch that follows this log end offset. A compressed message of format 0 or 1 contains only its last offset,
-    /// so it starts at the log end offset.
+    /// Returns the header of a batch that follows this log end offset. A compressed message of format 0 or 1 contains
+    /// only its last offset, so it starts at the log end offset.
     pub fn following(self, log_end_offset: i64) -> BatchHeader {
         let is_wrapper = self.is_legacy() && self.attributes & COMPRESSION_MASK != 0;
         match self.base_offset.checked_sub(log_end_offset).map(i32::try_from) {
@@ -149,7 +149,8 @@ impl BatchHeader {
         }
     }
 
-    /// Returns the size of the whole batch including its header: at least 61 bytes in format 2, and 26 bytes in older formats.
+    /// Returns the size of the whole batch including its header: at least 61 bytes in format 2, and 26 bytes in older
+    /// formats.
     pub fn size_in_bytes(&self) -> usize {
         self.batch_length as usize + BATCH_OVERHEAD
     }
@@ -172,8 +173,8 @@ impl BatchHeader {
     /// Returns the compression type of the records.
     ///
     /// # Errors
-    /// [`BatchError::UnknownCompression`] for the types 5 to 7. Neither [`parse`](BatchHeader::parse) nor [`verify`](super::verify) rejects
-    /// them.
+    /// [`BatchError::UnknownCompression`] for the types 5 to 7. Neither [`parse`](BatchHeader::parse) nor
+    /// [`verify`](super::verify) rejects them.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         let id = (self.attributes & COMPRESSION_MASK) as u8;
         Compression::from_id(id).ok_or(BatchError::UnknownCompression(id))
@@ -199,8 +200,8 @@ impl BatchHeader {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Returns the time in milliseconds from which compaction may remove tombstones and transaction markers of this batch (KIP-534). `None`
-    /// if it is not set.
+    /// Returns the time in milliseconds from which compaction may remove tombstones and transaction markers of this
+    /// batch (KIP-534). `None` if it is not set.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.has(DELETE_HORIZON).then_some(self.base_timestamp)
     }
@@ -224,7 +225,8 @@ impl BatchHeader {
         if within_offsets && within_bytes {
             return Ok(());
         }
-        let (records_count, last_offset_delta) = (self.records_count, self.last_offset_delta);
+        let records_count = self.records_count;
+        let last_offset_delta = self.last_offset_delta;
         Err(BatchError::InvalidCount { records_count, last_offset_delta, payload_bytes })
     }
 }

@@ -1,7 +1,7 @@
 //! Messages of formats 0 and 1, which producers wrote before Kafka 0.11 and which old segments may contain.
 //!
-//! A message is a batch with one record. A compressed message is a wrapper: its value contains several compressed messages. The layout,
-//! with big-endian numbers:
+//! A message is a batch with one record. A compressed message is a wrapper: its value contains several compressed
+//! messages. The layout, with big-endian numbers:
 //!
 //! | at | field | | at | field |
 //! |---|---|---|---|---|
@@ -9,8 +9,9 @@
 //! | 8 | length of the rest, i32 | | 17 | attributes, i8 |
 //! | 12 | CRC-32 from 16 to the end, u32 | | 18 | timestamp, i64, in format 1 only |
 //!
-//! The key and the value follow, each after its length as i32, which is -1 for null. A wrapper has the offset of its last inner message.
-//! Inner messages have absolute offsets in format 0, and offsets relative to the first one in format 1 (KIP-31).
+//! The key and the value follow, each after its length as i32, which is -1 for null. A wrapper has the offset of its
+//! last inner message. Inner messages have absolute offsets in format 0, and offsets relative to the first one in
+//! format 1 (KIP-31).
 
 use std::borrow::Cow;
 
@@ -40,8 +41,8 @@ fn timestamp_bytes(magic: i8) -> usize {
     if magic == 0 { 0 } else { size_of::<i64>() }
 }
 
-/// Converts the header of a message to a batch header. It has the last offset and a record count of 1. Only the content of a wrapper shows
-/// its first offset and its record count.
+/// Converts the header of a message to a batch header. It has the last offset and a record count of 1. Only the content
+/// of a wrapper shows its first offset and its record count.
 pub(super) fn header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = Cursor(bytes).header();
     let header = header.ok_or(BatchError::Short { needed: HEADER_BYTES_MIN, remaining: bytes.len() })?;
@@ -55,8 +56,11 @@ pub(super) fn header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
 impl Cursor<'_> {
     /// Returns `None` if the header is incomplete.
     fn header(&mut self) -> Option<BatchHeader> {
-        let (offset, length, crc) = (self.array().ok()?, self.array().ok()?, self.array().ok()?);
-        let (magic, attributes) = (self.byte().ok()? as i8, i16::from(self.byte().ok()?));
+        let offset = self.array().ok()?;
+        let length = self.array().ok()?;
+        let crc = self.array().ok()?;
+        let magic = self.byte().ok()? as i8;
+        let attributes = i16::from(self.byte().ok()?);
         let (timestamp, flags) = match magic {
             0 => (NO_TIMESTAMP, COMPRESSION_MASK),
             _ => (i64::from_be_bytes(self.array().ok()?), COMPRESSION_MASK | LOG_APPEND_TIME),
@@ -119,7 +123,8 @@ impl<'a> Message<'a> {
         let short = BatchError::Short { needed: size, remaining: bytes.len() };
         let (message, rest) = bytes.split_at_checked(size).ok_or(short)?;
         let mut cursor = Cursor(&message[HEADER_BYTES_MIN + timestamp_bytes(header.magic)..]);
-        let (key, value) = (nullable(&mut cursor)?, nullable(&mut cursor)?);
+        let key = nullable(&mut cursor)?;
+        let value = nullable(&mut cursor)?;
         Ok((Message { header, bytes: message, key, value }, rest))
     }
 
@@ -141,7 +146,8 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Producers of format 0 wrote an incorrect checksum in the LZ4 frame header (KIP-57). Returns the frame with the correct one.
+/// Producers of format 0 wrote an incorrect checksum in the LZ4 frame header (KIP-57).
+/// Returns the frame with the correct one.
 fn with_lz4_header_checksum(frame: &[u8]) -> Cow<'_, [u8]> {
     const CONTENT_SIZE: u8 = 0x08;
     const DICTIONARY_ID: u8 = 0x01;
@@ -181,12 +187,12 @@ pub(super) fn convert(message: &[u8], decompressed_bytes_max: usize) -> Result<B
     Ok(builder.finish())
 }
 
-/// Returns the checksum of each record in a message of format 0 or 1, and whether it is correct. Decompresses at most `decompressed_bytes_max`
-/// bytes.
+/// Returns the checksum of each record in a message of format 0 or 1, and whether it is correct. Decompresses at most
+/// `decompressed_bytes_max` bytes.
 ///
 /// # Errors
-/// [`BatchError::TooLarge`] beyond this limit. Otherwise if the bytes are no complete message of these formats, or cannot be decompressed.
-/// A wrong checksum is no error.
+/// [`BatchError::TooLarge`] beyond this limit. Otherwise if the bytes are no complete message of these formats, or
+/// cannot be decompressed. A wrong checksum is no error.
 pub fn legacy_checksums(message: &[u8], decompressed_bytes_max: usize) -> Result<Vec<(u32, bool)>, BatchError> {
     let checked = |message: &Message<'_>| (message.header.crc, checksum(message.bytes) == message.header.crc);
     let (wrapper, _) = Message::read(message)?;
@@ -201,7 +207,8 @@ pub fn legacy_checksums(message: &[u8], decompressed_bytes_max: usize) -> Result
 
 const OFFSETS: BatchError = BatchError::InvalidRecord("the offsets of a compressed message do not ascend");
 
-/// Iterates over the inner messages of a wrapper. An incomplete message ends the iteration, as in Kafka. So does an error.
+/// Iterates over the inner messages of a wrapper. An incomplete message ends the iteration, as in Kafka.
+/// So does an error.
 struct Messages<'a>(&'a [u8]);
 
 impl<'a> Iterator for Messages<'a> {

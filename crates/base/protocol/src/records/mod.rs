@@ -1,7 +1,8 @@
-//! Record batches: reading, checking and editing in place, and building. Messages of formats 0 and 1, which old segments may contain, are
-//! read as batches.
+//! Record batches: reading, checking and editing in place, and building. Messages of formats 0 and 1, which old
+//! segments may contain, are read as batches.
 //!
-//! A batch has a header of 61 bytes, followed by the records, which may be compressed together. The layout, with big-endian numbers:
+//! A batch has a header of 61 bytes, followed by the records, which may be compressed together.
+//! The layout, with big-endian numbers:
 //!
 //! | at | field | | at | field |
 //! |---|---|---|---|---|
@@ -56,7 +57,8 @@ pub const NO_PRODUCER_ID: i64 = -1;
 pub const NO_PRODUCER_EPOCH: i16 = -1;
 /// The sequence number of a batch without one, from a plain producer or in a control batch.
 pub const NO_SEQUENCE: i32 = -1;
-/// The base sequence of the empty batches that fill an accepted loss. The lake reads it, to tell lost records from deleted keys.
+/// The base sequence of the empty batches that fill an accepted loss.
+/// The lake reads it, to tell lost records from deleted keys.
 pub const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
 /// The leader epoch of a batch that no leader has appended yet.
 pub const NO_LEADER_EPOCH: i32 = -1;

@@ -93,7 +93,8 @@ impl<'a> RecordRef<'a> {
     }
 }
 
-/// Iterates over the headers of a record as keys and values. The headers of a [`RecordRef`] are already checked, so they return no errors.
+/// Iterates over the headers of a record as keys and values.
+/// The headers of a [`RecordRef`] are already checked, so they return no errors.
 #[derive(Clone, Debug)]
 pub struct HeaderRefs<'a> {
     left: i32,
@@ -179,7 +180,8 @@ impl BatchHeader {
 
 /// Returns the records of a batch. Decompresses it if necessary, to at most `decompressed_bytes_max` bytes.
 ///
-/// The batch should be [verified](super::verify). Otherwise the result may be an error or wrong records, but never a panic.
+/// The batch should be [verified](super::verify). Otherwise the result may be an error or wrong records, but never a
+/// panic.
 ///
 /// # Errors
 /// - Those of [`BatchHeader::parse`], and [`BatchError::Short`] if the bytes end before the batch.
@@ -203,8 +205,8 @@ pub fn records(batch: &Bytes, decompressed_bytes_max: usize) -> Result<RecordIte
     Ok(RecordIter { header, left: header.records_count, payload, at: 0 })
 }
 
-/// Returns the header and the decompressed records of a batch, at most `decompressed_bytes_max` bytes. Converts messages of formats 0 and 1 to
-/// format 2.
+/// Returns the header and the decompressed records of a batch, at most `decompressed_bytes_max` bytes. Converts
+/// messages of formats 0 and 1 to format 2.
 ///
 /// # Errors
 /// - [`BatchError::TooLarge`] if the records exceed the limit. The batch may be valid.

@@ -106,7 +106,9 @@ fn number(bytes: &[u8]) -> Option<u64> {
 fn with_headers(record: RecordRef<'_>) -> [Option<&[u8]>; 2] {
     let fields = [record.key, record.value];
     let mut found = fields;
-    record.headers().flatten().for_each(|(name, value)| apply_header(&mut found, &fields, name, value));
+    for (name, value) in record.headers().flatten() {
+        apply_header(&mut found, &fields, name, value);
+    }
     found
 }
 

@@ -1,5 +1,5 @@
-//! Reads the records of a compressed batch as a stream. It returns only the fields that the broker checks, and skips keys, values and
-//! headers, so they are never in memory.
+//! Reads the records of a compressed batch as a stream. It returns only the fields that the broker checks, and skips
+//! keys, values and headers, so they are never in memory.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -54,7 +54,8 @@ impl<'a, 'b, R: Read> RecordStream<'a, 'b, R> {
         if let Some(schemas) = &mut self.schemas {
             schemas.check_record(&record);
         }
-        let (fields, len) = (RecordFields::of(&record), self.input.buffer().len() - buffered.0.len());
+        let fields = RecordFields::of(&record);
+        let len = self.input.buffer().len() - buffered.0.len();
         self.input.consume(len);
         Ok(fields)
     }
@@ -65,7 +66,8 @@ impl<'a, 'b, R: Read> RecordStream<'a, 'b, R> {
         let mut body = Limited { input: &mut self.input, left };
         // Record attributes are unused.
         body.byte()?;
-        let (timestamp_delta, offset_delta) = (body.varlong()?, body.varint()?);
+        let timestamp_delta = body.varlong()?;
+        let offset_delta = body.varint()?;
         let fields = [body.skip_nullable()?, body.skip_nullable()?];
         let [key_bytes, value_bytes] = fields.map(|field| Some(field?.len));
         let headers_count = body.varint()?;
@@ -220,7 +222,8 @@ mod tests {
     }
 
     fn streamed(count: i32, bytes: impl Read) -> (Vec<RecordFields>, bool) {
-        let (mut good, mut is_ok) = (Vec::new(), true);
+        let mut good = Vec::new();
+        let mut is_ok = true;
         for one in RecordStream::new(count, bytes, None) {
             match one {
                 Ok(fields) => good.push(fields),

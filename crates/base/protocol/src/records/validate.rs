@@ -25,7 +25,8 @@ pub struct ClientRules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far a timestamp may be in the future.
     pub timestamp_after_max_ms: i64,
-    /// Whether to check the records of compressed batches even if the topic is not compacted. Otherwise only their header is checked.
+    /// Whether to check the records of compressed batches even if the topic is not compacted.
+    /// Otherwise only their header is checked.
     pub open_compressed: bool,
     /// Maximum size of a decompressed batch in bytes, and of the decoded headers of a record.
     pub decompressed_bytes_max: usize,
@@ -36,7 +37,8 @@ pub struct ClientRules {
 pub struct ValidBatch {
     /// The header as sent by the client.
     pub header: BatchHeader,
-    /// The max timestamp for [`set_max_timestamp`](super::set_max_timestamp): the maximum of the records, or the append time.
+    /// The max timestamp for [`set_max_timestamp`](super::set_max_timestamp): the maximum of the records, or the append
+    /// time.
     pub max_timestamp: i64,
 }
 
@@ -179,9 +181,11 @@ impl From<BatchError> for InvalidRecords {
     }
 }
 
-/// Validates the records that a client sent for one partition: exactly one valid batch, whose records the topic accepts.
+/// Validates the records that a client sent for one partition: exactly one valid batch, whose records the topic
+/// accepts.
 ///
-/// It does not copy records, and streams compressed ones. It checks the records of a compressed batch only if the rules require it.
+/// It does not copy records, and streams compressed ones.
+/// It checks the records of a compressed batch only if the rules require it.
 ///
 /// # Errors
 /// The error has the code for the Produce response, as in Apache Kafka. One invalid record rejects the whole batch.
@@ -233,8 +237,8 @@ pub fn validate_with_schemas(
     checks.finish()
 }
 
-/// Checks the batch header from a client: the base offset is 0, the record count matches the offsets, a batch with a producer id has a
-/// sequence number, and it is not a control batch.
+/// Checks the batch header from a client: the base offset is 0, the record count matches the offsets, a batch with a
+/// producer id has a sequence number, and it is not a control batch.
 fn validate_header(header: &BatchHeader) -> Result<(), InvalidRecords> {
     let refuse = |message: &str| Err(InvalidRecords::batch(ErrorCode::InvalidRecord, message));
     if header.base_offset != 0 {

@@ -143,7 +143,8 @@ fn random_bytes_are_an_error() {
     }
 }
 
-/// Returns a batch with one record in an LZ4 frame with this block mode. Compressors outside of Java may use linked blocks.
+/// Returns a batch with one record in an LZ4 frame with this block mode.
+/// Compressors outside of Java may use linked blocks.
 fn lz4_batch(value: &[u8], mode: lz4::BlockMode) -> Vec<u8> {
     use std::io::Write;
 

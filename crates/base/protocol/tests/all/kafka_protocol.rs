@@ -16,7 +16,8 @@ fn transcoded(message: &Message, bytes: &Bytes, version: i16) -> Option<Result<B
     if !(range.min..=range.max).contains(&version) {
         return None;
     }
-    let (mut input, mut output) = (bytes.clone(), BytesMut::new());
+    let mut input = bytes.clone();
+    let mut output = BytesMut::new();
     let result = match message.kind {
         Kind::Request => {
             RequestKind::decode(key, &mut input, version).and_then(|request| request.encode(&mut output, version))
@@ -36,7 +37,8 @@ fn transcoded(message: &Message, bytes: &Bytes, version: i16) -> Option<Result<B
 #[test]
 fn the_crate_kafka_protocol_encodes_the_same_bytes() {
     let mut source = Source(3);
-    let (mut compared, mut unknown) = (0, 0);
+    let mut compared = 0;
+    let mut unknown = 0;
     for message in &wire::tables()[0].1 {
         for version in message.versions.min..=message.versions.max {
             for _ in 0..10 {

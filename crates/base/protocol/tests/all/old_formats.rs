@@ -1,5 +1,5 @@
-//! Tests messages of formats 0 and 1. The segment in `fixtures/old-formats` contains all variants, and `dump.txt` is the output of
-//! `kafka-dump-log` from Apache Kafka 4.4.0 for it.
+//! Tests messages of formats 0 and 1. The segment in `fixtures/old-formats` contains all variants, and `dump.txt` is
+//! the output of `kafka-dump-log` from Apache Kafka 4.4.0 for it.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -286,7 +286,8 @@ fn timestamps_out_of_range_are_rejected_for_create_time() {
     let early = T0 + 1 - 3_600_000;
     let refused = validate_records(&batch, &rules(), early).unwrap_err();
     assert_eq!(refused.error, ErrorCode::InvalidTimestamp);
-    let (earliest, latest) = (early.saturating_sub(rules().timestamp_before_max_ms), T0 + 1);
+    let earliest = early.saturating_sub(rules().timestamp_before_max_ms);
+    let latest = T0 + 1;
     let fault = RecordFault::TimestampOutOfRange { timestamp: T0 + 2, earliest, latest };
     assert_eq!(refused.record_errors, [RecordError { batch_index: 2, fault }]);
     assert_eq!(refused.message_for(&"t-0"), "One or more records have been rejected due to invalid timestamp");
@@ -457,12 +458,15 @@ fn an_empty_batch_keeps_its_offsets_and_producer_fields() {
 #[test]
 fn schema_ids_are_found_in_prefixes_and_headers_with_any_codec_and_size() {
     // The two numbers share their place in the memory of the check.
-    let (known, unknown, guid, other_guid) =
-        (&[0, 0, 0, 0, 7][..], &[0, 0, 0, 0, 23][..], &[1; 17][..], &b"\x01aaaabbbbccccdddd"[..]);
+    let known = &[0, 0, 0, 0, 7][..];
+    let unknown = &[0, 0, 0, 0, 23][..];
+    let guid = &[1; 17][..];
+    let other_guid = &b"\x01aaaabbbbccccdddd"[..];
     let header =
         |key: &'static str, value: Option<&'static [u8]>| Header { key: key.into(), value: value.map(Bytes::from) };
     let id = |value| header("__value_schema_id", value);
-    let (plain, no_id) = (Some(&b"plain"[..]), &[][..]);
+    let plain = Some(&b"plain"[..]);
+    let no_id = &[][..];
     let cases = [
         (None, Some(known), vec![], None),
         (None, Some(unknown), vec![], Some((false, unknown))),
@@ -480,7 +484,8 @@ fn schema_ids_are_found_in_prefixes_and_headers_with_any_codec_and_size() {
     for (codec, padding) in
         [(Compression::None, 0), (Compression::Lz4, 0), (Compression::Gzip, 5000), (Compression::Zstd, 20_000)]
     {
-        let (mut batch, mut expected) = (BatchBuilder::new(0, codec), Vec::new());
+        let mut batch = BatchBuilder::new(0, codec);
+        let mut expected = Vec::new();
         for (batch_index, (key, value, headers, fault)) in (0..).zip(&cases) {
             batch.push(T0, *key, value.map(|start| [start, &vec![9; padding]].concat()).as_deref(), headers);
             expected.extend(fault.map(|(is_key, id)| SchemaFault { batch_index, is_key, id: id.to_vec() }));
@@ -494,7 +499,8 @@ fn schema_ids_are_found_in_prefixes_and_headers_with_any_codec_and_size() {
 
 #[test]
 fn a_batch_needs_one_lookup_for_a_known_id_and_a_hundred_for_any_number_of_unknown_ids() {
-    let (mut batch, lookups) = (BatchBuilder::new(0, Compression::None), std::cell::Cell::new(0));
+    let mut batch = BatchBuilder::new(0, Compression::None);
+    let lookups = std::cell::Cell::new(0);
     for id in std::iter::repeat_n(0_u64, 1000).chain(1..1000) {
         batch.push(T0, Some(b"not checked"), Some(&id.to_be_bytes()[3..]), &[]);
     }

@@ -1,4 +1,5 @@
-//! The client half of OAUTHBEARER (RFC 7628, KIP-342), and the messages of the grant `client_credentials` (RFC 6749, KIP-768).
+//! The client half of OAUTHBEARER (RFC 7628, KIP-342), and the messages of the grant `client_credentials` (RFC 6749,
+//! KIP-768).
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use protocol::Secret;
@@ -16,7 +17,8 @@ pub struct AccessToken {
 }
 
 impl AccessToken {
-    /// Reads a token, such as the content of a file. `None` if it is empty or contains other characters than visible ASCII.
+    /// Reads a token, such as the content of a file.
+    /// `None` if it is empty or contains other characters than visible ASCII.
     pub fn parse(text: &[u8]) -> Option<AccessToken> {
         let value = text.trim_ascii();
         let is_valid = !value.is_empty() && value.iter().all(u8::is_ascii_graphic);
@@ -69,7 +71,8 @@ pub struct ClientCredentials {
 }
 
 impl ClientCredentials {
-    /// `encodes_header` is `sasl.oauthbearer.header.urlencode`. The RFC requires that encoding, but many providers do not decode it.
+    /// `encodes_header` is `sasl.oauthbearer.header.urlencode`.
+    /// The RFC requires that encoding, but many providers do not decode it.
     pub fn new(id: &str, secret: &Secret, scope: Option<&str>, encodes_header: bool) -> ClientCredentials {
         let part = |bytes: &[u8]| if encodes_header { form_encoded(bytes).into_bytes() } else { bytes.to_vec() };
         let pair = Secret::from([part(id.as_bytes()), part(secret.expose())].join(&b':'));

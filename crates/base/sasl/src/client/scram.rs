@@ -9,7 +9,8 @@ use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 
 use super::ExchangeError;
 
-/// With fewer iterations, a false server could guess the password cheaply. With more, it could occupy the client for minutes.
+/// With fewer iterations, a false server could guess the password cheaply.
+/// With more, it could occupy the client for minutes.
 pub(super) const ITERATIONS: RangeInclusive<u32> = ITERATIONS_MIN.unsigned_abs()..=100_000;
 
 /// A user and a password for SCRAM. It keeps the last salted password, because each derivation takes milliseconds.
@@ -72,7 +73,8 @@ impl<'a> First<'a> {
         if !ITERATIONS.contains(&derivation.iterations) {
             return Err(ExchangeError::Iterations(derivation.iterations));
         }
-        let (mechanism, salted) = (self.password.mechanism, self.password.salted(derivation));
+        let mechanism = self.password.mechanism;
+        let salted = self.password.salted(derivation);
         let without_proof = format!("c=biws,r={nonce}");
         let signed = format!("{},{challenge},{without_proof}", self.bare);
         let client_key = Secret::from(mechanism.keyed(salted.expose(), b"Client Key"));

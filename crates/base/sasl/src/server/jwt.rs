@@ -9,7 +9,8 @@ use serde_json::{Map, Value};
 
 use super::{Failure, Login};
 
-/// The accepted algorithms, each with the curve or the type of its keys. With `none` or an HMAC, anybody could sign a token.
+/// The accepted algorithms, each with the curve or the type of its keys.
+/// With `none` or an HMAC, anybody could sign a token.
 const ALGORITHMS: [(&str, Algorithm, &str); 9] = [
     ("RS256", Algorithm::RS256, "RSA"),
     ("RS384", Algorithm::RS384, "RSA"),
@@ -79,7 +80,8 @@ impl Key {
             "OKP" => (text("crv")?, DecodingKey::from_ed_components(text("x")?).ok()?),
             _ => return None,
         };
-        let (id, algorithm) = (text("kid").map(str::to_owned), text("alg").map(str::to_owned));
+        let id = text("kid").map(str::to_owned);
+        let algorithm = text("alg").map(str::to_owned);
         ALGORITHMS.iter().any(|(.., known)| *known == kind).then(|| Key { id, algorithm, kind: kind.to_owned(), key })
     }
 

@@ -28,7 +28,8 @@ impl ScramKeys {
     /// Derives the keys of a password with 4,096 iterations, which takes some milliseconds.
     pub fn derive(mechanism: ScramMechanism, password: &Secret, salt: Vec<u8>) -> ScramKeys {
         let salted = Secret::from(mechanism.salted_password(password.expose(), &salt, ITERATIONS_MIN.unsigned_abs()));
-        let (stored_key, server_key) = (mechanism.stored_key(salted.expose()), mechanism.server_key(salted.expose()));
+        let stored_key = mechanism.stored_key(salted.expose());
+        let server_key = mechanism.server_key(salted.expose());
         ScramKeys { salt, iterations: ITERATIONS_MIN, stored_key: stored_key.into(), server_key: server_key.into() }
     }
 
@@ -40,7 +41,8 @@ impl ScramKeys {
 
 /// Returns a stable salt for a user or a token id. It looks like the salts of Kafka's tools: 130 bits in base 36.
 ///
-/// A user and a token with the same name get different salts. Otherwise equal salts would reveal that the user is unknown.
+/// A user and a token with the same name get different salts.
+/// Otherwise equal salts would reveal that the user is unknown.
 pub fn derived_salt(key: &[u8], mechanism: ScramMechanism, name: &str, is_token: bool) -> Vec<u8> {
     let hash = mechanism.keyed(key, &[&[u8::from(is_token)], name.as_bytes()].concat());
     // 2^130 is about 61 times 36^24.
@@ -163,14 +165,16 @@ impl Challenge {
         credentials.fill_random(&mut random);
         let nonce = format!("{}{}", first.nonce, HEXLOWER.encode(&random));
         let reply = format!("r={nonce},s={},i={}", BASE64.encode(&keys.salt), keys.iterations);
-        let (header, transcript) = (BASE64.encode(first.header.as_bytes()), format!("{},{reply}", first.bare));
+        let header = BASE64.encode(first.header.as_bytes());
+        let transcript = format!("{},{reply}", first.bare);
         let client_nonce = first.nonce.to_owned();
         Ok((Challenge { mechanism, account: first.account, header, client_nonce, nonce, transcript }, reply))
     }
 
     /// Checks the client's final message, and returns the server's final message.
     ///
-    /// It looks the credential up again. Otherwise a client could pause a re-authentication, and complete it after a revocation.
+    /// It looks the credential up again. Otherwise a client could pause a re-authentication, and complete it after a
+    /// revocation.
     pub(super) fn verify(
         &self,
         message: &[u8],
@@ -194,7 +198,8 @@ impl Challenge {
         if last.header != self.header && last.header != PLAIN_HEADER {
             return Err("the final SCRAM message has another channel binding");
         }
-        let (ScramKeys { stored_key, server_key, .. }, mechanism) = (keys, self.mechanism);
+        let ScramKeys { stored_key, server_key, .. } = keys;
+        let mechanism = self.mechanism;
         let signed = format!("{},{}", self.transcript, last.without_proof);
         let signature = mechanism.keyed(stored_key.expose(), signed.as_bytes());
         let client_key = Secret::from(signature.iter().zip(&last.proof).map(|(a, b)| a ^ b).collect::<Vec<u8>>());
@@ -217,7 +222,8 @@ impl ClientFinal<'_> {
     fn parse(message: &[u8]) -> Option<ClientFinal<'_>> {
         let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
         let mut attributes = without_proof.split(',');
-        let (header, nonce) = (attributes.next()?.strip_prefix("c=")?, attributes.next()?.strip_prefix("r=")?);
+        let header = attributes.next()?.strip_prefix("c=")?;
+        let nonce = attributes.next()?.strip_prefix("r=")?;
         Some(ClientFinal { without_proof, header, nonce, proof: BASE64.decode(proof.as_bytes()).ok()? })
     }
 }

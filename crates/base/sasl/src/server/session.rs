@@ -32,7 +32,8 @@ pub struct Now {
 /// The server's next action. Each reply is a complete frame with its length.
 #[derive(Debug)]
 pub enum Step {
-    /// Answer the ApiVersions request without confirming the cluster id. Call [`Session::versions_sent`] if it has no error.
+    /// Answer the ApiVersions request without confirming the cluster id.
+    /// Call [`Session::versions_sent`] if it has no error.
     ApiVersions,
     /// Fetch the keys of the OAuth provider, then pass the same frame again.
     FetchKeys,
@@ -111,7 +112,8 @@ impl Session {
         self.mechanism
     }
 
-    /// Whether the frame is an ordinary request of a client that has logged in. Pass all other frames to [`receive`](Session::receive).
+    /// Whether the frame is an ordinary request of a client that has logged in. Pass all other frames to
+    /// [`receive`](Session::receive).
     pub fn permits(&self, frame: &[u8], uptime_ms: impl FnOnce() -> i64) -> bool {
         let is_running = |ends_ms| {
             let uptime_ms = uptime_ms();
@@ -257,7 +259,8 @@ impl Session {
         Ok(Step::Accept(reply))
     }
 
-    /// A delegation token has fewer rights than its owner's password, so it cannot renew a session that began with the password.
+    /// A delegation token has fewer rights than its owner's password, so it cannot renew a session that began with the
+    /// password.
     fn check_same_identity(&self, login: &Login) -> Result<(), Failure> {
         let is_other =
             |first: &&Login| first.principal != login.principal || first.is_from_token != login.is_from_token;
@@ -291,7 +294,8 @@ struct Framing(Option<RequestHeader>);
 impl Framing {
     fn token(&self, token: &str, session_lifetime_ms: i64) -> Result<Bytes, EncodeError> {
         let Some(header) = &self.0 else { return Ok(framed(token.as_bytes())) };
-        let (auth_bytes, error_message) = (Bytes::copy_from_slice(token.as_bytes()), Some(String::new()));
+        let auth_bytes = Bytes::copy_from_slice(token.as_bytes());
+        let error_message = Some(String::new());
         respond(header, &SaslAuthenticateResponse { error_code: 0, error_message, auth_bytes, session_lifetime_ms })
     }
 
@@ -306,7 +310,8 @@ impl Framing {
 /// Returns the token in a SaslAuthenticate request.
 fn unwrap_token(frame: &Bytes) -> Result<(Framing, Bytes), Step> {
     let (header, mut reader) = open(frame)?;
-    let (key, error_code) = (ApiKey(header.request_api_key), ErrorCode::IllegalSaslState.code());
+    let key = ApiKey(header.request_api_key);
+    let error_code = ErrorCode::IllegalSaslState.code();
     let reply = match key {
         ApiKey::SASL_AUTHENTICATE => {
             let request = SaslAuthenticateRequest::decode(&mut reader, header.request_api_version)?;
@@ -326,12 +331,14 @@ fn open(frame: &Bytes) -> Result<(RequestHeader, Reader), DecodeError> {
 }
 
 fn too_large(frame: &[u8], rules: &Rules) -> Step {
-    let (size, max) = (frame.len(), rules.request_bytes_max);
+    let size = frame.len();
+    let max = rules.request_bytes_max;
     Step::Invalid(format!("a request of {size} bytes exceeds sasl.server.max.receive.size, {max} bytes"))
 }
 
 fn respond(header: &RequestHeader, response: &impl Message) -> Result<Bytes, EncodeError> {
-    let (mut writer, version) = (Writer::new(), header.request_api_version);
+    let mut writer = Writer::new();
+    let version = header.request_api_version;
     encode_response_header(header.correlation_id, &mut writer, ApiKey(header.request_api_key), version)?;
     response.encode(&mut writer, version)?;
     Ok(framed(&writer.into_bytes()))

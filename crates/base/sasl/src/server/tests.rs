@@ -176,7 +176,8 @@ fn a_connection_has_one_attempt() {
 
 #[test]
 fn api_versions_cannot_be_repeated_without_end() {
-    let (mut connection, request) = (Connection::new(), frame(&ApiVersionsRequest::default()));
+    let mut connection = Connection::new();
+    let request = frame(&ApiVersionsRequest::default());
     assert_eq!((0..10).filter(|_| matches!(connection.send(&request), Step::ApiVersions)).count(), 4);
 }
 
@@ -259,7 +260,8 @@ fn a_json_web_token_needs_the_signature_of_a_public_key() {
     for header in [json!({"alg": "none"}), json!({"alg": "HS256", "kid": "shared"}), critical] {
         assert!(cause(&login(&jwt(header, json!({})))).contains("algorithm"));
     }
-    let (of_ann, of_root) = (jwt(header(), json!({})), jwt(header(), json!({"sub": "root"})));
+    let of_ann = jwt(header(), json!({}));
+    let of_root = jwt(header(), json!({"sub": "root"}));
     let forged = format!("{}.{}", of_root.rsplit_once('.').unwrap().0, of_ann.rsplit_once('.').unwrap().1);
     assert!(cause(&login(&forged)).contains("signature"));
     assert!(matches!(login(&jwt(json!({"alg": "EdDSA"}), json!({}))), Step::Accept(_)));
@@ -267,8 +269,8 @@ fn a_json_web_token_needs_the_signature_of_a_public_key() {
 
 #[test]
 fn an_unknown_key_causes_one_fetch() {
-    let (mut connection, jwt) =
-        (Connection::with("OAUTHBEARER"), jwt(json!({"alg": "EdDSA", "kid": "two"}), json!({})));
+    let mut connection = Connection::with("OAUTHBEARER");
+    let jwt = jwt(json!({"alg": "EdDSA", "kid": "two"}), json!({}));
     assert!(matches!(connection.bearer(&jwt), Step::FetchKeys));
     assert!(cause(&connection.bearer(&jwt)).contains("no key"));
 }

@@ -19,7 +19,8 @@ async fn failing(url: &str, login: &[(&str, &str)], status: u16, code: &'static 
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut request) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut request = String::new();
             while stream.read_line(&mut request).await.is_ok_and(|bytes| bytes > 2) {}
             let response = format!("HTTP/1.0 {status} No\r\n\r\n<Error><Code>{code}</Code>{request}</Error>");
             let _ = stream.write_all(response.as_bytes()).await;
@@ -72,7 +73,8 @@ async fn an_upload_without_tls_has_the_hash_of_its_content() {
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let store = open(S3, &[&LOGIN[..], &[("endpoint", &endpoint), ("allow.http", "true")]].concat()).unwrap();
     tokio::spawn(async move { store.put("a", "abc".into()).await });
-    let (mut stream, mut request) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+    let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+    let mut request = String::new();
     while stream.read_line(&mut request).await.unwrap() > 2 {}
     assert!(request.contains("x-amz-content-sha256: ba7816bf8f01cfea"), "{request}");
 }

@@ -42,7 +42,8 @@ async fn objects_are_replaced_read_listed_and_deleted_with_their_folders() {
 #[tokio::test]
 async fn parts_of_any_size_keep_their_order() {
     let (_parent, _, store) = directory();
-    let (mut upload, mut content) = (store.upload("a").await.unwrap(), Vec::new());
+    let mut upload = store.upload("a").await.unwrap();
+    let mut content = Vec::new();
     for size in [0, 1 << 20, 1, (1 << 20) - 2, 7, 3 << 20] {
         let part = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));
         content.extend(&part);

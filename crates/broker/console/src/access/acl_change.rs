@@ -102,7 +102,9 @@ fn exists(image: &metadata::Image, acl: &Acl) -> bool {
 
 fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
     require(cx, &ALTER)?;
-    let (config, image, viewer) = (cx.inspector().config(), cx.inspector().image(), cx.viewer());
+    let config = cx.inspector().config();
+    let image = cx.inspector().image();
+    let viewer = cx.viewer();
     let Some(rules) = &config.authorization else {
         let text = t!(cx, "This broker has no authorizer. Set `authorizer.class.name` first.");
         return Err(Error::kafka(ErrorCode::SecurityDisabled, text));
@@ -112,7 +114,8 @@ fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
     } else if !exists(&image, acl) {
         return Err(Error::not_found(t!(cx, "There is no such ACL. [Show all ACLs](url).", url = urls::acls())));
     }
-    let (acls, allows_without_acls) = (image.security.acl_index(), rules.allows_without_acls);
+    let acls = image.security.acl_index();
+    let allows_without_acls = rules.allows_without_acls;
     let subject = Subject { acls, allows_without_acls, principal: &viewer.principal, address: viewer.address.ip() };
     let found = side_effects(subject, rules.super_users.contains(&viewer.principal), action, acl);
     Ok(Outcome {
@@ -124,8 +127,10 @@ fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
 }
 
 fn meaning(cx: &Context, acl: &Acl) -> Markup {
-    let (user, operation) = (name(acl.principal), format!("{:?}", acl.operation));
-    let (target, host) = (resource(cx, acl), name(acl.host));
+    let user = name(acl.principal);
+    let operation = format!("{:?}", acl.operation);
+    let target = resource(cx, acl);
+    let host = name(acl.host);
     if acl.permission == Permission::Deny {
         t!(
             cx,
@@ -171,7 +176,8 @@ fn warning(cx: &Context, effect: SideEffect) -> (Tone, Markup) {
     (if is_mild { Tone::Warning } else { Tone::Critical }, text)
 }
 
-/// Like Kafka's tool, `yeoul acls` trims its arguments, so it would delete another ACL. It has no prefixes for the cluster.
+/// Like Kafka's tool, `yeoul acls` trims its arguments, so it would delete another ACL.
+/// It has no prefixes for the cluster.
 fn has_command(acl: &Acl) -> bool {
     [acl.principal, acl.name, acl.host].iter().all(|text| text.trim() == *text)
         && (acl.resource, acl.pattern) != (ResourceType::Cluster, PatternType::Prefixed)

@@ -27,7 +27,8 @@ pub(super) enum SideEffect {
 /// `before` is the viewer with the present ACLs.
 pub(super) fn side_effects(before: Subject, is_super_user: bool, action: Action, acl: &Acl) -> Vec<SideEffect> {
     let acls = changed(before.acls, action, acl);
-    let (after, name) = (Subject { acls: &acls, ..before }, example(acl));
+    let after = Subject { acls: &acls, ..before };
+    let name = example(acl);
     let [was_open, is_open] = [before, after].map(|subject| lacks_acls(subject, acl.resource, &name));
     let closes = was_open && !is_open;
     let locks_out = !is_super_user && !may_change_acls(after);
@@ -86,7 +87,8 @@ mod tests {
 
     fn in_open_cluster(present: &[Acl], action: Action, acl: Acl) -> Vec<SideEffect> {
         let acls = &present.iter().fold(Index::default(), |acls, acl| changed(&acls, Action::Create, acl));
-        let (principal, address) = (&protocol::Principal::user("mina"), std::net::Ipv4Addr::LOCALHOST.into());
+        let principal = &protocol::Principal::user("mina");
+        let address = std::net::Ipv4Addr::LOCALHOST.into();
         side_effects(Subject { acls, allows_without_acls: true, principal, address }, false, action, &acl)
     }
 

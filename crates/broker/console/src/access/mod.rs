@@ -1,4 +1,5 @@
-//! Users, ACLs and quotas. A list needs the permission of Kafka's request for it. Each change is a Kafka request of the viewer.
+//! Users, ACLs and quotas. A list needs the permission of Kafka's request for it.
+//! Each change is a Kafka request of the viewer.
 
 mod acl_change;
 mod acl_effects;
@@ -16,7 +17,8 @@ use authorizer::CLUSTER_NAME;
 use crate::context::Permission;
 use crate::prelude::*;
 
-/// The permissions that a change needs. Its preview reveals the present state, so it also needs the permission of the list.
+/// The permissions that a change needs. Its preview reveals the present state, so it also needs the permission of the
+/// list.
 type Needs = [Permission<'static>; 2];
 
 const ALTER: Needs = [on_cluster(Operation::Alter), on_cluster(Operation::Describe)];

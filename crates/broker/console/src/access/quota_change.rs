@@ -66,7 +66,8 @@ async fn execute(cx: Context, QuotaChange { entity, values, dry_run }: QuotaChan
     for key in values.keys() {
         choice(&cx, "values", Some(key), &Vec::from_iter(keys(&entity)))?;
     }
-    let (effects, command) = (effects(&cx, &entity, &values), command(&cx, &entity, &values).to_string());
+    let effects = effects(&cx, &entity, &values);
+    let command = command(&cx, &entity, &values).to_string();
     let request = AlterClientQuotasRequest { entries: vec![entry(&entity, &values)], validate_only: dry_run };
     let result = only(&cx, send(&cx, &request).await?.entries)?;
     check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())?;
@@ -132,7 +133,8 @@ fn entity_of(cx: &Context, fields: &Fields) -> Result<Entity> {
     let named = KINDS.into_iter().filter_map(|kind| Some((kind.to_owned(), Some(fields.get(kind)?.clone()))));
     let defaults = KINDS.into_iter().filter(|kind| fields.contains_key(&format!("default-{kind}")));
     let parts = Vec::from_iter(named.chain(defaults.map(|kind| (kind.to_owned(), None))));
-    let (count, entity) = (parts.len(), Entity::from_iter(parts));
+    let count = parts.len();
+    let entity = Entity::from_iter(parts);
     if count == 0 || count > entity.len() || (count > 1 && entity.contains_key("ip")) {
         return Err(Error::invalid(t!(
             cx,

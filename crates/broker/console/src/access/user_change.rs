@@ -1,4 +1,5 @@
-//! Creates and deletes users, and changes their passwords. A password occurs only in the body of a request, and in no response.
+//! Creates and deletes users, and changes their passwords.
+//! A password occurs only in the body of a request, and in no response.
 
 use diagnostics::advice::is_hidden;
 use protocol::messages::AlterUserScramCredentialsRequest;
@@ -165,8 +166,8 @@ async fn alter(cx: &Context, mechanism: ScramMechanism, request: AlterUserScramC
     check(&outcome, result.error_code, result.error_message.as_deref())
 }
 
-/// Sends the requests in a task of their own, so that a closed browser cannot stop them halfway. An error names the mechanisms with
-/// which the old password can still work.
+/// Sends the requests in a task of their own, so that a closed browser cannot stop them halfway. An error names the
+/// mechanisms with which the old password can still work.
 async fn alter_all(
     cx: &Context,
     user: &str,
@@ -198,9 +199,11 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         return Err(Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"));
     }
-    let (mut requests, mut salts) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut salts = Vec::new();
     for &(mechanism, iterations) in credentials {
-        let (name, password) = (user.to_owned(), password.to_owned());
+        let name = user.to_owned();
+        let password = password.to_owned();
         let salt = random_secret(&*cx.inspector().host().random).into_bytes();
         let hashing = tokio::task::spawn_blocking(move || {
             let salted_password =

@@ -1,4 +1,5 @@
-//! The page Plan: the monthly cost of a workload on premises and in a cloud, against the write rate. The crate `plan` has the model.
+//! The page Plan: the monthly cost of a workload on premises and in a cloud, against the write rate.
+//! The crate `plan` has the model.
 
 pub(crate) mod korean;
 
@@ -40,13 +41,15 @@ impl Form {
 }
 
 async fn show(cx: Context, input: Form) -> Result<Response> {
-    let (prices, workload) = (Prices::built_in(), input.workload());
+    let prices = Prices::built_in();
+    let workload = input.workload();
     let market = prices.market(input.region.as_deref().unwrap_or(DEFAULT_REGION));
     let plan = match market {
         Some(market) => Plan::new(workload, market).map_err(|range| out_of_range(&cx, range)),
         None => Err(Error::invalid(t!(cx, "There are no prices for this region. Select another region."))),
     };
-    let (title, error) = (t!(cx, "On premises or in a cloud?"), plan.as_ref().err());
+    let title = t!(cx, "On premises or in a cloud?");
+    let error = plan.as_ref().err();
     let traffic = cx.sample().await.ok().and_then(|sample| sample.totals.traffic);
     let body = html! {
         h1 { (title) }
@@ -155,7 +158,9 @@ fn estimates(cx: &Context, plan: &Plan) -> Markup {
 }
 
 fn break_even(cx: &Context, it: &BreakEven) -> Option<Markup> {
-    let (choice, against, rate) = (title(cx, it.estimate), title(cx, it.against), it.write?);
+    let choice = title(cx, it.estimate);
+    let against = title(cx, it.against);
+    let rate = it.write?;
     Some(html! {
         @if it.estimate.choice.is_managed() && it.saving > 0.0 {
             b { (t!(cx, "A managed service is cheaper, by {amount} a month.", amount = dollars(cx, it.saving))) } " "
@@ -179,8 +184,8 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
             points: points.collect::<Option<_>>()?,
         })
     };
-    let (curves, label) =
-        (Vec::from_iter(plan.estimates.iter().filter_map(curve)), t!(cx, "Monthly cost by write rate, in MiB/s"));
+    let curves = Vec::from_iter(plan.estimates.iter().filter_map(curve));
+    let label = t!(cx, "Monthly cost by write rate, in MiB/s");
     let tick = |rate: f64| if rate < 1.0 { format!("{rate:.1}") } else { cx.rate(rate) };
     html! {
         section {

@@ -7,7 +7,8 @@ use crate::prelude::*;
 use crate::texts::translate;
 
 pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
-    let (advice, say) = (&view.advice, |text| sentence(cx, &view.id, text));
+    let advice = &view.advice;
+    let say = |text| sentence(cx, &view.id, text);
     let tone = view.problem.as_ref().map_or(Tone::Plain, |problem| problem.severity().into());
     html! {
         section #problem class=(tone.and("note")) data-live {

@@ -19,7 +19,8 @@ const SORTS: [(&str, Order); 3] =
     [("lag", Order::Descending), ("partition", Order::Ascending), ("messages", Order::Descending)];
 /// The chart shows a forecast only up to this time, so that the past stays readable.
 const AHEAD_MS_MAX: i64 = DAY_MS;
-/// The chart shows the retention only if the lag has reached this part of it. A smaller lag would be a line on the axis.
+/// The chart shows the retention only if the lag has reached this part of it.
+/// A smaller lag would be a line on the axis.
 const RETENTION_SHARE_MIN: f64 = 0.25;
 
 /// The order and page of a group's partitions.

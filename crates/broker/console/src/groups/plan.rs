@@ -52,7 +52,8 @@ fn distance(from: i64, to: i64) -> u64 {
     to.saturating_sub(from).max(0).unsigned_abs()
 }
 
-/// Encodes changes for a form: for each topic its name and three numbers for each partition. Forms do not escape these separators.
+/// Encodes changes for a form: for each topic its name and three numbers for each partition.
+/// Forms do not escape these separators.
 pub(super) fn encode(effects: &[OffsetEffect]) -> String {
     let numbers = |OffsetEffect { change, .. }: &OffsetEffect| {
         format!(" {} {} {}", change.partition, change.current_offset.unwrap_or(-1), change.new_offset)
@@ -70,7 +71,9 @@ pub(super) fn decode(text: &str) -> Option<Vec<OffsetChange>> {
         let (topic, numbers) = part.split_once(' ').filter(|(topic, _)| topic.len() <= TOPIC_BYTES_MAX)?;
         let mut numbers = numbers.split(' ').map(|word| word.parse::<i64>().ok());
         while let Some(partition) = numbers.next() {
-            let (partition, current, new_offset) = (partition?.try_into().ok()?, numbers.next()??, numbers.next()??);
+            let partition = partition?.try_into().ok()?;
+            let current = numbers.next()??;
+            let new_offset = numbers.next()??;
             let current_offset = (current >= 0).then_some(current);
             changes.push(OffsetChange { topic: topic.to_owned(), partition, current_offset, new_offset });
             if changes.len() > PARTITIONS_MAX {

@@ -174,7 +174,8 @@ async fn describe(cx: &Context) -> Result<(usize, Offsets)> {
     }
 }
 
-/// Sorts the changes, and rejects them all if the coordinator would reject some. OffsetCommit alone would apply the others.
+/// Sorts the changes, and rejects them all if the coordinator would reject some.
+/// OffsetCommit alone would apply the others.
 fn check_changes(cx: &Context, members: usize, committed: &Offsets, changes: &mut [OffsetChange]) -> Result<()> {
     cx.require(Operation::Read, ResourceType::Group, cx.name())?;
     changes.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -226,7 +227,8 @@ async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets
     };
     let partitions = selected.iter().map(effect).collect::<Result<Vec<_>>>()?;
     let sum = |of: fn(&OffsetEffect) -> u64| partitions.iter().map(of).fold(0, u64::saturating_add);
-    let (skipped, repeated) = (sum(|effect| effect.skipped), sum(|effect| effect.repeated));
+    let skipped = sum(|effect| effect.skipped);
+    let repeated = sum(|effect| effect.repeated);
     Ok(ResetPlan { skipped, repeated, command: command(cx, query, &selected, target).to_string(), partitions })
 }
 

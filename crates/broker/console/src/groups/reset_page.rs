@@ -34,7 +34,8 @@ pub(super) fn done(cx: &Context, partitions: usize) -> Page {
 }
 
 fn form(cx: &Context, view: &ResetPreview) -> Markup {
-    let (query, error) = (&view.query, view.error.as_ref());
+    let query = &view.query;
+    let error = view.error.as_ref();
     let input =
         |label, field, value: &Option<String>| ui::input(label, field, value.as_deref().unwrap_or_default(), error);
     let targets = [

@@ -147,14 +147,20 @@ async fn execute<T: Send + 'static>(
         return Err(Error::invalid(t!(cx, "Enter a query of at most {size}.", size = size)).field("q"));
     }
     let work = |run: Arc<Run>| async move {
-        let (planning, running) = (cx.clone(), cx.clone());
+        let planning = cx.clone();
+        let running = cx.clone();
         let plan = run.block(cx, move |_| Plan::new(&planning, &text)).await?;
-        let (mut views, mut inputs, mut tables) = (String::new(), Vec::new(), Vec::new());
+        let mut views = String::new();
+        let mut inputs = Vec::new();
+        let mut tables = Vec::new();
         for topic in &plan.topics {
             let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
             views += &view::create(&topic.name, &lines.rows, &lines.paths);
-            let (messages, complete, columns) = (lines.rows.count, lines.is_complete, view::columns(&lines.rows));
-            let (layout, text) = (lines.rows.layout.clone(), plan.text.clone());
+            let messages = lines.rows.count;
+            let complete = lines.is_complete;
+            let columns = view::columns(&lines.rows);
+            let layout = lines.rows.layout.clone();
+            let text = plan.text.clone();
             let compared_as_text = run.block(cx, move |_| Ok(pitfalls::compared_as_text(&layout, &text))).await?;
             tables.push(Table {
                 topic: topic.name.to_string(),
@@ -170,7 +176,8 @@ async fn execute<T: Send + 'static>(
         }
         views += &plan.placeholders;
         let query = move |run: &Run| {
-            let (directory, must_stop) = (run.directory(), &|| run.must_stop());
+            let directory = run.directory();
+            let must_stop = &|| run.must_stop();
             let job =
                 Job { program: &program, directory, views: &views, inputs: &inputs, query: &plan.text, must_stop };
             finish(&job).map_err(|failure| explain(&running, failure))
@@ -208,7 +215,9 @@ impl Plan {
             return Err(Error::invalid(t!(cx, "A query can read at most {n} topics.", n = TOPICS_MAX)).field("q"));
         }
         let used = names::select(used.iter(), &visible).map_err(|why| rejected(&why))?;
-        used.iter().try_for_each(|topic| cx.require(Operation::Read, ResourceType::Topic, topic))?;
+        for topic in used.iter() {
+            cx.require(Operation::Read, ResourceType::Topic, topic)?;
+        }
         let listed = visible.iter().filter(|topic| !is_internal(topic));
         let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
         Ok(Plan {
@@ -227,7 +236,8 @@ fn explain(cx: &Context, failure: Failure) -> Error {
     match failure {
         Failure::Rejected(message) => match program::missing_table(&message) {
             Some(topic) => {
-                let (topic, all) = (name(topic), urls::topics());
+                let topic = name(topic);
+                let all = urls::topics();
                 Error::invalid(t!(
                     cx,
                     "There is no topic named “{topic}”. [Show all topics](all).",

@@ -103,7 +103,8 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
 }
 
 fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
-    let (topic, count) = (name(&table.topic), cx.count(table.messages));
+    let topic = name(&table.topic);
+    let count = cx.count(table.messages);
     html! {
         div.note.warning {
             p { (t!(cx, "The query read only the newest {count} messages of topic {topic}. This command reads all messages:", count = count, topic = topic)) }
@@ -113,7 +114,9 @@ fn incomplete(cx: &Context, text: &str, table: &Table) -> Markup {
 }
 
 fn oversized(cx: &Context, table: &Table) -> Markup {
-    let (topic, count, size) = (name(&table.topic), cx.count(table.oversized), cx.bytes(MESSAGE_BYTES_MAX));
+    let topic = name(&table.topic);
+    let count = cx.count(table.oversized);
+    let size = cx.bytes(MESSAGE_BYTES_MAX);
     html! {
         div.note.warning {
             p { (t!(cx, "Messages above {size} in topic {topic}: {count}. Their rows have no key, value or headers. Use the command `yeoul sql`.", size = size, topic = topic, count = count)) }

@@ -46,13 +46,16 @@ impl Run {
     {
         let _permits = admit(cx).await?;
         let scratch = Scratch::create(PREFIX).map_err(|error| Error::unavailable(error.to_string()))?;
-        let (deadline, files, is_cancelled) = (Instant::now() + DURATION_MAX, 0.into(), false.into());
+        let deadline = Instant::now() + DURATION_MAX;
+        let files = 0.into();
+        let is_cancelled = false.into();
         let run = Cancel(Arc::new(Run { scratch, files, is_cancelled, _permits }));
         Run::remove_abandoned();
         timeout_at(deadline.into(), work(Arc::clone(&run.0))).await.unwrap_or_else(|_| Err(Run::timed_out(cx)))
     }
 
-    /// Removes the files of a broker that was killed during a query. They contain messages, which an erasure would not reach.
+    /// Removes the files of a broker that was killed during a query.
+    /// They contain messages, which an erasure would not reach.
     pub(crate) fn remove_abandoned() {
         tokio::task::spawn_blocking(|| scratch::remove_abandoned(PREFIX, 10 * DURATION_MAX));
     }
@@ -81,7 +84,8 @@ impl Run {
         self.scratch.directory()
     }
 
-    /// Creates a file with a name. A path in `/proc` would refer to another file of the broker if DuckDB outlived the descriptor.
+    /// Creates a file with a name. A path in `/proc` would refer to another file of the broker if DuckDB outlived the
+    /// descriptor.
     pub(crate) fn create_file(&self, cx: &Context) -> Result<(String, File)> {
         let path = self.directory().join(format!("{}.json", self.files.fetch_add(1, Ordering::Relaxed)));
         let file = File::create_new(&path).map_err(|error| Run::file_error(cx, error))?;

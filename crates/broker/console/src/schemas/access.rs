@@ -68,7 +68,8 @@ impl Registry {
         Registry { cx: cx.clone(), deadline, outage: OnceLock::new() }
     }
 
-    /// Whether the viewer may see the fields of all these schemas. If the registry cannot tell, that needs the permission for all topics.
+    /// Whether the viewer may see the fields of all these schemas. If the registry cannot tell, that needs the
+    /// permission for all topics.
     pub async fn may_describe_all(&self, writers: &columns::Writers) -> bool {
         let sees_all = may_describe(&self.cx, "*");
         for id in Vec::from_iter(writers.foreign_ids()) {
@@ -93,7 +94,8 @@ impl Registry {
         }
     }
 
-    /// Another registry knows only the console's login. Without this check, a forged message would reveal the fields of any schema.
+    /// Another registry knows only the console's login.
+    /// Without this check, a forged message would reveal the fields of any schema.
     async fn check_id(&self, id: &str) -> Result<(), remote::Error> {
         let (id, context) = id.split_once('?').map_or((id, String::new()), |(id, query)| (id, format!("&{query}")));
         let uses: Vec<Use> = match self.send(&format!("/schemas/ids/{id}/versions?deleted=true{context}")).await {

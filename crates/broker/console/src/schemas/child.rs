@@ -1,7 +1,7 @@
 //! The child process that parses schemas and decodes values, so that hostile input cannot crash or exhaust the broker.
 //!
-//! The broker starts its own program under the name [`SCHEMA_CHILD`]. A message in either direction is a list of byte strings. The first
-//! is JSON: a [`Question`], or its `Result`.
+//! The broker starts its own program under the name [`SCHEMA_CHILD`]. A message in either direction is a list of byte
+//! strings. The first is JSON: a [`Question`], or its `Result`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -57,7 +57,8 @@ pub(super) enum Question {
     Load(Origin, Source),
     /// The only part has a value of a loaded schema. The answer is that of [`Typed::outline`].
     Outline(SchemaId),
-    /// Each entry has a part with its bytes. The answer has [`Shapes`], and two parts for each success: JSON and its marks.
+    /// Each entry has a part with its bytes. The answer has [`Shapes`], and two parts for each success: JSON and its
+    /// marks.
     Decode(Vec<(SchemaId, Output)>),
 }
 
@@ -80,7 +81,8 @@ pub(super) fn memory_share(broker_bytes: u64) -> u64 {
     (broker_bytes / 32).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
 }
 
-/// Returns the memory limit in bytes for a shared parser. It can be small, because the large child repeats each question that fails.
+/// Returns the memory limit in bytes for a shared parser.
+/// It can be small, because the large child repeats each question that fails.
 pub(super) fn parser_share(broker_bytes: u64) -> u64 {
     memory_share(broker_bytes).min(broker_bytes / 16)
 }
@@ -103,10 +105,12 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Returns when the child runs, so a later end is the fault of a question. The kernel kills it after `cpu_seconds_max`.
+    /// Returns when the child runs, so a later end is the fault of a question.
+    /// The kernel kills it after `cpu_seconds_max`.
     pub fn start(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<Child> {
         let (socket, other_end) = UnixStream::pair()?;
-        // This path still works after an upgrade has replaced the file. In its own group, the child does not get a terminal's Ctrl-C.
+        // This path still works after an upgrade has replaced the file.
+        // In its own group, the child does not get a terminal's Ctrl-C.
         let process = Command::new("/proc/self/exe")
             .arg0(SCHEMA_CHILD)
             .args([memory_bytes_max.to_string(), cpu_seconds_max.to_string()])
@@ -120,7 +124,8 @@ impl Child {
         child.receive(START_DURATION_MAX).map(|_| child)
     }
 
-    /// Fails with `WouldBlock` after the timeout, and with another kind if the child has ended. The child is then unusable.
+    /// Fails with `WouldBlock` after the timeout, and with another kind if the child has ended.
+    /// The child is then unusable.
     pub fn ask<T: DeserializeOwned>(
         &self,
         question: &Question,
@@ -181,7 +186,8 @@ fn read_length(input: &mut impl Read) -> io::Result<usize> {
     input.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
 }
 
-/// Answers the questions on standard input, which is a socket. The arguments limit the memory in bytes, and the CPU time in seconds.
+/// Answers the questions on standard input, which is a socket.
+/// The arguments limit the memory in bytes, and the CPU time in seconds.
 pub fn run_schema_child(arguments: &[OsString]) -> ExitCode {
     let number = |index: usize| arguments.get(index)?.to_str()?.parse::<u64>().ok();
     let (Some(bytes), Some(seconds)) = (number(0), number(1)) else { return ExitCode::FAILURE };
@@ -192,7 +198,8 @@ pub fn run_schema_child(arguments: &[OsString]) -> ExitCode {
 fn listen(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
     limit_process(memory_bytes_max, cpu_seconds_max)?;
     std::panic::set_hook(Box::new(|_| process::abort()));
-    let (output, (sender, questions)) = (File::from(io::stdin().as_fd().try_clone_to_owned()?), channel());
+    let output = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (sender, questions) = channel();
     let work = move || process::exit(answer_all(&output, questions).is_err().into());
     let stack_bytes = STACK_BYTES.min(memory_bytes_max as usize / 3);
     std::thread::Builder::new().stack_size(stack_bytes).spawn::<_, ()>(work)?;
@@ -248,7 +255,9 @@ impl Worker {
     }
 
     fn decode_batch(&mut self, entries: Vec<(SchemaId, Output)>, values: &Parts) -> Shapes {
-        let (began, mut bytes, mut shapes) = (Instant::now(), 0, Shapes::new());
+        let began = Instant::now();
+        let mut bytes = 0;
+        let mut shapes = Shapes::new();
         for ((id, output), value) in entries.into_iter().zip(values) {
             let before = self.parts.len();
             shapes.push(self.decode(id, output, value).map_err(shortened));

@@ -92,7 +92,8 @@ fn decode(
     let mut parts = parts.into_iter();
     let outcomes = shapes.map_err(io::Error::other)?.into_iter().zip(entries).zip(values);
     let outcomes = outcomes.map(|((shape, (id, _)), bytes)| {
-        let (shape, (json, marks)) = (shape?, parts.next().zip(parts.next()).unwrap_or_default());
+        let shape = shape?;
+        let (json, marks) = parts.next().zip(parts.next()).unwrap_or_default();
         let marks = marks.as_chunks().0.iter().copied().map(u16::from_ne_bytes).collect();
         let json = String::from_utf8(json).map_err(|error| error.to_string())?;
         Ok(Value { json, marks, shape, origin: (Arc::clone(child), id, bytes.into_owned()) })
@@ -177,7 +178,8 @@ impl Decoding {
         if Instant::now() > self.deadline {
             return Err("the time for this request is up".to_owned());
         }
-        let (decoder, mut failure) = (&mut self.decoders[index % 2], None);
+        let decoder = &mut self.decoders[index % 2];
+        let mut failure = None;
         if decoder.lacks(frame) {
             Handle::current().block_on(decoder.fetch(frame)).map_err(|error| error.to_string())?;
         }
@@ -253,7 +255,10 @@ impl Worker {
 
     /// Decodes the frames from `first` on whose schemas the child has.
     fn decode_batch(&mut self, child: &Arc<Child>, frames: &[Option<Frame>], first: usize) -> io::Result<()> {
-        let (mut indexes, mut entries, mut values, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let mut indexes = Vec::new();
+        let mut entries = Vec::new();
+        let mut values = Vec::new();
+        let mut bytes = 0;
         for (index, frame) in frames.iter().enumerate().skip(first).take(if self.has_crashed { 1 } else { usize::MAX })
         {
             if let Some(frame) = frame.as_ref().filter(|frame| bytes < BATCH_BYTES && self.loaded.contains(&frame.id)) {

@@ -35,7 +35,8 @@ pub(super) struct Lines {
 /// Indents JSON, with each short field on a single line. Other text stays as it is.
 pub(super) fn laid_out(schema: &str) -> String {
     let Some(json) = indented_within(schema, INDENTATION_MAX / schema.len().max(1)) else { return schema.to_owned() };
-    let (mut text, mut starts) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut starts = Vec::new();
     for line in json.lines() {
         let start = starts.pop_if(|_| line.trim_start().starts_with(['}', ']']));
         starts.extend(line.ends_with(['{', '[']).then(|| text.len() + line.len() - line.trim_start().len()));
@@ -60,7 +61,8 @@ fn without_commas(text: &str) -> Vec<&str> {
 pub(super) fn compare(old: &str, new: &str) -> Vec<Lines> {
     let deadline = Some(Instant::now() + DURATION_MAX);
     let steps = capture_diff_slices_deadline(Algorithm::Myers, &without_commas(old), &without_commas(new), deadline);
-    let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
+    let old = Vec::from_iter(old.lines());
+    let new = Vec::from_iter(new.lines());
     let mut all = Vec::<Lines>::new();
     let mut add = |change, lines: &[&str]| {
         let text = lines.iter().flat_map(|line| [*line, "\n"]);
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn huge_texts_are_compared_but_not_indented() {
-        let (old, new) = ("a\nb\n".repeat(2000), "b\na\n".repeat(2000));
+        let old = "a\nb\n".repeat(2000);
+        let new = "b\na\n".repeat(2000);
         assert_eq!(without(&compare(&old, &new), Change::Removed), new);
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         assert_eq!(laid_out(&deep), deep);

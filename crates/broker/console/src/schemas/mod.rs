@@ -57,7 +57,8 @@ fn format_name(format: &str) -> Markup {
     })
 }
 
-/// Does blocking work, which keeps its permit if the caller leaves. Returns `None` if no permit comes within [`PATIENCE`].
+/// Does blocking work, which keeps its permit if the caller leaves.
+/// Returns `None` if no permit comes within [`PATIENCE`].
 async fn in_turn<T: Send + 'static>(
     permits: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,7 +1,7 @@
 //! Answers the registry's questions in child processes.
 //!
-//! A question first gets a moment in a shared child. If that fails, it waits for a new child. So slow schemas wait for each other
-//! while ordinary schemas pass them, and no question is blamed for the work of another.
+//! A question first gets a moment in a shared child. If that fails, it waits for a new child. So slow schemas wait for
+//! each other while ordinary schemas pass them, and no question is blamed for the work of another.
 
 use std::io;
 use std::sync::Arc;
@@ -48,7 +48,8 @@ impl Parsers {
     }
 }
 
-/// Returns the bytes of a key or a value that follow its schema id. [`ParserError::Invalid`] says why the text does not fit.
+/// Returns the bytes of a key or a value that follow its schema id.
+/// [`ParserError::Invalid`] says why the text does not fit.
 pub(crate) async fn encode(source: Source, text: String) -> Result<Vec<u8>, ParserError> {
     in_turn(&OWN_CHILDREN, move || ask_own(&Question::Encode(source, text))).await.ok_or_else(busy)?
 }

@@ -63,7 +63,8 @@ async fn of_topic(cx: Context, query: Query) -> Result<TopicSubjects> {
 }
 
 async fn list(cx: &Context, query: Query, is_wanted: impl Fn(&str) -> bool) -> Result<SubjectList> {
-    let (registry, filter) = (Registry::new(cx), query.q.unwrap_or_default());
+    let registry = Registry::new(cx);
+    let filter = query.q.unwrap_or_default();
     let mut names: Vec<String> = registry.find(Url::new("/subjects")).await?.unwrap_or_default();
     names.retain(|subject| is_wanted(subject) && contains(subject, &filter) && may_describe(cx, subject));
     let (names, paging) = Paging::cut(names, query.from, query.limit, String::cmp);

@@ -89,7 +89,9 @@ struct IdentifiedSchema {
 }
 
 async fn subject(cx: Context, query: Query) -> Result<SubjectVersion> {
-    let (subject, topic, registry) = (cx.name(), registry::topic_of(cx.name()), Registry::new(&cx));
+    let subject = cx.name();
+    let topic = registry::topic_of(cx.name());
+    let registry = Registry::new(&cx);
     cx.require(Operation::Describe, ResourceType::Topic, topic)?;
     let versions: Vec<i32> = registry.find(versions_of(subject).with("deleted", true)).await?.unwrap_or_default();
     let mut live: Vec<i32> = registry.find(versions_of(subject)).await?.unwrap_or_default();
@@ -146,7 +148,8 @@ async fn in_turn<T: Send + 'static>(cx: &Context, work: impl FnOnce() -> T + Sen
 }
 
 async fn by_id(cx: Context, _: NoInput) -> Result<IdentifiedSchema> {
-    let (id, registry) = (cx.name().to_owned(), Registry::new(&cx));
+    let id = cx.name().to_owned();
+    let registry = Registry::new(&cx);
     let unknown =
         || Error::not_found(html! { (t!(cx, "There is no schema {id}.", id = name(&id))) " " (registry_hint(&cx)) });
     let number = id.parse::<i32>().ok();

@@ -85,11 +85,13 @@ async fn create(cx: Context, new: NewTopic) -> Result<CreatedTopic> {
 
 /// Creates a topic with the broker's defaults.
 pub(crate) async fn create_with_defaults(cx: &Context, name: &str) -> Result<()> {
-    let (name, settings) = (name.to_owned(), BTreeMap::new());
+    let name = name.to_owned();
+    let settings = BTreeMap::new();
     create(cx.clone(), NewTopic { name, partitions: None, replicas: None, settings, dry_run: false }).await.map(drop)
 }
 
-/// Waits at most 2 s until this broker has applied a change, so that the next page shows it. The controller can answer earlier.
+/// Waits at most 2 s until this broker has applied a change, so that the next page shows it.
+/// The controller can answer earlier.
 pub(crate) async fn until_published(cx: &Context, has_change: impl Fn(&metadata::Image) -> bool) {
     for _ in 0..200 {
         if has_change(&cx.inspector().image()) {
@@ -157,7 +159,8 @@ async fn show(cx: Context, _: NoInput) -> Result<Response> {
     let partitions = if config.values().is_set(NUM_PARTITIONS) { config.topics.partitions } else { 6 };
     let replicas =
         usize::try_from(config.topics.replication_factor).unwrap_or(1).max(3).min(active_brokers(&cx)).max(1);
-    let (partitions, replicas) = (partitions.to_string(), replicas.to_string());
+    let partitions = partitions.to_string();
+    let replicas = replicas.to_string();
     Ok(render(&cx, &Form { name: String::new(), partitions, replicas, keep: default_keep(&cx) }, None).respond(&cx))
 }
 

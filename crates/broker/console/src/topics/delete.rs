@@ -155,7 +155,8 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, error: Option<&Error>) -
         ),
         None => t!(cx, "Deletes all messages of the topic."),
     };
-    let (active, inactive) = (&deletion.active_groups, &deletion.inactive_groups);
+    let active = &deletion.active_groups;
+    let inactive = &deletion.inactive_groups;
     let effects = html! {
         li.critical { b { (size) } " " (t!(cx, "You cannot undo this.")) }
         @if is_internal(&deletion.topic) {

@@ -176,7 +176,9 @@ fn command(cx: &Context, topic: &str, offsets: &BTreeMap<i32, i64>) -> Option<St
 async fn delete(cx: Context, input: Input) -> Result<MessageDeletion> {
     let topic = find_previewed(&cx, input.topic_id.as_deref())?;
     check_topic(&cx, &topic)?;
-    input.offsets.keys().try_for_each(|partition| check_partition(&cx, &topic, *partition).map(drop))?;
+    for partition in input.offsets.keys() {
+        check_partition(&cx, &topic, *partition).map(drop)?;
+    }
     let mut extents = Extents::list(&cx, &topic, None).await;
     extents.offsets.retain(|partition, _| input.offsets.contains_key(partition));
     extents.failures.retain(|partition, _| input.offsets.contains_key(partition));

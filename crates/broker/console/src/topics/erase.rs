@@ -128,12 +128,16 @@ async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<Era
 
 /// Asks whether the controller would accept an erasure, so that no preview promises the impossible.
 async fn validate(cx: &Context, topic: &Topic) -> Result<EraseRecordsResponse> {
-    permissions(&topic.name).into_iter().try_for_each(|(operation, kind, name)| cx.require(operation, kind, name))?;
+    for (operation, kind, name) in permissions(&topic.name) {
+        cx.require(operation, kind, name)?;
+    }
     if is_internal(&topic.name) {
         let text = t!(cx, "You cannot delete messages of an internal topic.");
         return Err(Error::kafka(ErrorCode::InvalidTopicException, text));
     }
-    let (erasure_id, topic_id, topic_name) = (new_id(cx), topic.id, topic.name.to_string());
+    let erasure_id = new_id(cx);
+    let topic_id = topic.id;
+    let topic_name = topic.name.to_string();
     ask(cx, &EraseRecordsRequest { erasure_id, topic_id, topic_name, validate_only: true, ..Default::default() }).await
 }
 
@@ -192,7 +196,8 @@ async fn erase(cx: Context, Input { partition, offset, fingerprint, reason, .. }
 
 /// Returns the erasure that has hidden the previewed message, so that a double click or a retry leads to its receipt.
 fn earlier(cx: &Context, offset: i64, previewed: &str) -> Option<StartedErasure> {
-    let (image, topic_id) = (cx.inspector().image(), find(cx).ok()?.id);
+    let image = cx.inspector().image();
+    let topic_id = find(cx).ok()?.id;
     let is_previewed = |entry: &ErasureEntry| entry.offset == offset && fingerprint(topic_id, entry) == previewed;
     let mut requests = image.erasures.iter().map(|erasure| &erasure.request);
     let request = requests.find(|request| request.topic_id == topic_id && request.entries.iter().any(is_previewed))?;

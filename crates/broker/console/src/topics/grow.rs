@@ -65,7 +65,8 @@ async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
     if input.keep_key_order {
         refuse_streams_input(&cx, &topic).await?;
     }
-    let (count, key_order_delay_ms) = (input.partitions, delay_ms.unwrap_or(-1));
+    let count = input.partitions;
+    let key_order_delay_ms = delay_ms.unwrap_or(-1);
     let wanted = CreatePartitionsTopic { name: topic.name.to_string(), count, assignments: None, key_order_delay_ms };
     // Another controller would add the partitions and ignore the delay.
     for validate_only in [true].into_iter().chain((!input.dry_run).then_some(false)) {
@@ -105,7 +106,8 @@ fn check_count(cx: &Context, topic: &Topic, input: &Input) -> Result<()> {
             count = topic.partition_count()
         )));
     }
-    let (image, resource) = (cx.inspector().image(), ConfigResource::topic(&*topic.name));
+    let image = cx.inspector().image();
+    let resource = ConfigResource::topic(&*topic.name);
     let overrides: Overrides =
         image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let is_compacted = TopicConfig::resolve(&cx.inspector().config(), &overrides).cleanup_policy.compact;
@@ -129,7 +131,8 @@ fn check_count(cx: &Context, topic: &Topic, input: &Input) -> Result<()> {
 }
 
 async fn refuse_streams_input(cx: &Context, topic: &Topic) -> Result<()> {
-    let (sample, image) = (cx.sample().await?, cx.inspector().image());
+    let sample = cx.sample().await?;
+    let image = cx.inspector().image();
     let readers: Vec<_> =
         sample.readers(&topic.name).map(|(group, _)| (group.id.to_string(), group.group_type)).collect();
     for (id, group_type) in readers {
@@ -178,7 +181,8 @@ struct Form {
 }
 
 async fn apply(cx: &Context, form: &Form, dry_run: bool) -> Result<TopicGrowth> {
-    let (partitions, topic_id) = (positive(cx, &form.partitions, "partitions")?.unwrap_or(0), form.topic_id.clone());
+    let partitions = positive(cx, &form.partitions, "partitions")?.unwrap_or(0);
+    let topic_id = form.topic_id.clone();
     grow(cx.clone(), Input { partitions, keep_key_order: form.keys != "move", delay_ms: None, topic_id, dry_run }).await
 }
 
@@ -197,7 +201,8 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
 }
 
 fn render(cx: &Context, form: &Form, outcome: Option<Result<TopicGrowth>>) -> Result<Response> {
-    let (topic, url) = (find(cx)?, urls::topic(cx.name()).join(PATH));
+    let topic = find(cx)?;
+    let url = urls::topic(cx.name()).join(PATH);
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
     let choices = [("keep", t!(cx, "Keep the order of each key")), ("move", t!(cx, "Read new partitions at once"))];
     let title = t!(cx, "Add partitions to {topic}", topic = ui::topic_link(&topic.name));

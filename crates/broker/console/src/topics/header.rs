@@ -75,7 +75,8 @@ pub(crate) async fn header(cx: &Context) -> Result<Header> {
     })
 }
 
-/// Returns the figures of a topic. The sample can be older than the topic, and can have an earlier topic with the same name.
+/// Returns the figures of a topic. The sample can be older than the topic, and can have an earlier topic with the same
+/// name.
 pub(super) fn sampled<'a>(sample: &'a diagnostics::Sample, topic: &Topic) -> Option<&'a diagnostics::Topic> {
     sample.topic(&topic.name).filter(|sampled| sampled.id == topic.id)
 }
@@ -86,7 +87,8 @@ pub(super) fn find(cx: &Context) -> Result<Arc<Topic>> {
     let image = cx.inspector().image();
     image.topics.by_name(cx.name()).cloned().ok_or_else(|| {
         let mut similar = image.topics.iter().map(|topic| &*topic.name).filter(|other| is_similar(cx.name(), other));
-        let (topic, all) = (name(cx.name()), urls::topics());
+        let topic = name(cx.name());
+        let all = urls::topics();
         Error::not_found(match similar.find(|other| cx.allows(Operation::Describe, ResourceType::Topic, other)) {
             Some(other) => t!(
                 cx,
@@ -132,7 +134,8 @@ pub(super) fn parse_partition(cx: &Context, topic: &Topic, text: Option<&str>) -
 
 pub(super) fn check_partition(cx: &Context, topic: &Topic, partition: i32) -> Result<i32> {
     topic.partition(partition).map(|_| partition).ok_or_else(|| {
-        let (last, topic) = (topic.partition_count().saturating_sub(1), name(&topic.name));
+        let last = topic.partition_count().saturating_sub(1);
+        let topic = name(&topic.name);
         let text = t!(cx, "Topic {topic} has partitions 0 to {last}. Enter one of these.", topic = topic, last = last);
         Error::invalid(text).field("partition")
     })
@@ -144,7 +147,8 @@ pub(super) fn parse_offset(cx: &Context, text: Option<&str>) -> Result<i64> {
     offset.ok_or_else(|| Error::invalid(t!(cx, "Enter an offset: a whole number, 0 or greater.")).field("offset"))
 }
 
-/// Reads a time as milliseconds since 1970. Earlier times are 0, because ListOffsets gives negative numbers other meanings.
+/// Reads a time as milliseconds since 1970. Earlier times are 0, because ListOffsets gives negative numbers other
+/// meanings.
 pub(super) fn parse_time(cx: &Context, text: Option<&str>) -> Result<i64> {
     let time = text.and_then(|text| cx.parse_time(text)).map(|time| time.max(0));
     time.ok_or_else(|| Error::invalid(t!(cx, "Enter a date and a time, such as `2026-12-18T14:30:00`.")).field("time"))

@@ -115,8 +115,8 @@ pub(crate) fn only<T>(cx: &Context, results: impl IntoIterator<Item = T>) -> Res
     results.into_iter().next().ok_or_else(|| unanswered(cx, plain(&t!(cx, "the response is empty"))))
 }
 
-/// Sorts items by the current leader of their partition, and notes the partitions without a leader. The image keeps a fenced broker
-/// as the leader of a partition with one replica.
+/// Sorts items by the current leader of their partition, and notes the partitions without a leader. The image keeps a
+/// fenced broker as the leader of a partition with one replica.
 pub(super) fn by_leader<T>(
     cx: &Context,
     topic: &Topic,
@@ -215,7 +215,8 @@ impl Extents {
         Extents { offsets, failures: ends.failures }
     }
 
-    /// Returns for each partition the first offset at or after its time, or its end. Removes the partitions that give no answer.
+    /// Returns for each partition the first offset at or after its time, or its end.
+    /// Removes the partitions that give no answer.
     pub async fn at_times(&mut self, cx: &Context, topic: &Topic, time_of: impl Fn(i32) -> i64) -> BTreeMap<i32, i64> {
         let wanted = self.offsets.keys().map(|partition| (*partition, time_of(*partition).max(0))).collect();
         let listed = list_offsets(cx, topic, wanted, READ_UNCOMMITTED).await;

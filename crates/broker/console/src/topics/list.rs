@@ -110,8 +110,8 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
     let named: Vec<&Topic> =
         sample.topics.iter().map(|topic| &**topic).filter(|topic| contains(&topic.name, part)).collect();
     let count = |show: Show| named.iter().filter(|topic| show.includes(&sample, topic)).count();
-    let (show, sorting) =
-        (query.show.unwrap_or_default(), Sorting::choose(query.sort.as_ref(), query.order, &SORT_KEYS));
+    let show = query.show.unwrap_or_default();
+    let sorting = Sorting::choose(query.sort.as_ref(), query.order, &SORT_KEYS);
     let shown = named.iter().filter(|topic| show.includes(&sample, topic));
     let rows =
         shown.enumerate().map(|(index, topic)| (figure(&sample, topic, sorting.sort, index), index, *topic)).collect();
@@ -142,7 +142,8 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
     })
 }
 
-/// Returns the figure by which a topic is sorted. The sample is in the order of the names, so `index` stands for the name.
+/// Returns the figure by which a topic is sorted. The sample is in the order of the names, so `index` stands for the
+/// name.
 fn figure(sample: &Sample, topic: &Topic, key: &str, index: usize) -> Option<f64> {
     match key {
         "name" => Some(index as f64),
@@ -277,7 +278,8 @@ mod tests {
 
     #[test]
     fn the_topics_with_problems_are_a_part_of_all_topics() {
-        let (sample, mut topic) = (Sample::default(), Topic::default());
+        let sample = Sample::default();
+        let mut topic = Topic::default();
         topic.health.partitions = 1;
         let lists =
             |topic: &Topic| [Show::All, Show::Problems, Show::Internal].map(|show| show.includes(&sample, topic));

@@ -80,7 +80,8 @@ impl Loss {
 
     /// Returns the items for a list of effects.
     pub fn effects(&self, cx: &Context) -> Markup {
-        let (messages, total) = (self.messages, cx.count(self.total_messages));
+        let messages = self.messages;
+        let total = cx.count(self.total_messages);
         html! {
             @for loss in self.groups.iter().take(NAMED_MAX) {
                 li.critical {

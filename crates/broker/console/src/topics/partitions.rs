@@ -65,8 +65,8 @@ async fn gather(cx: Context, query: Query) -> Result<PartitionList> {
         compare(figure(a), figure(b), sorting.order).then(a.partition.cmp(&b.partition))
     };
     let (rows, paging) = Paging::cut(rows, query.from, query.limit, order);
-    let (hot_partition, partitions) =
-        (sampled.and_then(diagnostics::Topic::hot_partition), rows.into_iter().cloned().collect());
+    let hot_partition = sampled.and_then(diagnostics::Topic::hot_partition);
+    let partitions = rows.into_iter().cloned().collect();
     Ok(PartitionList {
         topic: header(&cx).await?,
         hot_partition,

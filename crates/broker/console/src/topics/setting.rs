@@ -111,7 +111,8 @@ async fn reset(cx: Context, input: Reset) -> Result<SettingChange> {
 
 /// Sets the setting of the address to a value, or resets it.
 async fn change(cx: &Context, topic_id: Option<&str>, value: Option<&str>, dry_run: bool) -> Result<SettingChange> {
-    let (topic, setting) = (find_previewed(cx, topic_id)?, find_setting(cx)?);
+    let topic = find_previewed(cx, topic_id)?;
+    let setting = find_setting(cx)?;
     cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
     let outcome = t!(cx, "The setting was not changed.");
     let invalid = |reason: String| {
@@ -259,7 +260,8 @@ fn basis(cx: &Context, topic: &Topic, setting: &Setting) -> String {
 }
 
 async fn submit(cx: Context, form: Form) -> Result<Response> {
-    let (topic, setting) = (find_previewed(&cx, Some(&form.topic_id))?, find_setting(&cx)?);
+    let topic = find_previewed(&cx, Some(&form.topic_id))?;
+    let setting = find_setting(&cx)?;
     cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
     if form.basis != basis(&cx, &topic, setting) {
         let url = urls::topic(&topic.name).join("settings").join(setting.name);
@@ -276,7 +278,8 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
 }
 
 async fn show(cx: Context, query: Query) -> Result<Response> {
-    let (topic, setting) = (find(&cx)?, find_setting(&cx)?);
+    let topic = find(&cx)?;
+    let setting = find_setting(&cx)?;
     let (content, status) = match ui::obstacle(&cx, &[(Operation::AlterConfigs, ResourceType::Topic, &topic.name)]) {
         Some(obstacle) => (obstacle, StatusCode::OK),
         None => editor(&cx, &topic, setting, &query).await,
@@ -332,7 +335,8 @@ fn fields(cx: &Context, setting: &Setting, value: &str, error: Option<&Error>) -
 }
 
 fn confirmation(cx: &Context, url: &Url, change: &SettingChange, value: Option<&str>, basis: &str) -> Markup {
-    let (from, to) = (value_text(cx, change.setting, &change.from), value_text(cx, change.setting, &change.to));
+    let from = value_text(cx, change.setting, &change.from);
+    let to = value_text(cx, change.setting, &change.to);
     let effects = html! {
         @if let Some(loss) = &change.loss {
             (loss.effects(cx))

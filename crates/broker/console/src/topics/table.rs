@@ -136,12 +136,14 @@ async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
     // The names of the columns come from the messages.
     cx.require(Operation::Read, ResourceType::Topic, &topic.name)?;
     let found = peek(&cx, &topic).await;
-    let (catalog_answers, table) = (found.is_ok(), found.ok().flatten().map(|table| state(&topic.name, &table)));
+    let catalog_answers = found.is_ok();
+    let table = found.ok().flatten().map(|table| state(&topic.name, &table));
     Ok(TopicTable { topic: header(&cx).await?, catalog_answers, table })
 }
 
 fn state(topic: &str, table: &LakeTable) -> TableState {
-    let (layout, widenings) = (table.layout(), table.widenings());
+    let layout = table.layout();
+    let widenings = table.widenings();
     let columns = layout.columns().iter().map(|column| TableColumn {
         name: column.name.clone(),
         r#type: column.kind.to_string(),

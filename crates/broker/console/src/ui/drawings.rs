@@ -34,7 +34,8 @@ fn areas(points: &[(f64, Option<f64>)], largest: f64) -> Markup {
     }
 }
 
-/// Returns a small chart of times in milliseconds with their values, oldest first. The label states its content for screen readers.
+/// Returns a small chart of times in milliseconds with their values, oldest first.
+/// The label states its content for screen readers.
 pub(crate) fn line(values: &[(i64, Option<f64>)], label: impl Render) -> Markup {
     let (Some((start_ms, _)), Some((end_ms, _))) = (values.first(), values.last()) else { return html! {} };
     let x = |ms: i64| 100.0 * (ms - start_ms) as f64 / (end_ms - start_ms).max(1) as f64;
@@ -133,7 +134,8 @@ impl Decades {
     }
 }
 
-/// Draws lines on two logarithmic axes, with a legend and a vertical line at `mark`. `texts` format the values of x and y.
+/// Draws lines on two logarithmic axes, with a legend and a vertical line at `mark`.
+/// `texts` format the values of x and y.
 pub(crate) fn curves(
     curves: &[Curve],
     mark: Option<f64>,
@@ -144,9 +146,10 @@ pub(crate) fn curves(
     if points().next().is_none() {
         return html! {};
     }
-    let (across, up) = (Decades::around(points().map(|it| it.0)), Decades::around(points().map(|it| it.1)));
-    let (x, y) =
-        (|value| format!("{:.1}%", across.position(value)), |value| format!("{:.1}%", 100.0 - up.position(value)));
+    let across = Decades::around(points().map(|it| it.0));
+    let up = Decades::around(points().map(|it| it.1));
+    let x = |value| format!("{:.1}%", across.position(value));
+    let y = |value| format!("{:.1}%", 100.0 - up.position(value));
     let point = |(x, y): &(f64, f64)| format!("{:.1},{:.1} ", across.position(*x), 100.0 - up.position(*y));
     let class = |curve: &Curve| format!("curve-{}", curve.style);
     html! {

@@ -1,4 +1,5 @@
-//! Colors JSON (pure). It only wraps parts of the text in elements, so digits, escapes and repeated names stay as they are.
+//! Colors JSON (pure). It only wraps parts of the text in elements, so digits, escapes and repeated names stay as they
+//! are.
 
 use std::ops::Range;
 
@@ -33,11 +34,14 @@ impl<'a> Colored<'a> {
 
     /// Shows a range of bytes. It can start or end within a token, but not within a character.
     pub(crate) fn part(&self, range: Range<usize>) -> Markup {
-        let (mut markup, mut at) = (html! {}, range.start);
+        let mut markup = html! {};
+        let mut at = range.start;
         for (token, class) in &self.tokens {
-            let (start, end) = (token.start.max(at), token.end.min(range.end));
+            let start = token.start.max(at);
+            let end = token.end.min(range.end);
             if start < end {
-                let (gap, text) = (visible(&self.text[at..start]), visible(&self.text[start..end]));
+                let gap = visible(&self.text[at..start]);
+                let text = visible(&self.text[start..end]);
                 markup.0.push_str(&html! { (gap) span class=(class) { (text) } }.0);
                 at = end;
             }
@@ -61,7 +65,8 @@ fn next_token(text: &str, from: usize) -> Option<(Range<usize>, &'static str)> {
     Some((start..start + bytes, class))
 }
 
-/// Returns the length of the string at the start of JSON, with its quotation marks. `None` if there is no complete string.
+/// Returns the length of the string at the start of JSON, with its quotation marks.
+/// `None` if there is no complete string.
 pub(crate) fn string_bytes(json: &str) -> Option<usize> {
     let mut is_escaped = false;
     let ends = |byte: u8| {

@@ -76,7 +76,8 @@ pub(crate) struct Paging {
 impl Paging {
     /// Returns the page of a list with `total` rows that starts at the row `from`.
     pub(crate) fn new(total: usize, from: Option<usize>, limit: Option<usize>) -> Paging {
-        let (from, limit) = (from.unwrap_or(1).clamp(1, total + 1), limit.unwrap_or(ROWS).clamp(1, ROWS_MAX));
+        let from = from.unwrap_or(1).clamp(1, total + 1);
+        let limit = limit.unwrap_or(ROWS).clamp(1, ROWS_MAX);
         Paging { from, to: total.min(from - 1 + limit), total, limit }
     }
 

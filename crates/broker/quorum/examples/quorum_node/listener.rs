@@ -65,7 +65,9 @@ impl ControllerListener {
 
     async fn respond(&self, reader: &mut Reader) -> Result<Bytes, Failure> {
         let header = decode_request_header(reader)?;
-        let (api, version, mut out) = (ApiKey(header.request_api_key), header.request_api_version, Writer::new());
+        let api = ApiKey(header.request_api_key);
+        let version = header.request_api_version;
+        let mut out = Writer::new();
         let context = RequestContext { version, listener_name: NAME };
         encode_response_header(header.correlation_id, &mut out, api, version)?;
         macro_rules! call {

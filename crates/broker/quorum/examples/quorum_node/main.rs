@@ -1,5 +1,6 @@
-//! A voter or an observer of a metadata quorum, without a broker and without the rules of a controller. `tests/run quorum` runs it together
-//! with Apache Kafka. Usage: `quorum_node SERVER.PROPERTIES`, on a formatted directory.
+//! A voter or an observer of a metadata quorum, without a broker and without the rules of a controller.
+//! `tests/run quorum` runs it together with Apache Kafka.
+//! Usage: `quorum_node SERVER.PROPERTIES`, on a formatted directory.
 //!
 //! The program answers each line of its standard input with one line, and stops at the end of the input.
 //!
@@ -55,7 +56,8 @@ fn main() -> Result<(), Failure> {
 }
 
 async fn join(config: &BrokerConfig) -> Result<(Arc<Quorum>, Arc<LogDir>), Failure> {
-    let (host, dir) = (Host::real(), &config.node.metadata_log_dir);
+    let host = Host::real();
+    let dir = &config.node.metadata_log_dir;
     let directory = load_directories(&host, std::slice::from_ref(dir), dir, config.node.id)?.directories.remove(0);
     let (log_dir, _) = LogDir::open(host.clone(), dir, LogDirOptions::default())?;
     let allows_missing_voters = std::env::args().any(|word| word == "--allow-missing-voters");
@@ -84,7 +86,9 @@ async fn execute(quorum: &Quorum, line: &str) -> Result<String, Failure> {
 
 fn status(quorum: &Quorum) -> String {
     let Leadership { epoch, leader_id, is_active, .. } = quorum.leadership().get();
-    let (leader_id, is_active, kraft_version) = (leader_id.unwrap_or(-1), u8::from(is_active), quorum.kraft_version());
+    let leader_id = leader_id.unwrap_or(-1);
+    let is_active = u8::from(is_active);
+    let kraft_version = quorum.kraft_version();
     format!("{epoch} {leader_id} {is_active} {} {} {kraft_version}", quorum.high_watermark(), quorum.log_end_offset())
 }
 

@@ -67,8 +67,9 @@ impl Driver {
         }
     }
 
-    /// Returns the uptime of the next snapshot. During a transaction, the image does not contain all records. An empty snapshot would
-    /// replace the records from formatting. After a snapshot, a start would not see that a dropped feature has left records.
+    /// Returns the uptime of the next snapshot. During a transaction, the image does not contain all records. An empty
+    /// snapshot would replace the records from formatting. After a snapshot, a start would not see that a dropped
+    /// feature has left records.
     pub(super) fn next_snapshot_ms(&self) -> Option<u64> {
         let due_ms = self.snapshot_rules.due_ms(self.is_only_voter())?;
         let is_complete = !self.applied.loader.in_transaction() && !self.applied.is_empty();
@@ -82,19 +83,22 @@ impl Driver {
         }
         self.snapshot_rules.taken();
         self.is_writing_snapshot = true;
-        let (shared, new) = (self.shared.clone(), self.new_snapshot(self.shared.image.load_full(), false));
+        let shared = self.shared.clone();
+        let new = self.new_snapshot(self.shared.image.load_full(), false);
         let written = spawn_blocking(move || snapshots::create(&shared, &new));
         self.events.send_later(async move { Some(Event::SnapshotWritten(written.await.ok().flatten())) });
     }
 
-    /// Replaces the log by a snapshot after erasures or tiering were disabled, because Apache Kafka cannot read their records.
+    /// Replaces the log by a snapshot after erasures or tiering were disabled, because Apache Kafka cannot read their
+    /// records.
     ///
     /// The task waits for it, because the operator can stop the node as soon as the change is visible.
     async fn remove_own_records(&mut self, image: &Arc<CommittedImage>) {
         if !self.applied.has_dropped_feature || self.applied.loader.in_transaction() {
             return;
         }
-        let (shared, new) = (self.shared.clone(), self.new_snapshot(image.clone(), true));
+        let shared = self.shared.clone();
+        let new = self.new_snapshot(image.clone(), true);
         if let Ok(Some(written)) = spawn_blocking(move || snapshots::create(&shared, &new)).await {
             self.applied.has_dropped_feature = written.log_start.is_none();
             self.snapshot_rules.taken();
@@ -126,6 +130,8 @@ impl Driver {
 
     fn report_snapshot(&mut self, written: WrittenSnapshot) {
         self.input(Input::SnapshotCreated(written.id));
-        written.log_start.into_iter().for_each(|id| self.input(Input::LogStartRaised(id)));
+        if let Some(id) = written.log_start {
+            self.input(Input::LogStartRaised(id));
+        }
     }
 }

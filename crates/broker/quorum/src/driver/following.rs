@@ -64,7 +64,8 @@ impl Driver {
 
     pub(super) async fn install_snapshot(&mut self, id: OffsetAndEpoch) -> Result<(), QuorumError> {
         assert!(self.writer.is_idle(), "a follower fetches only when its log is on disk");
-        let (content, epoch) = (Bytes::from(std::mem::take(&mut self.fetched_snapshot)), self.machine.election().epoch);
+        let content = Bytes::from(std::mem::take(&mut self.fetched_snapshot));
+        let epoch = self.machine.election().epoch;
         let installed = self.shared.write_when_possible(move |shared| snapshots::install(shared, id, &content, epoch));
         let (applied, voters) = installed.await?;
         self.applied = applied;

@@ -14,12 +14,14 @@ impl Driver {
         self.applied.end_offset == self.machine.log_end().offset
     }
 
-    /// Accepts changes when the first batch of the epoch is committed. Only then does the metadata contain all changes of previous leaders.
+    /// Accepts changes when the first batch of the epoch is committed.
+    /// Only then does the metadata contain all changes of previous leaders.
     pub(super) fn activate_if_ready(&mut self) -> Result<(), QuorumError> {
         if self.active_epoch.is_some() || !self.machine.is_leader() || !self.is_everything_applied() {
             return Ok(());
         }
-        let (now_ms, disk_full) = (self.shared.host.clock.now_ms(), self.shared.disk_full());
+        let now_ms = self.shared.host.clock.now_ms();
+        let disk_full = self.shared.disk_full();
         let mut pending = self.shared.pending.lock();
         if pending.is_closed() {
             return Ok(());
@@ -33,7 +35,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Fails the pending changes before this node commits anything else. The next leader may put other records at their offsets.
+    /// Fails the pending changes before this node commits anything else.
+    /// The next leader may put other records at their offsets.
     pub(super) fn deactivate_if_deposed(&mut self) {
         let led_epoch = self.machine.is_leader().then_some(self.machine.election().epoch);
         if self.active_epoch.take_if(|epoch| Some(*epoch) != led_epoch).is_some() {
@@ -43,7 +46,8 @@ impl Driver {
         }
     }
 
-    /// Appends the next batch when the previous batch is committed, so that changes share batches. Returns whether there was a batch.
+    /// Appends the next batch when the previous batch is committed, so that changes share batches.
+    /// Returns whether there was a batch.
     pub(super) fn append_next_changes(&mut self) -> bool {
         let next = self.is_everything_applied().then(|| self.shared.pending.lock().take());
         let Some(next) = next.flatten() else { return false };
@@ -52,7 +56,8 @@ impl Driver {
         true
     }
 
-    /// Passes an input for which the machine may append voters. The decided changes go first, because they already know their offsets.
+    /// Passes an input for which the machine may append voters.
+    /// The decided changes go first, because they already know their offsets.
     pub(super) fn input_between_changes(&mut self, input: Input) {
         let shared = self.shared.clone();
         let mut pending = shared.pending.lock();
@@ -65,7 +70,8 @@ impl Driver {
         self.deactivate_if_deposed();
     }
 
-    /// Lets the machine append decided changes. If it refuses, this node resigns, because all later changes depend on them.
+    /// Lets the machine append decided changes. If it refuses, this node resigns, because all later changes depend on
+    /// them.
     fn append(&mut self, Next { base_offset, content }: Next) {
         let now_ms = self.uptime_ms();
         let appended = match content {

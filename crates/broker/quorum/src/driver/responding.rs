@@ -51,8 +51,8 @@ impl Driver {
             return Ok(());
         };
         let address = |id| self.addresses.of_listener(&self.machine, id, &caller.listener_name);
-        let (leader_address, log_start_offset) =
-            (response.leader_id.and_then(address), self.shared.log.local_log_start_offset());
+        let leader_address = response.leader_id.and_then(address);
+        let log_start_offset = self.shared.log.local_log_start_offset();
         let mut reply = Reply { response, leader_address, data: Bytes::new(), log_start_offset };
         if let Some(read) = read {
             add_data(self.shared.clone(), &mut reply, read, caller.bytes_max.clamp(1, DATA_BYTES_MAX) as usize).await?;
@@ -73,7 +73,8 @@ async fn add_data(shared: Arc<Shared>, reply: &mut Reply, read: Read, bytes_max:
             match read.await.map_err(QuorumError::failed)? {
                 Ok((data, size)) => {
                     let part = SnapshotPart { snapshot, size, position, len: data.len() as i64 };
-                    (reply.response.body, reply.data) = (ResponseBody::FetchSnapshot(part), data);
+                    reply.response.body = ResponseBody::FetchSnapshot(part);
+                    reply.data = data;
                 }
                 Err(error) => reply.response.error = error,
             }

@@ -40,7 +40,8 @@ impl Api for EndQuorumEpochRequest {
     fn read_request(&self, listener_name: &str) -> Option<Incoming> {
         let topic = only(&self.topics, |topic| topic.topic_name == METADATA_TOPIC)?;
         let partition = only(&topic.partitions, |partition| partition.partition_index == 0)?;
-        let (epoch, leader_id) = (partition.leader_epoch, partition.leader_id);
+        let epoch = partition.leader_epoch;
+        let leader_id = partition.leader_id;
         let endpoint = self.leader_endpoints.iter().find(|endpoint| endpoint.name == listener_name);
         let address = endpoint.and_then(|endpoint| address(endpoint.host.clone(), endpoint.port.into()));
         let announcement = address.map(|address| Announcement { epoch, leader_id, address });

@@ -14,7 +14,8 @@ use crate::voters::describe_batch;
 const TOPIC_ID_SINCE: i16 = 13;
 const REPLICA_STATE_SINCE: i16 = 15;
 const ENDPOINTS_SINCE: i16 = 17;
-/// The leader holds a fetch even after its connection is closed, so the time needs a limit. Kafka's nodes ask for 500 ms.
+/// The leader holds a fetch even after its connection is closed, so the time needs a limit.
+/// Kafka's nodes ask for 500 ms.
 const WAIT_MS_MAX: u64 = 10_000;
 
 impl Api for FetchRequest {
@@ -29,7 +30,8 @@ impl Api for FetchRequest {
             high_watermark: content.high_watermark,
             ..Default::default()
         }];
-        let (topic, topic_id) = (METADATA_TOPIC.to_owned(), Uuid::METADATA_TOPIC_ID);
+        let topic = METADATA_TOPIC.to_owned();
+        let topic_id = Uuid::METADATA_TOPIC_ID;
         let mut request = Self {
             cluster_id: Some(sender.cluster_id.clone()),
             max_wait_ms: i32::try_from(content.max_wait_ms).unwrap_or(i32::MAX),
@@ -67,7 +69,8 @@ impl Api for FetchRequest {
     fn response(reply: Reply, version: i16) -> FetchResponse {
         let endpoint =
             |node_id, host, port: u16| response::NodeEndpoint { node_id, host, port: port.into(), rack: None };
-        let (topic, topic_id) = (METADATA_TOPIC.to_owned(), Uuid::METADATA_TOPIC_ID);
+        let topic = METADATA_TOPIC.to_owned();
+        let topic_id = Uuid::METADATA_TOPIC_ID;
         FetchResponse {
             node_endpoints: reply.endpoints(version >= ENDPOINTS_SINCE, endpoint),
             responses: vec![response::FetchableTopicResponse { topic, topic_id, partitions: vec![partition(reply)] }],
@@ -118,7 +121,8 @@ fn partition(reply: Reply) -> response::PartitionData {
 }
 
 fn content(partition: &response::PartitionData) -> Result<FetchedContent, ErrorCode> {
-    let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
+    let diverging = &partition.diverging_epoch;
+    let snapshot = &partition.snapshot_id;
     match ((diverging.epoch, diverging.end_offset), (snapshot.epoch, snapshot.end_offset)) {
         ((epoch @ 0.., offset @ 0..), _) => Ok(FetchedContent::Diverging(OffsetAndEpoch { epoch, offset })),
         ((..0, _), (epoch @ 0.., offset @ 1..)) => Ok(FetchedContent::Snapshot(OffsetAndEpoch { epoch, offset })),

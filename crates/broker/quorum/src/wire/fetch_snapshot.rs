@@ -50,7 +50,8 @@ impl Api for FetchSnapshotRequest {
 
     fn response(reply: Reply, version: i16) -> FetchSnapshotResponse {
         let part = if let ResponseBody::FetchSnapshot(part) = reply.response.body { part } else { Default::default() };
-        let (leader_id, leader_epoch) = (reply.leader_id(), reply.response.epoch);
+        let leader_id = reply.leader_id();
+        let leader_epoch = reply.response.epoch;
         let partitions = vec![response::PartitionSnapshot {
             index: 0,
             error_code: reply.response.error.code(),
@@ -79,7 +80,8 @@ impl Api for FetchSnapshotRequest {
         if partition.size > SNAPSHOT_BYTES_MAX {
             return Err(ErrorCode::MessageTooLarge);
         }
-        let (data, leader) = (bytes_of(&partition.unaligned_records), &partition.current_leader);
+        let data = bytes_of(&partition.unaligned_records);
+        let leader = &partition.current_leader;
         let body = ResponseBody::FetchSnapshot(SnapshotPart {
             snapshot: OffsetAndEpoch { epoch: partition.snapshot_id.epoch, offset: partition.snapshot_id.end_offset },
             size: partition.size,

@@ -48,7 +48,8 @@ impl Api for UpdateRaftVoterRequest {
     }
 
     fn response(reply: Reply, _version: i16) -> UpdateRaftVoterResponse {
-        let (leader_id, leader_epoch) = (reply.leader_id(), reply.response.epoch);
+        let leader_id = reply.leader_id();
+        let leader_epoch = reply.response.epoch;
         let (host, port) = reply.leader_address.map(|address| (address.host, address.port.into())).unwrap_or_default();
         let current_leader = CurrentLeader { leader_id, leader_epoch, host, port };
         UpdateRaftVoterResponse { current_leader, ..Self::rejection(reply.response.error) }

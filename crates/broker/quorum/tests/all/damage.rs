@@ -35,7 +35,8 @@ fn snapshots(disk: &SimDisk) -> Vec<PathBuf> {
 }
 
 async fn stopped() -> Stopped {
-    let (disk, mut positions) = (SimDisk::new(), Vec::new());
+    let disk = SimDisk::new();
+    let mut positions = Vec::new();
     let node = fresh(&host(&disk, 1)).await;
     for name in ["a", "b", "c"] {
         positions.push(batches(node.quorum.log()).iter().map(|(_, bytes)| bytes.len() as u64).sum());
@@ -139,9 +140,11 @@ async fn a_log_without_its_last_batches_prevents_each_start_until_the_operator_a
     assert_eq!(["a", "b"].map(|name| has_topic(&image.image, name)), [true, false]);
 }
 
-/// Returns the disk of a single node after three runs, and its topics. The last run ends with a stop or with a power failure.
+/// Returns the disk of a single node after three runs, and its topics.
+/// The last run ends with a stop or with a power failure.
 async fn used(is_clean: bool) -> (SimDisk, Vec<String>) {
-    let (disk, names) = (SimDisk::new(), Vec::from_iter((0..15).map(|n| format!("{n:-<200}"))));
+    let disk = SimDisk::new();
+    let names = Vec::from_iter((0..15).map(|n| format!("{n:-<200}")));
     for (seed, names) in (1..).zip(names.chunks(5)) {
         let node = fresh(&host(&disk, seed)).await;
         for name in names {
@@ -200,7 +203,9 @@ async fn a_power_failure_during_the_removal_of_damaged_records_loses_nothing() {
 #[sim::test]
 async fn a_damaged_log_stays_unchanged_if_its_snapshot_is_damaged_too() {
     let (disk, _) = used(true).await;
-    snapshots(&disk).iter().for_each(|path| damage_sector(&disk, path, 0, 0));
+    for path in snapshots(&disk).iter() {
+        damage_sector(&disk, path, 0, 0);
+    }
     damage_sector(&disk, Path::new(SEGMENT), 2 * SECTOR_BYTES, 0);
     let before = load_whole(&disk, Path::new(SEGMENT)).unwrap();
     assert!(start(host(&disk, 4)).await.is_err());

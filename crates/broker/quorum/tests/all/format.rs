@@ -175,7 +175,8 @@ fn a_start_rejects_directories_that_do_not_belong_together() {
     assert_eq!(load().expect("formatted").directories[0].cluster_id, CLUSTER);
     let elsewhere = load_directories(&host, &dirs, Path::new("/data/b"), 1);
     assert!(matches!(elsewhere, Err(VerifyError::UnexpectedMetadataLog { .. })));
-    let (from, to) = (Path::new("/data/a/meta.properties"), Path::new("/data/b/meta.properties"));
+    let from = Path::new("/data/a/meta.properties");
+    let to = Path::new("/data/b/meta.properties");
     let copied = load_whole(&*host.disk, from).expect("a working disk").expect("a file");
     store_whole(&*host.disk, to, &copied).expect("free disk space");
     assert!(matches!(load(), Err(VerifyError::DuplicateDirectoryId { .. })));
@@ -202,7 +203,8 @@ fn a_directory_of_an_old_version_gets_a_permanent_id() {
 #[sim::test]
 fn the_partitions_of_a_broker_with_zookeeper_need_the_metadata_log_of_a_migration() {
     for log in ["__cluster_metadata-0", "__cluster_metadata-0.5f-stray"] {
-        let (host, dir) = (host(&SimDisk::new(), 1), Path::new("/data/b"));
+        let host = host(&SimDisk::new(), 1);
+        let dir = Path::new("/data/b");
         host.disk.create_dir_all(&dir.join("events-0")).expect("free disk space");
         let text = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}");
         store_whole(&*host.disk, &dir.join("meta.properties"), text.as_bytes()).expect("free disk space");

@@ -226,7 +226,9 @@ fn kafkas_directory(with_snapshot: bool) -> Host {
     if with_snapshot {
         files.push(kafkas!("__cluster_metadata-0/00000000000000000026-0000000001.checkpoint"));
     }
-    files.iter().for_each(|(name, content)| put(&host, name, content));
+    for (name, content) in files.iter() {
+        put(&host, name, content);
+    }
     host
 }
 

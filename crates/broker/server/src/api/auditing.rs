@@ -1,6 +1,7 @@
 //! Records requests in the audit trail: the table of the audited APIs, and the hook around their handlers.
 //!
-//! The hook keeps the bytes of the request and of the response. It therefore sees denials too, and handlers need not know the trail.
+//! The hook keeps the bytes of the request and of the response.
+//! It therefore sees denials too, and handlers need not know the trail.
 
 mod cluster;
 mod groups;
@@ -194,7 +195,8 @@ impl Recording {
 impl Drop for Recording {
     fn drop(&mut self) {
         let Some((origin, exchange)) = self.unrecorded.take() else { return };
-        let (describe, bytes) = (self.describe, self.request_bytes + exchange.response.as_ref().map_or(0, Bytes::len));
+        let describe = self.describe;
+        let bytes = self.request_bytes + exchange.response.as_ref().map_or(0, Bytes::len);
         self.trail.record(origin, bytes, Box::new(move |entries| describe(exchange, entries)));
     }
 }
@@ -204,7 +206,8 @@ fn is_without_member(mut body: Reader, version: i16) -> bool {
     OffsetCommitRequest::decode(&mut body, version).is_ok_and(|request| request.generation_id_or_member_epoch < 0)
 }
 
-/// Records the topics that the broker has created because of another request. Clients repeat failed attempts, so those are omitted.
+/// Records the topics that the broker has created because of another request.
+/// Clients repeat failed attempts, so those are omitted.
 ///
 /// `start_offset` is the high watermark of the metadata log before the creation.
 pub(super) fn record_automatic_topics(

@@ -1,4 +1,5 @@
-//! CallRegistry: Yeoul's own API for a request to the schema registry. The registry's rules name the permissions that it needs.
+//! CallRegistry: Yeoul's own API for a request to the schema registry.
+//! The registry's rules name the permissions that it needs.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ impl Guard for CallRegistryRequest {
 
 impl Handle for CallRegistryRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (broker, client) = (Arc::clone(broker), Arc::clone(&call.peer));
+        let broker = Arc::clone(broker);
+        let client = Arc::clone(&call.peer);
         let CallRegistryRequest { method, path, query, body } = self;
         call.awaiting_broker(async move {
             let response = match str::from_utf8(&body) {

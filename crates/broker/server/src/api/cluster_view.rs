@@ -20,7 +20,8 @@ impl<'a> ClusterView<'a> {
         broker.end_points.iter().find(|endpoint| endpoint.name == self.listener_name)
     }
 
-    /// Returns the broker for admin requests, or -1. Every broker forwards them, so this broker names itself unless it leaves the cluster.
+    /// Returns the broker for admin requests, or -1.
+    /// Every broker forwards them, so this broker names itself unless it leaves the cluster.
     pub(super) fn controller_id(self, own_id: i32) -> i32 {
         let mut ids = [own_id].into_iter().chain(self.image.cluster.brokers().map(|broker| broker.broker_id));
         ids.find(|id| self.image.cluster.is_active(*id) && self.endpoint(*id).is_some()).unwrap_or(-1)
@@ -35,7 +36,8 @@ impl<'a> ClusterView<'a> {
         self.endpoint(partition.leader).map(|_| partition.leader).ok_or(ErrorCode::ListenerNotFound)
     }
 
-    /// Returns the in-sync replicas and the eligible leader replicas. A fenced leader counts as eligible, as in Kafka (KIP-966).
+    /// Returns the in-sync replicas and the eligible leader replicas.
+    /// A fenced leader counts as eligible, as in Kafka (KIP-966).
     pub(super) fn isr_and_elr(self, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
         let is_away = partition.isr == [partition.leader] && !self.image.cluster.is_active(partition.leader);
         let brokers =

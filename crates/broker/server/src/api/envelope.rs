@@ -1,4 +1,5 @@
-//! Envelope (KIP-590): a client's request with its principal and address, which a broker forwards to the active controller.
+//! Envelope (KIP-590): a client's request with its principal and address, which a broker forwards to the active
+//! controller.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -65,7 +66,8 @@ pub(super) fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
-/// Puts a response into an envelope. NOT_CONTROLLER goes on the outside, where it makes the broker try the next controller.
+/// Puts a response into an envelope. NOT_CONTROLLER goes on the outside, where it makes the broker try the next
+/// controller.
 fn enclose(key: ApiKey, done: Done) -> EnvelopeResponse {
     let Done::Response(response) = done else { return refused(ErrorCode::UnknownServerError) };
     let has = |error: ErrorCode| response.notes.errors.contains(&error.code());

@@ -1,9 +1,9 @@
 //! The admin requests that only the active controller decides. Other brokers forward them in an envelope (KIP-590).
 //!
-//! 1. On the active controller, the crate `controller` turns the request into metadata records, based on the image with all previous
-//!    changes.
-//! 2. `quorum` appends the records to `__cluster_metadata-0`. Changes that arrive together share a flush. When `kraft` has committed them,
-//!    `quorum` applies them to the image.
+//! 1. On the active controller, the crate `controller` turns the request into metadata records, based on the image with
+//!    all previous changes.
+//! 2. `quorum` appends the records to `__cluster_metadata-0`. Changes that arrive together share a flush. When `kraft`
+//!    has committed them, `quorum` applies them to the image.
 //! 3. `lifecycle::publisher` updates the logs and settings, and the broker sends the response.
 
 use std::sync::Arc;
@@ -34,7 +34,8 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
         forward_change(self, broker, call)
     }
 
-    /// Removes the items that a restricted client may not change, and returns their results. APIs with a check of the whole request have none.
+    /// Removes the items that a restricted client may not change, and returns their results.
+    /// APIs with a check of the whole request have none.
     fn take_denied(&mut self, _: &Access, _: &Call) -> Option<Self::Response> {
         None
     }
@@ -42,7 +43,8 @@ pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'st
     /// Adds the results of [`Forwardable::take_denied`] to the response for the other items.
     fn add_denied(_response: &mut Self::Response, _denied: Self::Response) {}
 
-    /// Returns the change of this node's TLS or SASL settings in the request. Only this node can check it, before the controller decides.
+    /// Returns the change of this node's TLS or SASL settings in the request.
+    /// Only this node can check it, before the controller decides.
     fn security_change(&self, _: &Broker) -> Option<SecurityChange> {
         None
     }
@@ -65,7 +67,9 @@ impl<R: Forwardable> Handle for R {
                 Some(change) => Box::pin(answer_security_change(self, change, &broker, &call)).await,
                 None => answer(&self, &broker, &call).await,
             };
-            denied.into_iter().for_each(|denied| R::add_denied(&mut response, denied));
+            if let Some(denied) = denied {
+                R::add_denied(&mut response, denied);
+            }
             call.respond(&response)
         })
     }
@@ -105,12 +109,14 @@ async fn answer_security_change<R: Forwardable>(
     response
 }
 
-/// Forwards a request, and waits until this broker has applied its change. Then the client's next request here sees the change.
+/// Forwards a request, and waits until this broker has applied its change.
+/// Then the client's next request here sees the change.
 pub(super) async fn forward_change<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
     broker.node.applied(forward(request, broker, call).await).await
 }
 
-/// Forwards a request of a client listener. A controller listener answers NOT_CONTROLLER, so that no request travels in a circle.
+/// Forwards a request of a client listener. A controller listener answers NOT_CONTROLLER, so that no request travels in
+/// a circle.
 pub(super) async fn forward<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
     if call.listener == Listener::Controller {
         return request.refused(
@@ -127,7 +133,8 @@ pub(super) async fn relay<R: Forwardable>(request: &R, broker: &Broker, call: &C
     envelope::send(request, broker, call).await.unwrap_or_else(|error| failed(request, call, &error))
 }
 
-/// Forwards a request of the quorum. On a controller listener, the quorum answers itself: a follower reports NOT_LEADER_OR_FOLLOWER.
+/// Forwards a request of the quorum. On a controller listener, the quorum answers itself: a follower reports
+/// NOT_LEADER_OR_FOLLOWER.
 pub(super) async fn forward_to_leader<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
     if call.listener == Listener::Controller
         && let Ok(response) = request.decide(broker, call).await

@@ -1,7 +1,7 @@
 //! The permission checks that reject a whole request before its handler starts.
 //!
-//! An API needs a [`Guard`] and a line in `schemas/permissions.tsv`. Without both, its row in the table of APIs does not compile. The
-//! handlers check single items, before they look anything up.
+//! An API needs a [`Guard`] and a line in `schemas/permissions.tsv`. Without both, its row in the table of APIs does
+//! not compile. The handlers check single items, before they look anything up.
 
 use authorizer::{Check, checks};
 use config::keys::topic::YEOUL_REGISTRY_HIGHEST_ID;
@@ -45,7 +45,8 @@ macro_rules! forwardable {
     )*};
 }
 
-/// For APIs whose response needs only its `error_code`. Each check has the field with the name of its resource, except for the cluster.
+/// For APIs whose response needs only its `error_code`.
+/// Each check has the field with the name of its resource, except for the cluster.
 macro_rules! with_error_code {
     ($($request:ident: $(($check:expr $(, $name:ident)?))+,)*) => {$(
         impl Guard for m::$request {
@@ -182,7 +183,8 @@ impl Guard for m::JoinGroupRequest {
     }
 }
 
-/// Checks the names of a topic's new settings. The highest schema id can use up all ids, as an import can. Brokers raise it.
+/// Checks the names of a topic's new settings. The highest schema id can use up all ids, as an import can.
+/// Brokers raise it.
 pub(super) fn check_highest_id<'a>(
     access: &Access,
     topic: &str,
@@ -263,7 +265,8 @@ impl Guard for m::AlterReplicaLogDirsRequest {
 impl Guard for m::DescribeClusterRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<m::DescribeClusterResponse> {
         let check = (call.listener == Listener::Controller).then_some(checks::describe_cluster::CONTROLLER)?;
-        let (error_code, error_message) = (access.check_cluster(check).err()?.code(), Some(cluster_message(check)));
+        let error_code = access.check_cluster(check).err()?.code();
+        let error_message = Some(cluster_message(check));
         Some(m::DescribeClusterResponse { error_code, error_message, ..Default::default() })
     }
 }

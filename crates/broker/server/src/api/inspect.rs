@@ -1,7 +1,8 @@
 //! The requests of the console: those of viewers on this broker, and Inspect from the console of another broker.
 //!
-//! Inspect can name any principal, so its sender must pass three checks. It must use the inter-broker listener, have ClusterAction, and know
-//! the incarnation id of a registered broker. Without the last check, any user of a cluster without ACLs could forge audit entries.
+//! Inspect can name any principal, so its sender must pass three checks. It must use the inter-broker listener, have
+//! ClusterAction, and know the incarnation id of a registered broker. Without the last check, any user of a cluster
+//! without ACLs could forge audit entries.
 //!
 //! A controller listener accepts only pings. Their sender can also be a registered controller.
 
@@ -119,14 +120,16 @@ fn open(payload: Bytes, sender: &Peer) -> Option<(Arc<Peer>, Bytes)> {
     Some((Arc::new(Peer::without_connection(address, sender.listener, identity)), sealed.request_data))
 }
 
-/// Runs the request of a viewer, and returns the frame of its response without the length. `forwarder` is the broker of the console.
+/// Runs the request of a viewer, and returns the frame of its response without the length.
+/// `forwarder` is the broker of the console.
 pub(crate) async fn run(
     broker: &Arc<Broker>,
     viewer: Arc<Peer>,
     frame: Bytes,
     forwarder: Option<&Peer>,
 ) -> Result<Bytes, CloseReason> {
-    let (request_bytes, mut reader) = (frame.len(), Reader::new(frame));
+    let request_bytes = frame.len();
+    let mut reader = Reader::new(frame);
     let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes);
     let row = rows_on(call.listener).find(|row| row.key == call.key && row.versions(broker).contains(call.version));
     let row = row.ok_or_else(|| CloseReason(format!("version {} of {} is not supported", call.version, call.key)))?;

@@ -1,4 +1,5 @@
-//! The memory that requests need for their lists. An entry can have two bytes, while its result needs hundreds or thousands.
+//! The memory that requests need for their lists. An entry can have two bytes, while its result needs hundreds or
+//! thousands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat_n;
@@ -34,8 +35,8 @@ const LONG_ESTIMATE_BYTES: usize = 4 << 20;
 /// [`Reader::estimate`] for the request of an API.
 pub(super) type Estimator = fn(&Reader, i16, Weights, usize) -> Option<usize>;
 
-/// Returns the memory that a request needs beside its frame. Fails if that is more than the whole budget, but a request can always name
-/// all partitions of the cluster.
+/// Returns the memory that a request needs beside its frame. Fails if that is more than the whole budget, but a request
+/// can always name all partitions of the cluster.
 pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) -> Result<usize, CloseReason> {
     let bytes_max = result_bytes_max(&broker.node.config.load(), broker.node.memory);
     let within = |bytes_max| (row.estimate)(body, version, row.weights, bytes_max);
@@ -58,7 +59,8 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
     bytes.ok_or_else(too_large)
 }
 
-/// Returns an upper bound for the memory that does not depend on lists: for a complete table, or for a regular expression.
+/// Returns an upper bound for the memory that does not depend on lists: for a complete table, or for a regular
+/// expression.
 fn further_bytes(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> usize {
     match key {
         ApiKey::LIST_GROUPS => broker.security.client_state.groups.ledger.lock().bytes(),
@@ -80,7 +82,8 @@ fn peek<R: Message>(body: &Reader, version: i16) -> Option<R> {
     body.peek(body.remaining()).and_then(|mut body| R::decode(&mut body, version)).ok()
 }
 
-/// Returns the groups or transactional ids that a request describes, each with the bytes of the state that its result can copy.
+/// Returns the groups or transactional ids that a request describes, each with the bytes of the state that its result
+/// can copy.
 fn described(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> Option<Vec<(usize, String)>> {
     let group_ids = match key {
         ApiKey::DESCRIBE_GROUPS => peek::<m::DescribeGroupsRequest>(body, version)?.groups,
@@ -119,8 +122,8 @@ fn repeated_offsets(group: &OffsetFetchRequestGroup) -> usize {
     repeated_partitions(topics.map(|topic| ((&topic.name, topic.topic_id), &topic.partition_indexes)))
 }
 
-/// Returns the memory for the results and their encoding. `None` if repetitions alone exceed the budget. A client can always describe
-/// each entry once, because the limit of its table bounds that.
+/// Returns the memory for the results and their encoding. `None` if repetitions alone exceed the budget. A client can
+/// always describe each entry once, because the limit of its table bounds that.
 fn copied_bytes(described: Vec<(usize, String)>, bytes_max: usize) -> Option<usize> {
     let all: usize = described.iter().map(|(bytes, _)| bytes).sum();
     let by_id = BTreeMap::from_iter(described.into_iter().map(|(bytes, id)| (id, bytes)));

@@ -1,10 +1,10 @@
 //! The API handlers: the table of supported APIs, one file for each API, and the types that handlers use.
 //!
-//! An API is enabled only by its row in the table: the table dispatches requests, and the ApiVersions response is built from it. Each
-//! request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
+//! An API is enabled only by its row in the table: the table dispatches requests, and the ApiVersions response is built
+//! from it. Each request type implements [`Handle`]. [`Call`] encodes the response in the version of the request.
 //!
-//! The handlers are in a folder for each area: `records`, `topics`, `groups`, `share`, `transactions`, `configs`, `security`, `cluster` and
-//! `telemetry`. The other modules serve several areas:
+//! The handlers are in a folder for each area: `records`, `topics`, `groups`, `share`, `transactions`, `configs`,
+//! `security`, `cluster` and `telemetry`. The other modules serve several areas:
 //!
 //! | module | task |
 //! |---|---|
@@ -278,7 +278,8 @@ fn start<R: Handle + Guard>(
 
 impl Row {
     const fn new<R: Request>(start: fn(&Arc<Broker>, Call, Reader) -> Started) -> Row {
-        let (key, estimate) = (R::API_KEY, Reader::estimate::<R>);
+        let key = R::API_KEY;
+        let estimate = Reader::estimate::<R>;
         assert!(checks::needs_permission(key).is_some(), "add the checks of this API to schemas/permissions.tsv");
         Row { key, on_brokers: true, on_controllers: false, advertised: true, start, estimate, weights: WEIGHTS }
     }
@@ -295,17 +296,20 @@ impl Row {
         Row { on_brokers: false, on_controllers: true, ..self }
     }
 
-    /// Hides the API in the ApiVersions response. Clients must not push metrics while there is no receiver for them (KIP-714).
+    /// Hides the API in the ApiVersions response. Clients must not push metrics while there is no receiver for them
+    /// (KIP-714).
     const fn unadvertised(self) -> Row {
         Row { advertised: false, ..self }
     }
 
-    /// Starts a request, and records it in the audit trail and the list of changes. `forwarder` is the sender of its envelope.
+    /// Starts a request, and records it in the audit trail and the list of changes.
+    /// `forwarder` is the sender of its envelope.
     fn run(&self, broker: &Arc<Broker>, call: Call, reader: Reader, forwarder: Option<&Peer>) -> Started {
         let noting = Noting::begin(broker, &call, &reader);
         let started = match Recording::begin(broker, &call, &reader, forwarder) {
             Some(recording) => {
-                let (start, broker) = (self.start, Arc::clone(broker));
+                let start = self.start;
+                let broker = Arc::clone(broker);
                 recording.run(move || start(&broker, call, reader))
             }
             None => (self.start)(broker, call, reader),
@@ -337,10 +341,12 @@ fn rows_on(listener: Listener) -> impl Iterator<Item = &'static Row> {
     ROWS.iter().filter(move |row| if listener == Listener::Broker { row.on_brokers } else { row.on_controllers })
 }
 
-/// How long a consumer's fetch waits for other partitions after a storage error. Many clients repeat it at once, and damage can last for days.
+/// How long a consumer's fetch waits for other partitions after a storage error. Many clients repeat it at once, and
+/// damage can last for days.
 const STORAGE_ERROR_WAIT: Duration = Duration::from_millis(100);
 
-/// Returns how long a fetch can wait. The idle limit also applies, because a client can vanish without closing its connection.
+/// Returns how long a fetch can wait. The idle limit also applies, because a client can vanish without closing its
+/// connection.
 fn wait_max(broker: &Broker, max_wait_ms: i32) -> Duration {
     let idle_max_ms = broker.node.config.load().limits.connection_idle_max_ms.filter(|ms| *ms >= 0);
     Duration::from_millis(u64::try_from(i64::from(max_wait_ms).min(idle_max_ms.unwrap_or(i64::MAX))).unwrap_or(0))
@@ -378,7 +384,8 @@ pub(crate) struct Call {
 impl Call {
     fn new(header: RequestHeader, peer: Arc<Peer>, listener: Listener, request_bytes: usize) -> Call {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, client_id } = header;
-        let (key, client_id) = (ApiKey(request_api_key), client_id.unwrap_or_default().into());
+        let key = ApiKey(request_api_key);
+        let client_id = client_id.unwrap_or_default().into();
         Call {
             key,
             version,
@@ -395,7 +402,8 @@ impl Call {
     /// Puts the request under its client's quotas. Returns the facts for metrics and logs.
     fn begin(&mut self, broker: &Broker) -> RequestInfo {
         self.throttle = Throttle::of(broker, self);
-        let (client_id, throttle) = (Arc::clone(&self.client_id), self.throttle.clone());
+        let client_id = Arc::clone(&self.client_id);
+        let throttle = self.throttle.clone();
         RequestInfo { key: self.key, version: self.version, client_id, request_bytes: self.request_bytes, throttle }
     }
 
@@ -404,7 +412,8 @@ impl Call {
         broker.access(&self.peer, self.key)
     }
 
-    /// Returns an error message for each item of the response. `None` for a large request, because the copies would multiply its size.
+    /// Returns an error message for each item of the response.
+    /// `None` for a large request, because the copies would multiply its size.
     fn message_for_items(&self, message: String) -> Option<String> {
         (self.request_bytes <= LARGE_REQUEST_BYTES).then_some(message)
     }
@@ -467,13 +476,15 @@ impl Call {
         Started::Exclusive(self.respond_later(response))
     }
 
-    /// Completes the request when the future returns the response. The request has taken effect, so the requests behind it can start.
+    /// Completes the request when the future returns the response.
+    /// The request has taken effect, so the requests behind it can start.
     pub(crate) fn pipelined(self, response: impl FutureResponse) -> Started {
         Started::Pipelined(self.respond_later(response))
     }
 
-    /// Like [`exclusive`](Call::exclusive), but the request does not count as in progress. For a response that copies the state of
-    /// coordinators, so that a connection has one copy at a time, and for a request that waits for its turn.
+    /// Like [`exclusive`](Call::exclusive), but the request does not count as in progress.
+    /// For a response that copies the state of coordinators, so that a connection has one copy at a time, and for a
+    /// request that waits for its turn.
     fn awaiting_broker(self, response: impl FutureResponse) -> Started {
         Started::AwaitingBroker(self.respond_later(response))
     }
@@ -489,7 +500,8 @@ impl Call {
 
     /// Completes a request that may wait for the active controller. The requests behind it wait.
     ///
-    /// A wait for another node does not count as work, so that a lost quorum cannot block producers. Large requests count for their memory.
+    /// A wait for another node does not count as work, so that a lost quorum cannot block producers.
+    /// Large requests count for their memory.
     fn needing_controller<F>(self, broker: &Arc<Broker>, answer: impl FnOnce(Arc<Broker>, Call) -> F) -> Started
     where
         F: Future<Output = Done> + Send + 'static,
@@ -506,7 +518,8 @@ impl Call {
         self.respond_with_files(response, &[])
     }
 
-    /// Encodes the response as a frame. `files` contains the slices for its [`Records::External`](protocol::Records::External).
+    /// Encodes the response as a frame. `files` contains the slices for its
+    /// [`Records::External`](protocol::Records::External).
     pub(crate) fn respond_with_files<R: Message>(&self, response: &R, files: &[FileSlice]) -> Done {
         self.respond_in(response, self.version, files)
     }

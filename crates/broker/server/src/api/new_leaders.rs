@@ -1,4 +1,5 @@
-//! Names the new leader in a response, so that the client needs no Metadata request after a change of leaders (KIP-951).
+//! Names the new leader in a response, so that the client needs no Metadata request after a change of leaders
+//! (KIP-951).
 
 use metadata::{Image, Topic};
 use protocol::messages::{
@@ -85,12 +86,14 @@ fn find(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Optio
     find_any(broker, call, topic, number).filter(|leader| leader.id != broker.node.id)
 }
 
-/// Includes this broker. It stays the leader when the share coordinator fences its state, and the member must not look for another.
+/// Includes this broker. It stays the leader when the share coordinator fences its state, and the member must not look
+/// for another.
 fn find_any(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> Option<Leader> {
     // The publisher ends a leadership before it publishes the image with the new leader.
     let committed = broker.node.quorum.image();
     let partition = topic_in(&committed.image, topic)?.partition(number)?;
-    let (id, epoch) = (partition.leading_broker()?, partition.leader_epoch);
+    let id = partition.leading_broker()?;
+    let epoch = partition.leader_epoch;
     let leader = committed.image.cluster.broker(id).filter(|leader| !leader.fenced)?;
     let endpoint = broker.node.endpoint_of(leader, call.peer.listener)?;
     Some(Leader { id, epoch, host: endpoint.host.clone(), port: endpoint.port.into(), rack: leader.rack.clone() })

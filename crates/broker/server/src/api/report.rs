@@ -44,7 +44,8 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
     if request.query.len() > QUERY_BYTES_MAX {
         return Err(CloseReason(format!("the query of a report has more than {QUERY_BYTES_MAX} bytes")));
     }
-    let (broker, caller) = (Arc::clone(broker), call.clone());
+    let broker = Arc::clone(broker);
+    let caller = call.clone();
     Ok(call.awaiting_broker(async move {
         match answer(&broker, &caller, request).await {
             Ok(report) => ReportResponse { error_code: 0, report },
@@ -113,7 +114,8 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
     let sample = sampling::fresh(broker).await.ok_or(ErrorCode::RequestTimedOut)?;
     let _turn = broker.api.reports.acquire().await;
     let connection: Vec<String> = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
-    let (access, published) = (call.access(broker), broker.node.published());
+    let access = call.access(broker);
+    let published = broker.node.published();
     let address = |id| {
         let endpoint = broker.node.endpoint_of(published.image.cluster.broker(id)?, call.peer.listener)?;
         Some(quorum::Address { host: endpoint.host.clone(), port: endpoint.port }.to_string())

@@ -1,7 +1,7 @@
 //! Charges a request to the quotas of its client (KIP-219).
 //!
-//! The broker responds at once with the throttle time, and mutes the connection for that time. A client that ignores the throttle time is
-//! therefore slowed too.
+//! The broker responds at once with the throttle time, and mutes the connection for that time. A client that ignores
+//! the throttle time is therefore slowed too.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -81,7 +81,8 @@ impl Throttle {
         })
     }
 
-    /// Charges the bytes of a Produce request or a ShareFetch response, and mutes the connection at once, so that no further batch slips through.
+    /// Charges the bytes of a Produce request or a ShareFetch response, and mutes the connection at once, so that no
+    /// further batch slips through.
     pub(super) fn charge_bytes(&self, bytes: usize) {
         if let Some(quota) = &self.bytes {
             self.impose(self.quotas.with_usage(|usage, now| usage.charge(quota, bytes as f64, now)), Some(quota));
@@ -93,7 +94,8 @@ impl Throttle {
         self.bytes.as_ref().map(|quota| (quota.limit * self.quotas.window.span_min().as_secs_f64()) as usize)
     }
 
-    /// Charges the records of a Fetch response. Returns false, and charges nothing, if the response must be empty instead.
+    /// Charges the records of a Fetch response. Returns false, and charges nothing, if the response must be empty
+    /// instead.
     pub(super) fn admit_fetch(&self, bytes: usize) -> bool {
         let earlier = self.finish(Duration::ZERO);
         let Some(quota) = &self.bytes else { return earlier.is_zero() };
@@ -107,7 +109,8 @@ impl Throttle {
         self.impose(time, Some(quota)).is_zero()
     }
 
-    /// Checks the request time, and returns the throttle time for the response. `reported` is the throttle time from the controller.
+    /// Checks the request time, and returns the throttle time for the response.
+    /// `reported` is the throttle time from the controller.
     fn finish(&self, reported: Duration) -> Duration {
         self.record_time();
         let quota = self.state.lock().request_time.take();

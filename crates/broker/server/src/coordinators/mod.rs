@@ -52,7 +52,8 @@ pub(crate) struct Coordinators {
 impl Coordinators {
     /// Creates the coordinators without a partition. The publisher assigns the partitions.
     pub(crate) fn new(node: &Node, client_state: &ClientState) -> Coordinators {
-        let (config, host) = (node.config(), &node.host);
+        let config = node.config();
+        let host = &node.host;
         Coordinators {
             groups: Arc::new(Groups::limited(
                 host.clone(),

@@ -35,7 +35,8 @@ impl TopicCreations {
     }
 }
 
-/// Starts to create a topic that this broker needs, unless that is in progress. The caller waits for the metadata, and calls again.
+/// Starts to create a topic that this broker needs, unless that is in progress.
+/// The caller waits for the metadata, and calls again.
 pub(crate) fn request_topic(broker: &Arc<Broker>, topic: CreatableTopic) {
     let Some(name) = broker.coordinators.topic_creations.claim(vec![topic.name.clone()]).pop() else { return };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
@@ -74,7 +75,9 @@ pub(crate) fn refused(
 }
 
 pub(crate) fn log_failures(broker: &Broker, response: &CreateTopicsResponse) {
-    response.topics.iter().filter(|topic| has_failed(topic)).for_each(|topic| log_uncreated(broker, topic));
+    for topic in response.topics.iter().filter(|topic| has_failed(topic)) {
+        log_uncreated(broker, topic);
+    }
 }
 
 pub(crate) fn has_failed(topic: &CreatableTopicResult) -> bool {

@@ -72,7 +72,9 @@ impl Assembly<'_> {
     ) -> Result<Server, StartError> {
         let (sender, updates) = threads::channel();
         let queue = Arc::new(Queue::new(sender));
-        self.directories.opened().for_each(|opened| queue.watch(&opened.dir));
+        for opened in self.directories.opened() {
+            queue.watch(&opened.dir);
+        }
         let joined = self.join_quorum(Arc::clone(&queue)).await;
         if joined.is_err() {
             // The program that wrote the metadata can then use the directories again.
@@ -102,7 +104,8 @@ impl Assembly<'_> {
 
     async fn join_quorum(&self, queue: Arc<Queue>) -> Result<Arc<Quorum>, StartError> {
         Takeover(self).run().await?;
-        let (metadata, config) = (self.directories.metadata(), self.config.clone());
+        let metadata = self.directories.metadata();
+        let config = self.config.clone();
         let allows_missing_voters = self.options.allows_missing_voters;
         let settings = QuorumSettings { allows_missing_voters, ..QuorumSettings::of(&config, metadata.id) };
         let network = QuorumNetwork {

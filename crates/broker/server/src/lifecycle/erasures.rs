@@ -23,7 +23,9 @@ pub(super) async fn settle(node: Arc<Node>, audit: Option<Arc<AuditTrail>>) {
             && !settle_erasures(&seen.image, clock.now_ms()).records.is_empty()
             && let Ok(completed) = node.commit(|context, _| settle_erasures(context.image, clock.now_ms())).await
         {
-            completed.reply.iter().for_each(|request| record_completion(&node, audit.as_deref(), request));
+            for request in completed.reply.iter() {
+                record_completion(&node, audit.as_deref(), request);
+            }
         }
         let changed = published.wait_for(|committed| committed.offset > seen.offset);
         if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, changed).await {

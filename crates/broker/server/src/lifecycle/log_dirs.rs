@@ -13,8 +13,8 @@ use crate::log_dirs::log_settings;
 use crate::node::StartError;
 use crate::node::memory::MemoryShares;
 
-/// Opens the log directories and the directory of the metadata log, which can be a separate one. A directory with a disk error is marked
-/// offline, but an error in the metadata directory fails the start.
+/// Opens the log directories and the directory of the metadata log, which can be a separate one. A directory with a
+/// disk error is marked offline, but an error in the metadata directory fails the start.
 pub(super) fn open(
     host: &Host,
     config: &BrokerConfig,

@@ -43,15 +43,18 @@ use crate::{Broker, Replacement, api};
 /// Options of a broker that are not part of its configuration.
 #[derive(Clone, Debug, Default)]
 pub struct ServerOptions {
-    /// The sizes and intervals of the log directories that no setting determines. Small values let a short simulation reach them.
+    /// The sizes and intervals of the log directories that no setting determines.
+    /// Small values let a short simulation reach them.
     pub log_dirs: LogDirOptions,
     /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.
     pub loggers: Option<Loggers>,
-    /// `notify_one` ends a start that waits for other nodes, with [`StartError::Interrupted`](crate::StartError::Interrupted).
+    /// `notify_one` ends a start that waits for other nodes, with
+    /// [`StartError::Interrupted`](crate::StartError::Interrupted).
     pub interrupt: Arc<Notify>,
     /// Receives a description about every 10 seconds while the start waits for the metadata quorum.
     pub on_wait: Option<fn(&str)>,
-    /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
+    /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories
+    /// itself.
     pub replacement: Option<Replacement>,
     /// Whether this node continues without the other of two voters. It has no further effect until a start without it.
     pub takes_over: bool,
@@ -99,9 +102,11 @@ impl Server {
         self.http.as_ref().map(HttpListener::address)
     }
 
-    /// Returns the address of the console for a browser. `None` if this node shows no console, or only a page about its settings.
+    /// Returns the address of the console for a browser.
+    /// `None` if this node shows no console, or only a page about its settings.
     pub fn console_url(&self) -> Option<String> {
-        let (config, address) = (self.broker.node.config(), self.http_address()?);
+        let config = self.broker.node.config();
+        let address = self.http_address()?;
         let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
         let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
         self.url(&config, address).filter(|_| is_shown && !config.node.roles.witness)
@@ -144,7 +149,8 @@ impl Server {
         self.broker.log_dirs.directories.online().count() < self.broker.log_dirs.directories.all().len()
     }
 
-    /// Waits until a failure requires the node to stop, and returns the reason with advice. The caller must then stop the node.
+    /// Waits until a failure requires the node to stop, and returns the reason with advice.
+    /// The caller must then stop the node.
     pub async fn failed(&self) -> String {
         tokio::select! {
             biased;

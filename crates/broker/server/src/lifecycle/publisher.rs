@@ -1,7 +1,7 @@
 //! Applies committed metadata on this broker: settings, logs and coordinators.
 //!
-//! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change only after it has
-//! been applied.
+//! A separate thread applies the metadata, because creating and deleting logs blocks on the disk. Clients see a change
+//! only after it has been applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -44,7 +44,8 @@ const RETRY: Retry = Retry::after(Duration::from_secs(1));
 
 /// An event for the publisher.
 pub(crate) enum Update {
-    /// A metadata image and its changes. No changes are given for the first image, which contains everything that was loaded.
+    /// A metadata image and its changes. No changes are given for the first image, which contains everything that was
+    /// loaded.
     Metadata(Arc<CommittedImage>, Option<Delta>),
     /// A log directory went offline.
     Offline(Arc<LogDir>),
@@ -69,7 +70,8 @@ impl Queue {
 
     /// Notifies the publisher when a log directory goes offline.
     pub(crate) fn watch(self: &Arc<Self>, dir: &Arc<LogDir>) {
-        let (queue, watched) = (Arc::clone(self), Arc::downgrade(dir));
+        let queue = Arc::clone(self);
+        let watched = Arc::downgrade(dir);
         let report = move |_| {
             if let Some(dir) = watched.upgrade() {
                 queue.send(Update::Offline(dir));
@@ -152,7 +154,11 @@ impl Publisher {
                     self.retry();
                 }
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
-                Some(Update::Tier) => self.starts.receive().into_iter().for_each(|id| self.check_again(id, Ok(()))),
+                Some(Update::Tier) => {
+                    for id in self.starts.receive() {
+                        self.check_again(id, Ok(()));
+                    }
+                }
                 Some(Update::Metadata(image, delta)) => {
                     lacks_epoch = stored_epoch::update(&self.directories, self.incarnation, &image.image, lacks_epoch);
                     if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
@@ -161,10 +167,12 @@ impl Publisher {
                     let delta = delta.filter(|_| has_partitions);
                     // The changes that a starting broker replays are not recent.
                     if has_partitions {
-                        let (before, now_ms) = (self.published.get(), self.clock.now_ms());
+                        let before = self.published.get();
+                        let now_ms = self.clock.now_ms();
                         self.groups.start_new_partitions(&before.image, &image.image, delta.as_ref(), now_ms);
                     }
-                    // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
+                    // Older metadata contains the leaderships of the previous process, and may lack partitions that are
+                    // on disk.
                     has_partitions |= self.incarnation.registration(&image.image).is_some();
                     if has_partitions && delta.as_ref().is_none_or(|delta| delta.erasures_changed) {
                         self.tier.forget_chunks();
@@ -185,7 +193,8 @@ impl Publisher {
         }
     }
 
-    /// Waits for the next event. Returns `Some(None)` when unusable logs, strays or the epoch need a retry, and `None` when the queue is closed.
+    /// Waits for the next event. Returns `Some(None)` when unusable logs, strays or the epoch need a retry, and `None`
+    /// when the queue is closed.
     fn next(
         &self,
         updates: &Receiver<Update>,
@@ -226,7 +235,9 @@ impl Publisher {
 
     fn finish_starts(&mut self) {
         while let Some(results) = self.starts.truncate_logs_fully() {
-            results.into_iter().for_each(|(id, result)| self.check_again(id, result));
+            for (id, result) in results {
+                self.check_again(id, result);
+            }
         }
         self.starts.answers.clear();
     }
@@ -255,7 +266,8 @@ impl Publisher {
         let deleted = before.image.topics.iter().filter(|topic| committed.image.topics.by_id(topic.id).is_none());
         let deleted_topics = deleted.map(|topic| (topic.id, Arc::clone(topic))).collect();
         let logs = self.remove_topics(&Delta { deleted_topics, ..Delta::default() });
-        // Controllers that were all formatted again know neither this process nor its topics. Nobody has deleted these, so they become strays.
+        // Controllers that were all formatted again know neither this process nor its topics.
+        // Nobody has deleted these, so they become strays.
         let epoch_in = |image| self.incarnation.registration(image).map(|known| known.broker_epoch);
         if epoch_in(&before.image).is_none_or(|epoch| epoch_in(&committed.image) == Some(epoch)) {
             self.delete_logs(&logs);
@@ -296,7 +308,8 @@ impl Publisher {
     }
 
     fn update_broker_settings(&mut self, committed: &CommittedImage, delta: &Delta) {
-        let (own, all) = (ConfigResource::broker(self.node_id), ConfigResource::all_brokers());
+        let own = ConfigResource::broker(self.node_id);
+        let all = ConfigResource::all_brokers();
         if !delta.changed_configs.contains(&own) && !delta.changed_configs.contains(&all) {
             return;
         }
@@ -306,13 +319,15 @@ impl Publisher {
 
     fn apply_broker_settings(&self, committed: &CommittedImage) {
         let of = |resource| overrides_in(committed, &resource);
-        let (own, all) = (of(ConfigResource::broker(self.node_id)), of(ConfigResource::all_brokers()));
+        let own = of(ConfigResource::broker(self.node_id));
+        let all = of(ConfigResource::all_brokers());
         self.config.store(Arc::new(self.config.load().with_dynamic(&all, &own)));
         self.transactions.apply_settings(&self.config.load(), &committed.image);
         self.groups.configure(|state| state.reconfigure(&self.config.load()));
     }
 
-    /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.
+    /// Applies the partitions that this broker has or should have, and the topics of the coordinators.
+    /// Skips the rest of a large cluster.
     fn apply_local_topics(&mut self, committed: &CommittedImage) {
         let topics = &committed.image.topics;
         if self.config.load().node.roles.witness {
@@ -326,7 +341,9 @@ impl Publisher {
             local.entry(name).or_default().insert(number);
         }
         for (name, numbers) in local {
-            topics.by_name(name).inspect(|topic| self.apply_partitions(committed, topic, &numbers, false));
+            if let Some(topic) = &topics.by_name(name) {
+                self.apply_partitions(committed, topic, &numbers, false);
+            }
         }
     }
 
@@ -339,7 +356,9 @@ impl Publisher {
     fn remove_topics(&mut self, delta: &Delta) -> Vec<Arc<Log>> {
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics.values() {
-            topic.partitions().for_each(|(number, _)| deleted.extend(self.remove_replica(topic, number)));
+            for (number, _) in topic.partitions() {
+                deleted.extend(self.remove_replica(topic, number));
+            }
             self.partitions.remove_topic(topic.id);
             self.directories.forget_preferences(&topic.name);
         }
@@ -396,7 +415,8 @@ impl Publisher {
         }
     }
 
-    /// `may_be_new` allows partitions at epoch 0 to be new. The logs of new partitions do not exist in any directory yet.
+    /// `may_be_new` allows partitions at epoch 0 to be new.
+    /// The logs of new partitions do not exist in any directory yet.
     fn apply_partitions(
         &mut self,
         committed: &CommittedImage,
@@ -445,10 +465,12 @@ impl Publisher {
         }
     }
 
-    /// Discards the logs that the witness no longer needs, and then creates those for the partitions that lack a broker.
+    /// Discards the logs that the witness no longer needs, and then creates those for the partitions that lack a
+    /// broker.
     fn apply_as_witness<'a>(&mut self, partitions: impl Iterator<Item = Assigned<'a>>) {
         let Some(dir) = self.directories.online().next().map(|only| Arc::clone(&only.dir)) else { return };
-        let (mut discarded, mut replicated) = (Vec::new(), Vec::new());
+        let mut discarded = Vec::new();
+        let mut replicated = Vec::new();
         for assigned @ Assigned { committed, topic, settings, number, known, .. } in partitions {
             let log = dir.log(&TopicPartition::new(Arc::clone(&topic.name), number));
             let is_registered = committed.image.cluster.witness() == Some(self.node_id);
@@ -467,7 +489,9 @@ impl Publisher {
             }
         }
         self.delete_logs(&discarded);
-        replicated.iter().for_each(|assigned| self.apply_or_retry(assigned));
+        for assigned in replicated.iter() {
+            self.apply_or_retry(assigned);
+        }
     }
 
     fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
@@ -502,7 +526,9 @@ impl Publisher {
             self.serve(assigned, log, directory, replica, None);
         }
         // No reader uses the former directory any more.
-        former.iter().for_each(|former| delete_former(former, &name));
+        for former in former.iter() {
+            delete_former(former, &name);
+        }
         Ok(())
     }
 
@@ -514,14 +540,17 @@ impl Publisher {
         directory: OpenDirectory,
         tiered: Tiered,
     ) -> Result<(), AppendError> {
-        let (Assigned { topic, number, known, .. }, node_id, start) = (*assigned, self.node_id, tiered.pointer.start);
+        let Assigned { topic, number, known, .. } = *assigned;
+        let node_id = self.node_id;
+        let start = tiered.pointer.start;
         let checked = TieredLog { id: (topic.id, number), tiered: &tiered, known, node_id, log, directory: &directory };
         let stored_end = self.starts.check(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)))?;
         if stored_end.is_some() {
             let replica = self.begin_role(assigned, log, &directory)?;
             self.serve(assigned, Arc::clone(log), directory, replica, Some(tiered));
             if known.leader == node_id {
-                // Retention deletes the segments after a failure too. A follower first compares its log with the leader's.
+                // Retention deletes the segments after a failure too.
+                // A follower first compares its log with the leader's.
                 let _ = log.follow_log_start(start);
             }
         }
@@ -619,7 +648,8 @@ impl Publisher {
     fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
         self.end_role(topic, number);
         self.replicas.withdraw((topic.id, number));
-        let (key, reason) = ((topic.id, number), error.to_string());
+        let key = (topic.id, number);
+        let reason = error.to_string();
         let leads = topic.partition(number).is_some_and(|known| known.leader == self.node_id);
         let fault = if leads { Fault::UnusableLeader } else { Fault::UnusableFollower };
         let fault =
@@ -684,15 +714,17 @@ impl Publisher {
             made => made,
         }?;
         if directory.id != assigned && replica.kind != ReplicaKind::Witness {
-            let (topic_id, partition, directory) = (topic.id, number, directory.id);
+            let topic_id = topic.id;
+            let partition = number;
+            let directory = directory.id;
             // The receiver is gone if the broker is stopping.
             let _ = self.assigned.send(Assignment { topic_id, partition, directory });
         }
         Ok(LocatedLog { log, directory: directory.clone(), former })
     }
 
-    /// Marks logs as stray if the metadata does not know their partitions, for example because the topic was deleted while this broker was
-    /// down.
+    /// Marks logs as stray if the metadata does not know their partitions, for example because the topic was deleted
+    /// while this broker was down.
     fn rename_strays(&mut self, committed: &CommittedImage) {
         let is_repeated = std::mem::take(&mut self.has_strays);
         for OpenDirectory { dir, .. } in self.directories.online() {
@@ -766,10 +798,11 @@ struct LocatedLog {
     former: Option<OpenDirectory>,
 }
 
-/// A log without a topic id can belong to an older topic with the same name. A follower copies the leader's log instead. A leader has no
-/// better copy.
+/// A log without a topic id can belong to an older topic with the same name. A follower copies the leader's log
+/// instead. A leader has no better copy.
 fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -> Result<(), StorageError> {
-    let (dir, partition) = (&directory.dir, id.topic_partition());
+    let dir = &directory.dir;
+    let partition = id.topic_partition();
     let Some(log) = dir.log(&partition).filter(|log| log.id().topic_id.is_zero()) else { return Ok(()) };
     if leads {
         dir.adopt_log(&log, id)?;
@@ -786,7 +819,8 @@ fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -
 
 /// After an unclean election, the witness can have the last copy of some records.
 fn save_abandoned(dir: &LogDir, log: &Log, known: &metadata::Partition) {
-    let (partition, is_unclean) = (log.id(), known.leader_recovery == LeaderRecovery::Recovering);
+    let partition = log.id();
+    let is_unclean = known.leader_recovery == LeaderRecovery::Recovering;
     match if is_unclean { dir.save_before_truncation(log, log.local_log_start_offset()) } else { Ok(None) } {
         Ok(Some(dir)) => tracing::error!(
             %partition, dir = %dir.display(),

@@ -45,7 +45,8 @@ const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Refuses wrong options of the store. It sends no request, so the broker also starts during an outage.
 fn open_bucket(config: &BrokerConfig) -> Result<Option<Arc<dyn store::Store>>, ConfigError> {
-    let (roles, options) = (&config.node.roles, &config.tier.options);
+    let roles = &config.node.roles;
+    let options = &config.tier.options;
     let Some(url) = config.tier.url.as_ref().filter(|_| roles.broker && !roles.witness) else { return Ok(None) };
     if store::is_bucket(url) {
         return store::open(url, options).map(Some).map_err(|error| ConfigError::new(error.to_string()));
@@ -56,24 +57,28 @@ fn open_bucket(config: &BrokerConfig) -> Result<Option<Arc<dyn store::Store>>, C
 }
 
 impl Server {
-    /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
+    /// Starts a node on formatted log directories.
+    /// When this returns, a broker serves clients and a controller has the current metadata.
     ///
-    /// Waits without a time limit for a majority of the controllers, or for all of them in a new cluster. So start the nodes of a cluster concurrently.
+    /// Waits without a time limit for a majority of the controllers, or for all of them in a new cluster. So start the
+    /// nodes of a cluster concurrently.
     ///
     /// # Errors
-    /// The first step that fails: the security settings, the log directories, a listener, the metadata log or the registration. A port
-    /// conflict leaves the logs untouched.
+    /// The first step that fails: the security settings, the log directories, a listener, the metadata log or the
+    /// registration. A port conflict leaves the logs untouched.
     pub fn start(
         host: Host,
         sockets: Arc<dyn Sockets>,
         config: BrokerConfig,
         options: ServerOptions,
     ) -> BoxFuture<'static, Result<Server, StartError>> {
-        // Rust compiles an `async fn` and the tasks that it spawns in each crate that awaits it, with that crate's optimization level.
+        // Rust compiles an `async fn` and the tasks that it spawns in each crate that awaits it, with that crate's
+        // optimization level.
         Box::pin(Server::start_or_replace(host, sockets, config, options))
     }
 
-    /// Only a start shows that the metadata log is damaged or contradicts the leader. A replacement then starts again without this log.
+    /// Only a start shows that the metadata log is damaged or contradicts the leader.
+    /// A replacement then starts again without this log.
     async fn start_or_replace(
         host: Host,
         sockets: Arc<dyn Sockets>,
@@ -147,7 +152,9 @@ impl Server {
         options: &ServerOptions,
     ) -> Result<(), StartError> {
         let broker = Arc::clone(&self.broker);
-        let (node, membership, directories) = (&broker.node, &broker.membership, &broker.log_dirs.directories);
+        let node = &broker.node;
+        let membership = &broker.membership;
+        let directories = &broker.log_dirs.directories;
         let roles = node.config().node.roles;
         let request = || registration::of_broker(node, membership.incarnation, directories, &listeners.advertised);
         let jobs = &node.scheduler;
@@ -233,7 +240,8 @@ impl Server {
     }
 
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
-        let (node, membership) = (&self.broker.node, &self.broker.membership);
+        let node = &self.broker.node;
+        let membership = &self.broker.membership;
         let jobs = &node.scheduler;
         let ticks = active_controller::run(Arc::clone(node), Arc::clone(membership));
         jobs.spawn("active-controller", Phase::Membership, ticks);
@@ -246,7 +254,8 @@ impl Server {
         delegation_tokens::start_expiry(node);
         let completion = super::erasures::settle(Arc::clone(node), self.broker.security.audit.clone());
         jobs.spawn("erasure-completion", Phase::Membership, completion);
-        // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
+        // Changes wait for the fetches of the voters, so a limit on requests would block their commit.
+        // The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);
     }
 
@@ -330,7 +339,8 @@ async fn close_connections(listeners: &mut [Bound]) -> Infallible {
 
 /// Starts the log cleaner threads, unless the log cleaner is disabled.
 fn start_cleaner(server: &Server) -> std::io::Result<Option<Arc<Cleaner>>> {
-    let (config, broker) = (Arc::clone(&server.broker.node.config), &server.broker);
+    let config = Arc::clone(&server.broker.node.config);
+    let broker = &server.broker;
     if !config.load().log_cleaner.enabled {
         return Ok(None);
     }

@@ -1,4 +1,5 @@
-//! The shutdown of a node: first the broker, which needs the quorum for it, then the controller, then the log directories.
+//! The shutdown of a node: first the broker, which needs the quorum for it, then the controller, then the log
+//! directories.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +15,12 @@ use crate::node::{Node, Phase};
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
-    /// Shuts down cleanly: hands leaderships to other nodes, finishes pending requests, and writes all batches to segment files.
+    /// Shuts down cleanly: hands leaderships to other nodes, finishes pending requests, and writes all batches to
+    /// segment files.
     ///
     /// # Errors
-    /// The error of the first log directory that cannot close. The others are closed anyway, and the next start recovers this one as after
-    /// a crash. A directory that has failed before is no error.
+    /// The error of the first log directory that cannot close. The others are closed anyway, and the next start
+    /// recovers this one as after a crash. A directory that has failed before is no error.
     pub async fn stop(mut self) -> Result<(), StorageError> {
         self.status.advance(Stage::Stopping);
         self.stop_broker().await;
@@ -37,7 +39,9 @@ impl Server {
         let directories = Arc::clone(&broker.log_dirs.directories);
         let closed = tasks::spawn_blocking(move || {
             let _ = publisher.join();
-            cleaner.iter().for_each(|cleaner| cleaner.stop());
+            if let Some(cleaner) = cleaner.as_ref() {
+                cleaner.stop();
+            }
             log_dirs::close(&directories, epoch)
         });
         let closed = closed.await.unwrap_or(Err(StorageError::Closed));
@@ -68,7 +72,12 @@ impl Server {
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
         self.broker.partitions.moves.stop();
         let movers = std::mem::take(&mut self.movers);
-        let _ = tasks::spawn_blocking(move || movers.into_iter().for_each(|mover| drop(mover.join()))).await;
+        let _ = tasks::spawn_blocking(move || {
+            for mover in movers {
+                drop(mover.join());
+            }
+        })
+        .await;
     }
 }
 

@@ -1,7 +1,8 @@
 //! `--take-over`: one of two voters continues alone. `docs/decisions/witness.md` has the reasons.
 //!
 //! 1. [`Takeover::run`] changes the metadata log before the node joins the quorum.
-//! 2. The broker registers as usual. The controller elects it where it has all committed records, and [`report`] lists the rest.
+//! 2. The broker registers as usual. The controller elects it where it has all committed records, and [`report`] lists
+//!    the rest.
 //! 3. [`end_when_complete`] removes the mark after the other machine has returned.
 
 use std::collections::BTreeMap;

@@ -8,7 +8,8 @@ use crate::node::Node;
 
 /// Runs until the node stops.
 pub(super) async fn log(node: Arc<Node>) {
-    let (mut published, mut known) = (node.published.clone(), node.published().image.tiers.id());
+    let mut published = node.published.clone();
+    let mut known = node.published().image.tiers.id();
     loop {
         if let Some(error) = node.missing_tier_store() {
             tracing::error!(%error, "this broker cannot read or upload the records of tiered topics");

@@ -1,7 +1,7 @@
 //! Waits until the records of requests are acknowledged.
 //!
-//! Waking a task from a storage thread costs a lock and often a system call. The log directory therefore wakes a single task after each
-//! write. That task notifies the waiting requests and calls the watchers of the logs.
+//! Waking a task from a storage thread costs a lock and often a system call. The log directory therefore wakes a single
+//! task after each write. That task notifies the waiting requests and calls the watchers of the logs.
 
 use std::sync::{Arc, Weak};
 
@@ -50,7 +50,8 @@ impl Acknowledgements {
     pub(crate) fn wait(&self, appends: Vec<PendingAppend>) -> oneshot::Receiver<bool> {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = Waiting { appends, sender };
-        // The task takes the lock after an outcome has changed. So it either finds the request, or the outcome is known here.
+        // The task takes the lock after an outcome has changed.
+        // So it either finds the request, or the outcome is known here.
         let mut all = self.waiting.lock();
         match waiting.outcome() {
             None => all.push(waiting),

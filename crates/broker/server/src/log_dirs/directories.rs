@@ -74,7 +74,8 @@ impl OpenDirectory {
 pub(crate) enum LogLocation<'a> {
     /// The log exists in this directory.
     Found(&'a OpenDirectory),
-    /// The first directory contains a complete copy that replaces the original. The second contains the original, if it still exists.
+    /// The first directory contains a complete copy that replaces the original.
+    /// The second contains the original, if it still exists.
     Copied(&'a OpenDirectory, Option<&'a OpenDirectory>),
     /// The log does not exist yet and must be created in this directory.
     New(&'a OpenDirectory),
@@ -87,7 +88,8 @@ pub(crate) enum MissingRecords {
     None,
     /// Another broker leads the partition, and this broker can fetch the records again.
     AtLeader,
-    /// Like `AtLeader`, for a replica that a reassignment adds. Without an assigned directory, it has no log in an offline directory.
+    /// Like `AtLeader`, for a replica that a reassignment adds.
+    /// Without an assigned directory, it has no log in an offline directory.
     NotCopied,
     /// This broker may have had the only copy.
     Unknown,
@@ -106,7 +108,8 @@ impl Directories {
         Directories { configured, metadata, preferred: Mutex::default() }
     }
 
-    /// Returns the directories in `log.dirs`. They include the directory of the metadata log only if it is listed there.
+    /// Returns the directories in `log.dirs`. They include the directory of the metadata log only if it is listed
+    /// there.
     pub(crate) fn all(&self) -> &[ConfiguredDirectory] {
         &self.configured
     }
@@ -149,7 +152,8 @@ impl Directories {
         self.configured.iter().filter(named).filter_map(|directory| directory.id).collect()
     }
 
-    /// Returns the failure that requires the broker to stop: no directory is online, or the metadata log is unavailable.
+    /// Returns the failure that requires the broker to stop: no directory is online, or the metadata log is
+    /// unavailable.
     pub(crate) fn fatal_failure(&self) -> Option<StorageError> {
         let failure = self.metadata.dir.failure();
         let none_left = || self.online().next().is_none().then_some(StorageError::Closed);
@@ -158,12 +162,12 @@ impl Directories {
 
     /// Returns the location of a partition's log, or the directory in which to create it.
     ///
-    /// An existing log takes precedence over the directory that the metadata assigns, unless several directories contain a log. A new log is
-    /// created in the assigned directory. If none is assigned, it is created in the preferred directory, or in the directory with the fewest
-    /// partitions.
+    /// An existing log takes precedence over the directory that the metadata assigns, unless several directories
+    /// contain a log. A new log is created in the assigned directory. If none is assigned, it is created in the
+    /// preferred directory, or in the directory with the fewest partitions.
     ///
-    /// If the log may be in a directory that is offline or missing, the result is an error: an empty log elsewhere would hide its records.
-    /// Only a follower starts again after its disk was replaced.
+    /// If the log may be in a directory that is offline or missing, the result is an error: an empty log elsewhere
+    /// would hide its records. Only a follower starts again after its disk was replaced.
     pub(crate) fn locate(
         &self,
         partition: &TopicPartition,
@@ -230,7 +234,8 @@ impl Directories {
         Err(StorageError::Offline { dir, reason: reason.into() })
     }
 
-    /// Returns the online directory with the fewest partitions. Cordoned directories are chosen only if all are cordoned.
+    /// Returns the online directory with the fewest partitions.
+    /// Cordoned directories are chosen only if all are cordoned.
     fn least_loaded(&self, cordoned: &[Uuid]) -> Option<&OpenDirectory> {
         let open = self.online().filter(|opened| !cordoned.contains(&opened.id));
         open.min_by_key(|opened| opened.partition_count())
@@ -247,7 +252,8 @@ impl Directories {
     }
 }
 
-/// Whether the copy contains everything up to the original's end. It may not: Kafka assigns the new directory before the copy is complete.
+/// Whether the copy contains everything up to the original's end.
+/// It may not: Kafka assigns the new directory before the copy is complete.
 fn has_complete_copy(directory: &OpenDirectory, original: Option<&OpenDirectory>, partition: &TopicPartition) -> bool {
     let end = original.and_then(|original| original.dir.log(partition)).map(|log| log.log_end_offset());
     directory.dir.future_log(partition).is_some_and(|copy| end.is_none_or(|end| copy.log_end_offset() >= end))

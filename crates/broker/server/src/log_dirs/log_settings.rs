@@ -30,7 +30,8 @@ pub(crate) fn local_retention(topic: &TopicConfig) -> RetentionRules {
     RetentionRules {
         // Downloaded segments must stay as long as their objects.
         delete: topic.cleanup_policy.delete || !topic.tier.is_copy_disabled,
-        // Only this rule closes an expired active segment, and the controller cannot see a longer default in a broker's file.
+        // Only this rule closes an expired active segment, and the controller cannot see a longer default in a broker's
+        // file.
         ms: topic.tier.local_retention_ms.into_iter().chain(topic.retention_ms).min(),
         bytes: topic.tier.local_retention_bytes,
     }
@@ -49,8 +50,8 @@ pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
     }
 }
 
-/// Returns the settings of a log directory. All log directories share the memory for tails. `base` has the values that no setting
-/// determines.
+/// Returns the settings of a log directory. All log directories share the memory for tails.
+/// `base` has the values that no setting determines.
 pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: MemoryShares) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
@@ -69,7 +70,8 @@ pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: 
     }
 }
 
-/// Returns the settings of the log cleaner. If the memory allows less than `log.cleaner.dedupe.buffer.size`, compaction needs more passes.
+/// Returns the settings of the log cleaner. If the memory allows less than `log.cleaner.dedupe.buffer.size`, compaction
+/// needs more passes.
 pub(crate) fn of_cleaner(broker: &BrokerConfig, memory: MemoryShares) -> CleanerSettings {
     let cleaner = &broker.log_cleaner;
     CleanerSettings {
@@ -123,7 +125,8 @@ fn of(topic: &TopicConfig) -> LogConfig {
     }
 }
 
-/// Returns `segment.ms`, limited by `max.compaction.lag.ms` for compacted topics, because active segments are not compacted.
+/// Returns `segment.ms`, limited by `max.compaction.lag.ms` for compacted topics, because active segments are not
+/// compacted.
 fn segment_ms(topic: &TopicConfig) -> i64 {
     if topic.cleanup_policy.compact && topic.max_compaction_lag_ms > 0 {
         topic.segment_ms.min(topic.max_compaction_lag_ms)

@@ -1,4 +1,5 @@
-//! Layer 5: the log directories, and the work on their logs that is the same for leaders and followers. The crate [`storage`] has the logs.
+//! Layer 5: the log directories, and the work on their logs that is the same for leaders and followers. The crate
+//! [`storage`] has the logs.
 //!
 //! | module | task |
 //! |---|---|

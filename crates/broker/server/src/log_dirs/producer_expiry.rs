@@ -34,7 +34,8 @@ fn expire(node: &Node, log_dirs: &LogDirs, uptime_ms: i64, watched_ms: i64) {
     let expiration_ms = i64::from(node.config().logs.producer_id_expiration_ms);
     let logs = || log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
     let mut expired: usize = logs().map(|log| log.expire_producers(uptime_ms, expiration_ms)).sum();
-    // A broker may never run for `expiration_ms`. Only the timestamps show how long a producer was idle before the first check.
+    // A broker may never run for `expiration_ms`. Only the timestamps show how long a producer was idle before the
+    // first check.
     if watched_ms >= RETRIES_MS && log_dirs.producers.is_half_full() {
         let timestamp_max = node.host.clock.now_ms() - expiration_ms;
         expired += logs().map(|log| log.expire_old_producers(uptime_ms, watched_ms, timestamp_max)).sum::<usize>();

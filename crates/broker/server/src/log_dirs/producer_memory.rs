@@ -1,7 +1,8 @@
 //! Limits the producer ids in the logs of this broker.
 //!
-//! The broker rejects the first batch of a producer, and never evicts a producer, because it could then append a retry again.
-//! Replication, recovery and markers add producers without a check. A background task counts them, and frees the leases of expired producers.
+//! The broker rejects the first batch of a producer, and never evicts a producer, because it could then append a retry
+//! again. Replication, recovery and markers add producers without a check. A background task counts them, and frees the
+//! leases of expired producers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,8 @@ impl ProducerMemory {
         if log.has_producer(producer_id) { Ok(()) } else { self.lease(node, log, producer_id, holder, APPEND_WAIT_MS) }
     }
 
-    /// Like [`admit`](Self::admit), for a partition of a transaction. Its marker adds the producer even without a batch.
+    /// Like [`admit`](Self::admit), for a partition of a transaction.
+    /// Its marker adds the producer even without a batch.
     pub(crate) fn admit_marker(
         &self,
         node: &Node,
@@ -96,7 +98,8 @@ impl ProducerMemory {
 
     /// Returns whether the log has producers.
     fn recount_log(&self, node: &Node, log: &Log) -> bool {
-        let (count, key) = (log.producer_count(), key_of(log));
+        let count = log.producer_count();
+        let key = key_of(log);
         if count == 0 && !self.leases.lock().contains_key(&key) {
             return false;
         }
@@ -106,7 +109,9 @@ impl ProducerMemory {
         let mut others = self.table.lease();
         let mut all = self.leases.lock();
         let leases = all.entry(key).or_default();
-        gone.iter().for_each(|id| drop(leases.admitted.remove(id)));
+        for id in gone.iter() {
+            drop(leases.admitted.remove(id));
+        }
         leases.admitted.shrink_to(2 * leases.admitted.len());
         // A new lease follows a change of the leader.
         leases.others = None;

@@ -35,7 +35,9 @@ fn milliseconds(ms: i64) -> Duration {
 async fn apply(node: &Node, dirs: &[Arc<LogDir>]) -> bool {
     let mut has_succeeded = true;
     for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
-        let (dir, committed, node_id) = (Arc::clone(dir), node.quorum.image(), node.id);
+        let dir = Arc::clone(dir);
+        let committed = node.quorum.image();
+        let node_id = node.id;
         let lags = move |topic_id: Uuid, number| {
             let partition = committed.image.topics.by_id(topic_id).and_then(|topic| topic.partition(number));
             partition.is_some_and(|known| known.replicas.contains(&node_id) && !known.isr.contains(&node_id))

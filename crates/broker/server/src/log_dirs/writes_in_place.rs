@@ -1,6 +1,8 @@
-//! On an idle broker, the worker thread that has received a small batch also writes it to the journal, and then sends the response.
+//! On an idle broker, the worker thread that has received a small batch also writes it to the journal, and then sends
+//! the response.
 //!
-//! A disk can hang in any write. So a worker writes only while another one is free to take over the sockets and the timers.
+//! A disk can hang in any write. So a worker writes only while another one is free to take over the sockets and the
+//! timers.
 
 use std::sync::Arc;
 
@@ -9,14 +11,19 @@ use tokio::runtime::{Handle, RuntimeMetrics};
 
 /// Accepts the offers of a directory's journal. Must be called within a tokio runtime.
 pub(super) fn enable(log_dir: &Arc<LogDir>) {
-    let (runtime, weak) = (Handle::current(), Arc::downgrade(log_dir));
+    let runtime = Handle::current();
+    let weak = Arc::downgrade(log_dir);
     if runtime.metrics().num_workers() == 1 {
         return;
     }
     log_dir.journal().offer_writes(Box::new(move || {
         let weak = weak.clone();
         // A worker runs its new task next, and wakes no other worker. From any other thread, this wakes a worker.
-        runtime.spawn(async move { weak.upgrade().iter().for_each(|log_dir| answer_offer(log_dir)) });
+        runtime.spawn(async move {
+            if let Some(log_dir) = weak.upgrade().as_ref() {
+                answer_offer(log_dir);
+            }
+        });
     }));
 }
 
@@ -70,13 +77,19 @@ mod tests {
 
     /// Blocks the writer of each log until a timer has expired. Returns whether a worker was one of the writers.
     fn hang_once(runtime: &Runtime, logs: [Arc<Log>; 2]) -> bool {
-        logs.iter().rev().for_each(|log| append(log).wait().unwrap());
-        let (release, (sender, writers), (expired, expiry)) = (Arc::new(OnceLock::new()), channel(), channel());
+        for log in logs.iter().rev() {
+            append(log).wait().unwrap();
+        }
+        let release = Arc::new(OnceLock::new());
+        let (sender, writers) = channel();
+        let (expired, expiry) = channel();
         let released = Arc::clone(&release);
         runtime.spawn(async move {
             for log in logs {
                 sleep(Duration::from_millis(1)).await;
-                let (sender, released, appender) = (sender.clone(), Arc::clone(&released), try_id());
+                let sender = sender.clone();
+                let released = Arc::clone(&released);
+                let appender = try_id();
                 append(&log).when_acknowledged(Box::new(move |_| {
                     if try_id() != appender {
                         released.wait();
@@ -96,8 +109,10 @@ mod tests {
     #[test]
     fn the_timers_run_while_a_write_in_place_hangs() {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
-        let (_context, homes) = (runtime.enter(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
-        let (dirs, begun) = (homes.each_ref().map(|home| open(home.path())), Instant::now());
+        let _context = runtime.enter();
+        let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let dirs = homes.each_ref().map(|home| open(home.path()));
+        let begun = Instant::now();
         // A loaded machine can miss the standby.
         while !hang_once(&runtime, dirs.each_ref().map(|(_, log)| Arc::clone(log))) {
             assert!(begun.elapsed() < PATIENCE, "no worker writes in place");

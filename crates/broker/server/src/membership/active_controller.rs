@@ -1,4 +1,5 @@
-//! The shell of the active controller: it passes registrations, heartbeats, closed connections and the time to the rules.
+//! The shell of the active controller: it passes registrations, heartbeats, closed connections and the time to the
+//! rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,8 @@ async fn commit<R: Send>(
     decide: impl FnOnce(&mut ActiveController, &Context<'_>, Arrival) -> Decision<R> + Send,
 ) -> Result<R, QuorumError> {
     let committed = node.commit(|context, next_offset| {
-        let (epoch, now_ms) = (node.quorum.leader_epoch(), node.host.clock.uptime_ms());
+        let epoch = node.quorum.leader_epoch();
+        let now_ms = node.host.clock.uptime_ms();
         let mut active = membership.controller.active.lock();
         active.take_if(|(known, _)| *known != epoch);
         let (_, controller) = active.get_or_insert_with(|| (epoch, activate(node, membership, context, now_ms)));
@@ -174,7 +176,8 @@ async fn run_ticks(node: &Node, membership: &Membership, mut dead: Option<i32>) 
     }
 }
 
-/// Returns the broker in the process of the previous leader, if this process has ended. It had no connection to this controller.
+/// Returns the broker in the process of the previous leader, if this process has ended.
+/// It had no connection to this controller.
 async fn dead_broker(node: &Node, predecessor: Option<(i32, Address)>) -> Option<i32> {
     let (id, address) = predecessor?;
     node.quorum.image().image.cluster.broker(id).filter(|known| !known.fenced)?;
@@ -185,7 +188,9 @@ async fn dead_broker(node: &Node, predecessor: Option<(i32, Address)>) -> Option
 async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result<i64, QuorumError> {
     let committed = commit(node, membership, |controller, context, arrival| {
         let silent = membership.failure_detector.lock().silent_brokers(context.image);
-        dead.into_iter().chain(silent).for_each(|id| controller.broker_died(id));
+        for id in dead.into_iter().chain(silent) {
+            controller.broker_died(id);
+        }
         let Decision { records, reply } = controller.tick(context, arrival.now_ms);
         Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }
     });

@@ -32,7 +32,8 @@ pub(crate) async fn warn_while_shared(node: Arc<Node>) {
     }
 }
 
-/// Returns another broker and the own endpoint that it advertises too. Clients never get the address of a fenced broker.
+/// Returns another broker and the own endpoint that it advertises too.
+/// Clients never get the address of a fenced broker.
 fn shared<'a>(cluster: &'a Cluster, own_id: i32, console_listener: Option<&str>) -> Option<(i32, &'a BrokerEndpoint)> {
     let own = &cluster.broker(own_id)?.end_points;
     // Each machine can have the same local listener for the login of its console.

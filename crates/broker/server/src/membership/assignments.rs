@@ -1,4 +1,5 @@
-//! Reports this broker's log directories to the controller (KIP-858): the directory of each replica, and failed directories.
+//! Reports this broker's log directories to the controller (KIP-858): the directory of each replica, and failed
+//! directories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +42,9 @@ pub(crate) async fn run(node: Arc<Node>, mut assigned: UnboundedReceiver<Assignm
 /// Reports an offline directory in the next heartbeat, and ends a node that needs it, also during its start.
 pub(crate) fn report_failure(membership: &Membership, directories: &Directories) {
     membership.directories_changed.notify_one();
-    fatal_reason(directories).into_iter().for_each(|reason| membership.fail(reason));
+    if let Some(reason) = fatal_reason(directories) {
+        membership.fail(reason);
+    }
 }
 
 /// Explains why the node cannot run with its remaining log directories.

@@ -1,4 +1,5 @@
-//! Takes a node out of the cluster's work while it runs but cannot work: a disk hangs, or the broker reaches no other node.
+//! Takes a node out of the cluster's work while it runs but cannot work: a disk hangs, or the broker reaches no other
+//! node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +56,9 @@ async fn watch_disks(
     session_ms: i64,
     success: LastSuccess,
 ) {
-    let (mut disks, mut probe, health) = (DiskHealth::new(session_ms), Probe::default(), &node.health);
+    let mut disks = DiskHealth::new(session_ms);
+    let mut probe = Probe::default();
+    let health = &node.health;
     loop {
         health.pause.tick(node.host.clock.uptime_ms(), INTERVAL);
         sleep(INTERVAL).await;
@@ -104,9 +107,14 @@ impl Probe {
     /// Returns for how long the last probe has been waiting. Starts the next one if it has ended.
     fn pending_ms(&mut self, now_ms: i64, directories: &Arc<Directories>, membership: &Membership) -> i64 {
         if self.running.as_mut().is_none_or(|write| write.now_or_never().is_some()) {
-            let (directories, id) = (Arc::clone(directories), membership.incarnation.id);
+            let directories = Arc::clone(directories);
+            let id = membership.incarnation.id;
             // Any result shows that the disk answers. The directory handles errors when it writes records.
-            let write = move || directories.online().for_each(|opened| _ = opened.dir.store_incarnation(id));
+            let write = move || {
+                for opened in directories.online() {
+                    _ = opened.dir.store_incarnation(id);
+                }
+            };
             self.running = Some(tasks::spawn_blocking(write));
             self.started_ms = now_ms;
         }
@@ -116,7 +124,8 @@ impl Probe {
 
 /// An isolated broker still accepts connections for the partitions that no other broker can lead.
 async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
-    let (clock, health) = (&node.host.clock, &node.health);
+    let clock = &node.host.clock;
+    let health = &node.health;
     let mut closed_ms = i64::MIN;
     loop {
         sleep(INTERVAL).await;
@@ -174,13 +183,15 @@ fn lacks_contact(node: &Node) -> bool {
     is_silent(node) || (1..=due_ms).contains(&node.health.heartbeat.get())
 }
 
-/// Whether the cluster may have continued without this broker. Unlike [`refuses_reads`], it does not wait for the probes.
+/// Whether the cluster may have continued without this broker.
+/// Unlike [`refuses_reads`], it does not wait for the probes.
 pub(crate) fn may_be_outdated(node: &Node) -> bool {
     let others_may_decide = node.health.quorum_ended.get() == 0 && !node.quorum.is_only_voter();
     absent_until_ms(node).is_some() || (others_may_decide && lacks_contact(node))
 }
 
-/// Whether clients must read elsewhere, because this broker is isolated, or has not caught up after an isolation or a pause.
+/// Whether clients must read elsewhere, because this broker is isolated, or has not caught up after an isolation or a
+/// pause.
 pub(crate) fn refuses_reads(node: &Node) -> bool {
     let Some(absent_ms) = absent_until_ms(node) else { return false };
     let is_survivor = node.health.quorum_ended.get() > absent_ms;
@@ -194,13 +205,15 @@ pub(super) fn is_replaced_early(node: &Node) -> bool {
     node.health.has_pings.get() && !node.quorum.is_only_voter()
 }
 
-/// A replaced leader loses the records that it still accepts with `acks=1`, so it must give up about as early as the others replace it.
+/// A replaced leader loses the records that it still accepts with `acks=1`, so it must give up about as early as the
+/// others replace it.
 fn silence_max_ms(node: &Node, session_ms: i64) -> i64 {
     let early = node.config().replication.fetch_wait_max + FETCH_DELAY_MAX;
     if is_replaced_early(node) { session_ms.min(early.as_millis() as i64) } else { session_ms }
 }
 
-/// Whether another broker could lead one of this broker's partitions. Otherwise clients gain nothing from a closed connection.
+/// Whether another broker could lead one of this broker's partitions.
+/// Otherwise clients gain nothing from a closed connection.
 fn has_successor(node: &Node) -> bool {
     let committed = node.quorum.image();
     let mut own = committed.image.topics.indexed(metadata::Index::Broker(node.id));

@@ -1,4 +1,5 @@
-//! The connection that carries this broker's registration and heartbeats. The active controller takes its end as a sign of death.
+//! The connection that carries this broker's registration and heartbeats.
+//! The active controller takes its end as a sign of death.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -90,7 +91,8 @@ impl HeartbeatChannel {
         let is_misled = self.node.health.has_hanging_metadata.get();
         let is_refused = matches!(&response, Ok(LifecycleResponse::Heartbeat(response)) if response.error_code != 0);
         if response.is_err() || (is_refused && (is_misled || self.detours > 0)) {
-            (self.connection, self.detours) = (None, if is_misled { self.detours + 1 } else { 0 });
+            self.connection = None;
+            self.detours = if is_misled { self.detours + 1 } else { 0 };
         } else if response.as_ref().is_ok_and(|response| response.error() == ErrorCode::NotController) {
             // An outdated DNS answer can have led the connection to another controller.
             self.connection = None;
@@ -107,14 +109,15 @@ impl HeartbeatChannel {
         self.call(&address, request).await.map_err(|error| error.to_string())
     }
 
-    /// A node cannot learn of a new active controller without a write to its disk. While that disk hangs, it tries the registered
-    /// controllers in turn. Otherwise its partitions would wait for the end of a whole further session.
+    /// A node cannot learn of a new active controller without a write to its disk. While that disk hangs, it tries the
+    /// registered controllers in turn. Otherwise its partitions would wait for the end of a whole further session.
     fn detour(&self) -> Option<Address> {
         let is_lost = self.detours > 0 || self.leader.leader_id == Some(self.node.id);
         if !is_lost || !self.node.health.has_hanging_metadata.get() {
             return None;
         }
-        let (committed, config) = (self.node.quorum.image(), self.node.config());
+        let committed = self.node.quorum.image();
+        let config = self.node.config();
         let name = config.network.controller_listener_names.first()?;
         let others = committed.image.cluster.controllers().filter(|known| known.controller_id != self.node.id);
         let endpoints: Vec<_> =

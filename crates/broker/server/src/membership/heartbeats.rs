@@ -19,7 +19,8 @@ use crate::log_dirs::directories::Directories;
 use crate::meters::LogLimiter;
 use crate::node::{Node, Phase};
 
-/// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker can delay it by 9 s.
+/// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker can delay it by 9
+/// s.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 /// The time in which a stopping broker applies its own fence. It can then name the new leaders in its last responses.
 const LAST_METADATA_MAX: Duration = Duration::from_millis(500);
@@ -127,7 +128,8 @@ impl LifecycleShell {
     }
 
     fn read_metadata(&mut self, published: Arc<CommittedImage>) {
-        let (before, after) = (&self.known.image, &published.image);
+        let before = &self.known.image;
+        let after = &published.image;
         // The publisher has opened the logs and stored the epoch before it publishes the registration.
         if self.is_registered(after) && !self.is_registered(before) {
             self.lifecycle.recovered();
@@ -150,7 +152,9 @@ impl LifecycleShell {
     fn read_directories(&mut self) {
         let directories = &self.directories;
         let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
-        failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
+        for opened in failed {
+            self.lifecycle.directory_failed(opened.id);
+        }
         self.lifecycle.set_hanging_disk(self.node.health.has_hanging_disk.get());
         self.lifecycle.cordon(directories.ids_of(&self.node.config().logs.cordoned_dirs));
     }
@@ -214,7 +218,8 @@ impl LifecycleShell {
         }
     }
 
-    /// An unregistered broker continues to run, as in Apache Kafka. A service manager would otherwise restart and so register it.
+    /// An unregistered broker continues to run, as in Apache Kafka.
+    /// A service manager would otherwise restart and so register it.
     fn registration_lost(&self, image: &Image) {
         let id = self.node.id;
         match image.cluster.broker(id) {

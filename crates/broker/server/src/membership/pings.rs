@@ -1,6 +1,8 @@
-//! The shell of the [`FailureDetector`]: it sends and answers pings, probes suspects, and reports silent nodes to the quorum and the controller.
+//! The shell of the [`FailureDetector`]: it sends and answers pings, probes suspects, and reports silent nodes to the
+//! quorum and the controller.
 //!
-//! A ping waits for no disk and no commit, and the controller listener shares no budget with clients. So a busy node is not silent.
+//! A ping waits for no disk and no commit, and the controller listener shares no budget with clients.
+//! So a busy node is not silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,8 +45,11 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<Membership>) {
 
 async fn run_rounds(node: &Node, membership: &Membership) {
     let pool = ConnectionPool::new(Route::Controller, 1).with_client_id(BROKER_CLIENT_ID);
-    let (mut leader, mut next_round) = (Leadership::default(), Instant::now() + INTERVAL);
-    let (mut ping, mut probes, mut probing) = (FuturesUnordered::new(), FuturesUnordered::new(), BTreeSet::new());
+    let mut leader = Leadership::default();
+    let mut next_round = Instant::now() + INTERVAL;
+    let mut ping = FuturesUnordered::new();
+    let mut probes = FuturesUnordered::new();
+    let mut probing = BTreeSet::new();
     loop {
         let is_ping_due = tokio::select! {
             biased;
@@ -78,7 +83,8 @@ async fn run_rounds(node: &Node, membership: &Membership) {
 async fn send(node: &Node, membership: &Membership, pool: &ConnectionPool, leader: Leadership) -> Option<()> {
     let leader_id = leader.leader_id.filter(|id| *id != node.id)?;
     let lease = pool.lease(node, &Destination { epoch: leader.epoch.into(), address: leader.address? }).await.ok()?;
-    let (incarnation_id, payload) = (membership.incarnation.id, encode(&membership.failure_detector.lock().missed()));
+    let incarnation_id = membership.incarnation.id;
+    let payload = encode(&membership.failure_detector.lock().missed());
     let request = InspectRequest { broker_id: node.id, incarnation_id, kind: Kind::Ping as i8, payload };
     let response = lease.call(&request, TIMEOUT).await.ok()?;
     let mut detector = membership.failure_detector.lock();

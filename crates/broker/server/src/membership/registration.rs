@@ -60,7 +60,8 @@ fn store_feature(node: &Node) -> Option<(&'static str, i16, i16)> {
     (node.config().tier.url.is_some() && !node.is_witness()).then_some((metadata::TIER_STORE, 0, 1))
 }
 
-/// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.
+/// Prepares the log directories for the registration, unless the broker has registered as a single node.
+/// The metadata must be current.
 pub(crate) async fn prepare(
     node: &Node,
     incarnation: Incarnation,
@@ -69,7 +70,8 @@ pub(crate) async fn prepare(
     if node.epoch() >= 0 {
         return Ok(());
     }
-    let (directories, committed) = (Arc::clone(directories), node.quorum.image());
+    let directories = Arc::clone(directories);
+    let committed = node.quorum.image();
     let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
     tasks::spawn_blocking(prepare).await.unwrap_or(Ok(()))
 }

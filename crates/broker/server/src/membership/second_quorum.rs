@@ -1,4 +1,5 @@
-//! Warns if a controller in the settings follows another leader with the same cluster id, as after a second `--standalone`.
+//! Warns if a controller in the settings follows another leader with the same cluster id, as after a second
+//! `--standalone`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +25,12 @@ struct Rival {
     epoch: i32,
 }
 
-/// Compares the leaders while this node is the active controller. If all controllers in the settings are voters, it sends no request.
+/// Compares the leaders while this node is the active controller.
+/// If all controllers in the settings are voters, it sends no request.
 pub(crate) async fn watch(node: Arc<Node>) {
-    let (mut leadership, warnings, mut previous) = (node.quorum.leadership(), LogLimiter::each_minute(), None);
+    let mut leadership = node.quorum.leadership();
+    let warnings = LogLimiter::each_minute();
+    let mut previous = None;
     if in_settings(&node.config()).len() < 2 {
         return;
     }

@@ -10,7 +10,8 @@ use super::registration;
 use crate::log_dirs::directories::Directories;
 use crate::node::{Node, StartError};
 
-/// Whether this node is the whole cluster. A single node keeps its leader epochs over a restart, which is safe only without followers.
+/// Whether this node is the whole cluster. A single node keeps its leader epochs over a restart, which is safe only
+/// without followers.
 pub(crate) fn is_single(node: &Node) -> bool {
     let image = &node.quorum.image().image;
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
@@ -19,14 +20,17 @@ pub(crate) fn is_single(node: &Node) -> bool {
         && partitions.all(|(_, partition)| partition.replicas.len() == 1)
 }
 
-/// Registers the node as broker and controller and unfences it. The controller decides all changes in a row, so that they share one flush.
+/// Registers the node as broker and controller and unfences it.
+/// The controller decides all changes in a row, so that they share one flush.
 pub(crate) async fn register(
     node: &Node,
     directories: &Directories,
     request: &BrokerRegistrationRequest,
     controllers: &[Listener],
 ) -> Result<(), StartError> {
-    let (id, cluster_id, incarnation_id) = (node.id, &node.cluster_id, request.incarnation_id);
+    let id = node.id;
+    let cluster_id = &node.cluster_id;
+    let incarnation_id = request.incarnation_id;
     let cordoned = directories.ids_of(&node.config().logs.cordoned_dirs);
     let of_controller = registration::of_controller(node, incarnation_id, controllers);
     // An old `metadata.version` rejects this registration, and needs none.
@@ -73,7 +77,8 @@ pub(crate) async fn register(
 
 /// Fences this broker in the metadata. Failures are only logged, because registration at the next start does the same.
 pub(crate) async fn leave(node: &Node) {
-    let (id, epoch) = (node.id, node.epoch());
+    let id = node.id;
+    let epoch = node.epoch();
     let left = node.change(|context, _| controller::fence_broker(context.image, id, epoch)).await;
     match left {
         Ok(Ok(())) => {}

@@ -1,4 +1,5 @@
-//! The broker epoch in the log directories. It proves to the controller that a restarted broker has all acknowledged records (KIP-966).
+//! The broker epoch in the log directories. It proves to the controller that a restarted broker has all acknowledged
+//! records (KIP-966).
 
 use metadata::Image;
 use storage::StorageError;
@@ -12,13 +13,14 @@ pub(crate) fn previous(directories: &Directories) -> i64 {
     directories.all().iter().map(of).reduce(|a, b| if a == b { a } else { -1 }).unwrap_or(-1)
 }
 
-/// Finds the epoch of a previous process that crashed during its registration, and stores the id of this process for the same purpose.
+/// Finds the epoch of a previous process that crashed during its registration, and stores the id of this process for
+/// the same purpose.
 ///
 /// The image must be current. Blocks on disk I/O.
 ///
 /// # Errors
-/// An I/O error of the only log directory. A process that registered now would lose its eligibility in the next crash. A broker must still
-/// start if it has other directories, or if its disk is only full.
+/// An I/O error of the only log directory. A process that registered now would lose its eligibility in the next crash.
+/// A broker must still start if it has other directories, or if its disk is only full.
 pub(super) fn prepare_registration(
     directories: &Directories,
     incarnation: Incarnation,
@@ -35,12 +37,15 @@ pub(super) fn prepare_registration(
     Ok(())
 }
 
-/// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes. Blocks on disk I/O.
+/// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes.
+/// Blocks on disk I/O.
 ///
 /// Returns whether the caller must repeat the call. A repetition logs no further warning.
 pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image: &Image, is_repeated: bool) -> bool {
     let Some(own) = incarnation.registration(image) else { return false };
-    directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
+    for opened in directories.opened() {
+        opened.dir.set_broker_epoch(own.broker_epoch);
+    }
     if image.cluster.brokers_and_witness().nth(1).is_none() {
         return false;
     }

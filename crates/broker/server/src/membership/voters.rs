@@ -1,4 +1,5 @@
-//! Checks whether the other controllers run. The results shorten waits and explain them; the safety of the quorum does not depend on them.
+//! Checks whether the other controllers run. The results shorten waits and explain them; the safety of the quorum does
+//! not depend on them.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -47,15 +48,17 @@ pub(super) async fn has_ended(node: &Node, address: &Address) -> bool {
     Connection::open(&address.to_string(), options).await.is_err_and(|error| shows_end(&error, is_plaintext))
 }
 
-/// Whether a process may serve a controller's address. A paused or starting process accepts connections, but does not respond.
+/// Whether a process may serve a controller's address.
+/// A paused or starting process accepts connections, but does not respond.
 pub(crate) async fn may_run(address: &Address, options: ClientOptions) -> bool {
-    let (address, is_plaintext) = (address.to_string(), options.security.is_plaintext());
+    let address = address.to_string();
+    let is_plaintext = options.security.is_plaintext();
     let accepts = matches!(timeout(options.connect_timeout, options.sockets.connect(&address)).await, Ok(Ok(_)));
     accepts && !Connection::open(&address, options).await.is_err_and(|error| shows_end(&error, is_plaintext))
 }
 
-/// Silence is no evidence. A proxy without a process behind it accepts the connection and then closes it. A running node does the same
-/// after a failed handshake or login, so on a secured listener only a refusal is evidence.
+/// Silence is no evidence. A proxy without a process behind it accepts the connection and then closes it. A running
+/// node does the same after a failed handshake or login, so on a secured listener only a refusal is evidence.
 fn shows_end(error: &ClientError, is_plaintext: bool) -> bool {
     match error {
         ClientError::Connect { source, .. } => source.kind() == ErrorKind::ConnectionRefused,
@@ -90,7 +93,9 @@ pub(crate) async fn explain_wait(node: &Node, on_wait: Option<fn(&str)>) -> Stri
         };
         hint = LOST_QUORUM_HINT;
         tracing::info!("{status}");
-        on_wait.into_iter().for_each(|report| report(&status));
+        if let Some(report) = on_wait {
+            report(&status);
+        }
         sleep(REPORT_INTERVAL).await;
     }
 }
@@ -122,7 +127,8 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
 
 /// Names the takeover while the other of exactly two voters does not respond.
 pub(crate) async fn warn_while_alone(node: Arc<Node>) {
-    let (mut leadership, warnings) = (node.quorum.leadership(), LogLimiter::each_minute());
+    let mut leadership = node.quorum.leadership();
+    let warnings = LogLimiter::each_minute();
     while leadership.wait_for(|leadership| !leadership.is_active).await.is_ok() {
         sleep(ALONE_INTERVAL).await;
         let voters = node.quorum.other_voters().await.unwrap_or_default();
@@ -137,7 +143,8 @@ pub(crate) async fn warn_while_alone(node: Arc<Node>) {
     }
 }
 
-/// Stores the high watermark of the metadata log, so that this node notices a leader without these records even after a crash.
+/// Stores the high watermark of the metadata log, so that this node notices a leader without these records even after a
+/// crash.
 pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>, success: LastSuccess) {
     let mut published = node.published.clone();
     while published.changed().await.is_ok() {

@@ -40,8 +40,8 @@ impl LogLimiter {
         LogLimiter::new(1, Duration::from_secs(60))
     }
 
-    /// Returns whether to log now, and if so, how many lines were suppressed since the last one. The inner option is `None` instead of 0, so that the
-    /// log line has no field for it. `now` must come from a monotonic clock.
+    /// Returns whether to log now, and if so, how many lines were suppressed since the last one. The inner option is
+    /// `None` instead of 0, so that the log line has no field for it. `now` must come from a monotonic clock.
     pub(crate) fn admit(&self, now: Duration) -> Option<Option<NonZeroU64>> {
         let mut state = self.state.lock();
         if now.saturating_sub(state.since) >= self.period {

@@ -1,4 +1,5 @@
-//! Layer 3: counters that handlers and connections update while they work: only atomics for each API, partition and reader.
+//! Layer 3: counters that handlers and connections update while they work: only atomics for each API, partition and
+//! reader.
 //!
 //! `slow` explains slow requests, and `traces` exports their spans. `monitoring::metrics` reads the counters.
 

@@ -16,7 +16,8 @@ use super::PartitionMeter;
 
 /// The limit for readers that are counted separately. Further readers share one entry.
 const READERS_MAX: usize = 1_000;
-/// The limit for partitions that are counted separately, over all readers. Reads of further partitions count only for their reader.
+/// The limit for partitions that are counted separately, over all readers.
+/// Reads of further partitions count only for their reader.
 const PARTITIONS_MAX: usize = 4_000;
 /// The interval between searches for partitions that are no longer read.
 const LOOK_PAUSE_SECONDS: u64 = 10;
@@ -250,7 +251,9 @@ impl Readers {
         if found.is_some() || !self.is_time_to_look(now_seconds) {
             return found;
         }
-        self.by_key.read().values().for_each(|reader| reader.forget_idle_partitions(now_seconds));
+        for reader in self.by_key.read().values() {
+            reader.forget_idle_partitions(now_seconds);
+        }
         reader.of(partition)
     }
 
@@ -303,7 +306,9 @@ impl SliceReads {
     /// Counts bytes that were in the page cache.
     pub(crate) fn was_in_page_cache(&self, bytes: usize) {
         let now = self.now_seconds();
-        self.all().for_each(|sources| sources.page_cache.add(bytes as u64, now));
+        for sources in self.all() {
+            sources.page_cache.add(bytes as u64, now);
+        }
     }
 
     /// Counts bytes that were read from disk, and the time that it took.

@@ -10,7 +10,8 @@ use protocol::Principal;
 use super::LogLimiter;
 use crate::network::Refusal;
 
-/// A client with wrong settings, such as TLS on a PLAINTEXT listener, connects again and again. The same reason is logged once in this time.
+/// A client with wrong settings, such as TLS on a PLAINTEXT listener, connects again and again. The same reason is
+/// logged once in this time.
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
@@ -80,7 +81,8 @@ impl Refusals {
             Refusal::Invalid(reason) | Refusal::Handshake(reason) => reason,
             _ => REASONS[index],
         };
-        let (address, principal) = (address.map(|address| address.to_string()), principal.map(Principal::to_string));
+        let address = address.map(|address| address.to_string());
+        let principal = principal.map(Principal::to_string);
         tracing::warn!(listener, address, principal, reason, suppressed, "{}", message(refusal));
     }
 
@@ -129,7 +131,8 @@ mod tests {
 
     #[test]
     fn the_same_reason_of_an_invalid_request_is_logged_once_a_minute() {
-        let (refusals, at) = (Refusals::default(), Duration::from_secs);
+        let refusals = Refusals::default();
+        let at = Duration::from_secs;
         assert!(!refusals.is_repeated("TLS", at(1)));
         assert!(refusals.is_repeated("TLS", at(60)));
         assert!(!refusals.is_repeated("TLS", at(61)));

@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn each_budget_is_logged_once_a_minute_and_shown_for_five_minutes() {
-        let (shortages, at) = (Shortages::default(), Duration::from_secs);
+        let shortages = Shortages::default();
+        let at = Duration::from_secs;
         let held = |holder_used| diagnostics::Shortage { holder_used, ..diagnostics::Shortage::default() };
         assert!(shortages.record("requests", &held(1), at(100)).is_some());
         assert!(shortages.record("requests", &held(2), at(159)).is_none());

@@ -79,9 +79,11 @@ impl From<PartitionReading> for ReadPartitionView {
 
 /// Collects the view. Waits until the system reports the contents of its page cache.
 pub(crate) async fn view(broker: &Arc<Broker>) -> CacheView {
-    // One scan at a time, because each one checks every segment file. The thread keeps the turn, because it continues if the client leaves.
+    // One scan at a time, because each one checks every segment file.
+    // The thread keeps the turn, because it continues if the client leaves.
     let turn = Arc::clone(&broker.monitoring.cache_scan).lock_owned().await;
-    let (readers, shared) = (readers(broker).await, Arc::clone(broker));
+    let readers = readers(broker).await;
+    let shared = Arc::clone(broker);
     let views = tasks::spawn_blocking(move || (partitions(&shared), turn).0).await;
     CacheView { window_seconds: WINDOW_SECONDS, partitions: views.unwrap_or_default(), readers }
 }
@@ -117,9 +119,11 @@ fn partition_view(
     page_cache_bytes: Option<u64>,
     now_seconds: u64,
 ) -> PartitionView {
-    let (log, reads) = (&partition.log, partition.meter.reads_so_far());
+    let log = &partition.log;
+    let reads = partition.meter.reads_so_far();
     let tail = log.tail_bytes();
-    let (tail_bytes, unwritten_bytes) = (tail.total as u64, tail.unwritten as u64);
+    let tail_bytes = tail.total as u64;
+    let unwritten_bytes = tail.unwritten as u64;
     let in_both = tail_bytes.saturating_sub(unwritten_bytes);
     // The kernel counts whole pages, and the reserved space after the last batch.
     let page_cache_bytes = page_cache_bytes.map(|cached| cached.min(segment_bytes));

@@ -15,7 +15,8 @@ use crate::security::access::Access;
 /// The report about all groups ends after this many.
 const GROUPS_MAX: usize = 1_000;
 
-/// Reports a group with its members. For the empty id, reports this coordinator's groups with a collision or a reservation, without their members.
+/// Reports a group with its members. For the empty id, reports this coordinator's groups with a collision or a
+/// reservation, without their members.
 pub(crate) fn report(broker: &Broker, access: &Access, group_id: &str) -> Result<Vec<NameReport>, ErrorCode> {
     if !group_id.is_empty() {
         return Ok(vec![of_group(broker, access, group_id, true)?]);
@@ -37,7 +38,8 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     }
     let groups = &broker.coordinators.groups;
     let read = |state: &GroupCoordinatorState, live: &LiveGroups| {
-        let (summary, offsets) = (with_members.then(|| state.summary(live, id)).flatten(), state.group(id));
+        let summary = with_members.then(|| state.summary(live, id)).flatten();
+        let offsets = state.group(id);
         let topics: BTreeSet<_> =
             offsets.iter().flat_map(|saved| saved.offsets.iter()).map(|(topic, ..)| topic).collect();
         NameReport {

@@ -82,10 +82,11 @@ impl BrokerStatus {
         }
     }
 
-    /// Returns the reasons why a rolling restart must wait for this node: it is not ready, or has not caught up since its start.
+    /// Returns the reasons why a rolling restart must wait for this node: it is not ready, or has not caught up since
+    /// its start.
     ///
-    /// A later lag and a full disk do not count. Both can hit all brokers at once, and a load balancer would then have no broker left
-    /// through which clients can read or delete records.
+    /// A later lag and a full disk do not count. Both can hit all brokers at once, and a load balancer would then have
+    /// no broker left through which clients can read or delete records.
     pub(crate) fn not_caught_up_reasons(&self) -> Vec<String> {
         let Stage::Serving(serving) = self.stage() else { return self.not_ready_reasons() };
         let mut reasons = serving.problems(LogDir::essential_refusal);

@@ -1,4 +1,5 @@
-//! Connection admission: limits on the total, for each address, and on the rate. Pure; times come from a monotonic clock.
+//! Connection admission: limits on the total, for each address, and on the rate.
+//! Pure; times come from a monotonic clock.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,8 +15,8 @@ use super::connection_state::{ConnectionState, Eviction};
 pub struct ConnectionLimits {
     /// `max.connections`: the limit for all listeners together, except controller listeners.
     pub connections_max: usize,
-    /// The number of connections that file descriptors and memory allow. Beyond it, a new connection replaces the client connection that
-    /// has been idle longest, so that idle clients cannot block new ones.
+    /// The number of connections that file descriptors and memory allow. Beyond it, a new connection replaces the
+    /// client connection that has been idle longest, so that idle clients cannot block new ones.
     pub sustained_max: usize,
     /// `max.connections.per.ip`.
     pub per_address_max: usize,
@@ -132,7 +133,8 @@ impl Admission {
         }
     }
 
-    /// Replaces the limits. Open connections may exceed them: call [`close_excess`](Admission::close_excess) afterwards.
+    /// Replaces the limits. Open connections may exceed them: call [`close_excess`](Admission::close_excess)
+    /// afterwards.
     pub(super) fn set_limits(&mut self, limits: ConnectionLimits) {
         self.limits = limits;
     }
@@ -145,8 +147,8 @@ impl Admission {
         open < limits.connections_max && (!is_client || self.total < self.limits.connections_max)
     }
 
-    /// Admits or refuses a connection. The caller must [`track`](Admission::track) an admitted connection and [`release`](Admission::release) it
-    /// when it closes.
+    /// Admits or refuses a connection. The caller must [`track`](Admission::track) an admitted connection and
+    /// [`release`](Admission::release) it when it closes.
     pub(super) fn admit(&mut self, listener: usize, address: IpAddr, now: Duration) -> Verdict {
         if !self.has_capacity(listener) {
             return Verdict::Wait;
@@ -181,7 +183,8 @@ impl Admission {
         }
     }
 
-    /// Tracks a connection before its login, instead of [`track`](Admission::track). It cannot displace a client that has logged in.
+    /// Tracks a connection before its login, instead of [`track`](Admission::track).
+    /// It cannot displace a client that has logged in.
     pub(super) fn enter_gate(&mut self, listener: usize, id: u64, state: &Arc<ConnectionState>) {
         self.total_at_gate += usize::from(self.limits.listener(listener).role != Role::Controllers);
         self.at_gate.entry(listener).or_default().insert(id, Arc::clone(state));
@@ -197,7 +200,8 @@ impl Admission {
 
     /// Evicts the oldest connections before their login, until they fit beside the other `open` connections.
     ///
-    /// The listener with the most such connections loses them, so that a flood of clients cannot interrupt the logins of nodes.
+    /// The listener with the most such connections loses them, so that a flood of clients cannot interrupt the logins
+    /// of nodes.
     fn close_excess_at_gate(&mut self, open: usize) {
         let sustained_max = self.limits.sustained_max;
         let room = sustained_max.saturating_sub(open).max(sustained_max / GATE_SHARE).max(1);
@@ -235,7 +239,9 @@ impl Admission {
     /// Evicts all client connections that have logged in.
     pub(super) fn close_clients(&mut self) {
         self.evicted += self.clients.len();
-        self.clients.drain().for_each(|(_, state)| state.evict(Eviction::OutOfService));
+        for (_, state) in self.clients.drain() {
+            state.evict(Eviction::OutOfService);
+        }
     }
 
     /// Reports that a connection has closed.
@@ -257,7 +263,8 @@ impl Admission {
     }
 }
 
-/// A token bucket that saves up to one second of tokens. If it is empty, the caller takes a future token and waits for it.
+/// A token bucket that saves up to one second of tokens.
+/// If it is empty, the caller takes a future token and waits for it.
 #[derive(Debug, Default)]
 struct Bucket {
     tokens: f64,
@@ -385,7 +392,8 @@ mod tests {
     #[test]
     fn a_broker_replaces_the_client_that_has_been_idle_longest() {
         let mut admission = limited_to_two();
-        let (late, early) = (connect(&mut admission, 0, 1, 500), connect(&mut admission, 0, 2, 100));
+        let late = connect(&mut admission, 0, 1, 500);
+        let early = connect(&mut admission, 0, 2, 100);
         assert_eq!(try_admit(&mut admission, 0, 3), Verdict::Wait);
         connect(&mut admission, BROKERS, 4, 0);
         assert!(is_evicted(&early) && !is_evicted(&late));
@@ -401,7 +409,9 @@ mod tests {
     fn controller_connections_replace_no_client() {
         let mut admission = limited_to_two();
         let clients = [1, 2].map(|last| connect(&mut admission, 0, last, 0));
-        (3..9).for_each(|last| drop(connect(&mut admission, CONTROLLERS, last, 0)));
+        for last in 3..9 {
+            drop(connect(&mut admission, CONTROLLERS, last, 0));
+        }
         assert!(!clients.iter().any(|state| is_evicted(state)));
     }
 
@@ -455,7 +465,9 @@ mod tests {
             let evicted: Vec<bool> = clients.iter().map(|state| is_evicted(state)).collect();
             assert_eq!(evicted, [true, true, false, false, false]);
         }
-        (0..3).for_each(|last| disconnect(&mut admission, 0, last));
+        for last in 0..3 {
+            disconnect(&mut admission, 0, last);
+        }
         assert!(admission.has_capacity(0));
         assert_eq!(admission.evicted, 0);
     }

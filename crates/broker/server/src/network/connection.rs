@@ -1,7 +1,7 @@
 //! A connection: receives frames, starts requests in order, and sends the responses in the same order.
 //!
-//! One small task drives each connection. An idle connection holds no buffers: all connections of a thread share one read buffer, and only
-//! pending requests have futures.
+//! One small task drives each connection. An idle connection holds no buffers: all connections of a thread share one
+//! read buffer, and only pending requests have futures.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -98,7 +98,8 @@ struct Connection<S: Service> {
     /// The number of bytes sent when the client stopped reading. None while it reads.
     blocked_at: Option<u64>,
     read_closed: bool,
-    /// The end of a throttle time, or of a pause for memory. Until then, the connection neither reads nor starts requests.
+    /// The end of a throttle time, or of a pause for memory.
+    /// Until then, the connection neither reads nor starts requests.
     muted: Option<Pin<Box<Sleep>>>,
     /// During shutdown, also the time of the last send.
     last_read: Instant,
@@ -160,7 +161,8 @@ impl<S: Service> Connection<S> {
     }
 
     fn log(&self, ended: &Ended) {
-        let (peer, principal) = (self.peer.address, &self.peer.identity.principal);
+        let peer = self.peer.address;
+        let principal = &self.peer.identity.principal;
         let refused = |refusal| self.service.refused(self.peer.listener, Some(peer), Some(principal), &refusal);
         match ended {
             Ended::Stream(error) => debug!(%peer, %error, "connection lost"),
@@ -223,7 +225,8 @@ impl<S: Service> Connection<S> {
         has_ended
     }
 
-    /// Starts requests. An exclusive request or a long poll blocks the requests behind it; a pipelined request does not.
+    /// Starts requests. An exclusive request or a long poll blocks the requests behind it; a pipelined request does
+    /// not.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         let mut unsent_bytes = self.unsent_bytes();
@@ -276,7 +279,8 @@ impl<S: Service> Connection<S> {
     }
 
     fn charge_results(&mut self, cx: &mut Context<'_>, bytes: usize) -> Option<Charge> {
-        let (results, is_follower) = (&self.limits.results, self.peer.is_follower.load(Ordering::Relaxed));
+        let results = &self.limits.results;
+        let is_follower = self.peer.is_follower.load(Ordering::Relaxed);
         if !is_follower && self.is_huge(bytes) {
             let charge = Charge::try_of(results, bytes);
             self.muted = charge.is_none().then(|| Box::pin(tokio::time::sleep(RESULTS_PAUSE)));
@@ -310,7 +314,8 @@ impl<S: Service> Connection<S> {
 
     /// Ends waits that the client has given up, or that keep memory from others.
     fn hurry(&mut self) -> Result<bool, Ended> {
-        // A group cannot respond early. The requests that have started behind it have taken effect, unless the last one is still at work.
+        // A group cannot respond early. The requests that have started behind it have taken effect, unless the last one
+        // is still at work.
         let is_awaiting_group = self.requests.front().is_some_and(Request::is_awaiting_group);
         if is_awaiting_group && self.read_closed && !self.requests.back().is_some_and(Request::blocks_others) {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());

@@ -37,7 +37,8 @@ async fn resolved(config: &Arc<BrokerConfig>, listeners: &[(String, Listener)]) 
     ConnectionLimits { sustained_max, ..of(config, listeners, addresses.unwrap_or_default()) }
 }
 
-/// Returns the number of connections that the process can serve. A quarter of the file descriptors is reserved for files.
+/// Returns the number of connections that the process can serve.
+/// A quarter of the file descriptors is reserved for files.
 fn sustained(open_files_max: u64, memory: MemoryShares) -> usize {
     let files = usize::try_from(open_files_max / 4 * 3).unwrap_or(usize::MAX);
     files.min(memory.connections)

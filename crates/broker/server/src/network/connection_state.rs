@@ -112,7 +112,8 @@ impl ConnectionState {
         self.waker.wake();
     }
 
-    /// Requests the waiting requests to respond. Returns the time since the first such request that the connection has not met.
+    /// Requests the waiting requests to respond. Returns the time since the first such request that the connection has
+    /// not met.
     pub(super) fn hurry(&self, now_us: u64) -> Duration {
         let first = self.hurried_us.compare_exchange(0, now_us, Ordering::Relaxed, Ordering::Relaxed);
         self.is_hurried.store(true, Ordering::Relaxed);
@@ -155,7 +156,8 @@ impl Progress {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// Updates the held memory and the number of bytes transferred since the start. Holding no memory ends the transfer.
+    /// Updates the held memory and the number of bytes transferred since the start.
+    /// Holding no memory ends the transfer.
     pub(super) fn note(&self, held_bytes: usize, moved_bytes: u64, now_us: u64) {
         if self.held_bytes() == 0 {
             if held_bytes == 0 {

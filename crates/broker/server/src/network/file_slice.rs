@@ -1,4 +1,5 @@
-//! Reads and verifies the batches of a response that are in a segment file. `docs/decisions/cold-reads.md` has the reasons.
+//! Reads and verifies the batches of a response that are in a segment file.
+//! `docs/decisions/cold-reads.md` has the reasons.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -53,16 +54,21 @@ impl FileSlice {
 
     /// Reads the next bytes on a blocking thread. Returns them with the time that it took.
     pub(super) async fn read(self, len: usize) -> io::Result<(Vec<u8>, Duration)> {
-        let (pages, positions, begun) = (self.pages.clone(), self.next..self.next + len as u64, Instant::now());
+        let pages = self.pages.clone();
+        let positions = self.next..self.next + len as u64;
+        let begun = Instant::now();
         let read = tasks::spawn_blocking(move || pages.read(positions)).await.map_err(io::Error::other)?;
         let chunk = read.inspect_err(|error| {
             self.pages.doubt(self.positions.clone());
-            self.observer.iter().for_each(|observer| observer.was_unreadable(error));
+            if let Some(observer) = &self.observer {
+                observer.was_unreadable(error);
+            }
         })?;
         Ok((chunk, begun.elapsed()))
     }
 
-    /// Verifies the next bytes, and then calls `take`, which returns how many of them it has taken. The others must be read again.
+    /// Verifies the next bytes, and then calls `take`, which returns how many of them it has taken.
+    /// The others must be read again.
     pub(super) fn pass_on(
         &mut self,
         chunk: &[u8],

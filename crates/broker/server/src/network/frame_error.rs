@@ -13,7 +13,8 @@ pub enum OtherProtocol {
 }
 
 impl OtherProtocol {
-    /// Recognizes the first four bytes of a connection: a TLS handshake record (RFC 8446, section 5.1), or an HTTP method.
+    /// Recognizes the first four bytes of a connection: a TLS handshake record (RFC 8446, section 5.1), or an HTTP
+    /// method.
     fn recognize(bytes: [u8; 4]) -> Option<OtherProtocol> {
         match &bytes {
             [0x16, 0x03, 0..=4, _] => Some(OtherProtocol::Tls),

@@ -62,7 +62,8 @@ impl Gate {
         state: &ConnectionState,
         mut stop: watch::Receiver<bool>,
     ) -> Option<(Stream, Peer)> {
-        let (listener, address) = (peer.listener, peer.address);
+        let listener = peer.listener;
+        let address = peer.address;
         let passed = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => Err(Stopped::Quietly),

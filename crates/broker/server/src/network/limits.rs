@@ -14,8 +14,8 @@ pub struct Limits {
     pub idle_max: Duration,
     /// `queued.max.request.bytes`: frames, from their first byte until their response is queued.
     pub bytes: Arc<Budget>,
-    /// The [estimates](super::Service::estimate) of started requests, and then the own bytes of their responses. A request waits for them
-    /// with its frame in memory, so a common budget for both could deadlock.
+    /// The [estimates](super::Service::estimate) of started requests, and then the own bytes of their responses. A
+    /// request waits for them with its frame in memory, so a common budget for both could deadlock.
     pub results: Arc<Budget>,
     /// Bytes of responses in memory. Above the limit, clients that do not read their responses are disconnected.
     pub responses: Arc<Budget>,

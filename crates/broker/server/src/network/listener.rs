@@ -234,7 +234,9 @@ impl<S: Service> Network<S> {
 
 impl<S> Drop for Network<S> {
     fn drop(&mut self) {
-        self.shedders.drain(..).for_each(|(_, shedder)| shedder.abort());
+        for (_, shedder) in self.shedders.drain(..) {
+            shedder.abort();
+        }
     }
 }
 
@@ -280,7 +282,8 @@ impl<S: Service> Spawner<S> {
         self.service.refused(self.listener, address, None, refusal);
     }
 
-    /// Delays the close, so that a client cannot reconnect at once. The connection counts towards no limit and evicts no other.
+    /// Delays the close, so that a client cannot reconnect at once.
+    /// The connection counts towards no limit and evicts no other.
     fn close_after(&self, delay: Duration, stream: Stream) {
         let Ok(permit) = Arc::clone(&self.delayed_closes).try_acquire_owned() else { return };
         tokio::spawn(async move {
@@ -336,7 +339,9 @@ impl<S: Service> Spawner<S> {
         let peer =
             Peer { connection_id: open.id, ..Peer::without_connection(address, self.listener, Identity::anonymous()) };
         self.connections.served.lock().insert(open.id, self.listener);
-        let (service, pools, stop) = (Arc::clone(&self.service), self.pools.clone(), self.stop.clone());
+        let service = Arc::clone(&self.service);
+        let pools = self.pools.clone();
+        let stop = self.stop.clone();
         match self.gate.clone() {
             Some(gate) => tokio::spawn(serve_behind(gate, stream, peer, open, service, pools, stop)),
             None => tokio::spawn(serve_requests(stream, Arc::new(peer), open, service, pools, stop)),

@@ -1,4 +1,5 @@
-//! The requests before the SASL login. The gate reads no byte beyond a frame, so requests behind the login stay in the stream.
+//! The requests before the SASL login. The gate reads no byte beyond a frame, so requests behind the login stay in the
+//! stream.
 
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
@@ -18,7 +19,8 @@ use super::limits::Limits;
 use super::response::Response;
 use super::service::{Done, Identity, Peer, Refusal, Service, Started};
 
-/// A frame of up to this size needs no share of the budget, so other clients cannot delay it. The limit for connections covers its memory.
+/// A frame of up to this size needs no share of the budget, so other clients cannot delay it.
+/// The limit for connections covers its memory.
 const FREE_BYTES: usize = 4096;
 /// A frame of up to this size can use the budget's reserve. Large tokens of OAuth providers fit.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -42,7 +44,8 @@ pub(super) async fn log_in<S: Service>(
         write(stream, &response).await?;
         if let Some(login) = session.lock().login() {
             let identity = Identity { principal: login.principal.clone(), is_from_token: login.is_from_token };
-            let (software, session) = (OnceLock::clone(&peer.software), peer.session.clone());
+            let software = OnceLock::clone(&peer.software);
+            let session = peer.session.clone();
             let logged_in = Peer::without_connection(peer.address, peer.listener, identity);
             return Ok(Peer { connection_id: peer.connection_id, software, session, ..logged_in });
         }
@@ -75,8 +78,10 @@ async fn write(stream: &mut Stream, response: &Response) -> Result<(), Stopped> 
 async fn read_frame(stream: &mut Stream, state: &ConnectionState, limits: &Limits) -> Result<Frame, Stopped> {
     let size = checked_size(stream.read_u32().await?, limits.request_bytes_max)?;
     let need = if size <= SMALL_BYTES_MAX { Need::Small } else { Need::Large };
-    let (mut bytes, mut charge) = (Vec::with_capacity(size.min(FREE_BYTES)), Charge::none(&limits.bytes));
-    let (mut round, now_us) = (WaitRound::default(), || state.us(Instant::now()));
+    let mut bytes = Vec::with_capacity(size.min(FREE_BYTES));
+    let mut charge = Charge::none(&limits.bytes);
+    let mut round = WaitRound::default();
+    let now_us = || state.us(Instant::now());
     while bytes.len() < size {
         let missing = size - bytes.len();
         if bytes.len() == bytes.capacity() {

@@ -1,7 +1,7 @@
 //! Layer 2: the connections of clients: admission, memory, and the order of requests and responses.
 //!
-//! It does not interpret requests: that is the task of a [`Service`]. Simulations replace [`Acceptor`](net::Acceptor) and
-//! [`Stream`](net::Stream).
+//! It does not interpret requests: that is the task of a [`Service`]. Simulations replace [`Acceptor`](net::Acceptor)
+//! and [`Stream`](net::Stream).
 
 pub(crate) mod connection_limits;
 

@@ -21,7 +21,8 @@ const SLICES_MAX: usize = 1024;
 const READ_BYTES: usize = 128 * 1024;
 /// After this many reads, the other tasks of the worker run.
 const READS_MAX: usize = 4;
-/// A connection with a full socket keeps only this much of a read. It reads the rest again when the socket has taken these bytes.
+/// A connection with a full socket keeps only this much of a read.
+/// It reads the rest again when the socket has taken these bytes.
 const KEPT_BYTES: usize = 2 * 1024;
 
 thread_local! {
@@ -81,7 +82,8 @@ impl Outbox {
 
     /// Sends as much as the stream accepts. Ready when everything is sent.
     ///
-    /// Fails before the last byte of a file slice with a damaged batch. The connection must then end, so that the client discards the frame.
+    /// Fails before the last byte of a file slice with a damaged batch. The connection must then end, so that the
+    /// client discards the frame.
     pub fn poll_send(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut reads = 0;
         loop {
@@ -140,7 +142,8 @@ impl Outbox {
             self.read = None;
             (*buffer, waited) = read?;
         }
-        let (chunk, mut kept) = (&buffer[..len], Bytes::new());
+        let chunk = &buffer[..len];
+        let mut kept = Bytes::new();
         slice.pass_on(chunk, waited, || {
             let sent = if let Poll::Ready(sent) = Pin::new(stream).poll_write(cx, chunk) { sent? } else { 0 };
             self.bytes -= sent;

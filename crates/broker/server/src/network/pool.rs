@@ -112,7 +112,9 @@ impl Pool {
             let begun = Instant::now();
             while lacks_results || self.limits.budgets().iter().any(|(_, budget)| is_short(budget)) {
                 let shortages = self.shed(lacks_results, begun.elapsed() >= REPORT_AFTER);
-                shortages.iter().for_each(|shortage| service.exhausted(shortage));
+                for shortage in shortages.iter() {
+                    service.exhausted(shortage);
+                }
                 // Check earlier if the reserve is also used up.
                 let _ = tokio::time::timeout(SHED_PAUSE, bytes.exhausted()).await;
                 lacks_results = futures::FutureExt::now_or_never(results.exhausted()).is_some();
@@ -120,10 +122,13 @@ impl Pool {
         }
     }
 
-    /// Returns the shortages to report. Connections whose requests wait for the disk stay open, because they return their memory.
+    /// Returns the shortages to report. Connections whose requests wait for the disk stay open, because they return
+    /// their memory.
     fn shed(&self, lacks_results: bool, has_lasted: bool) -> Vec<Shortage> {
-        let (members, Limits { bytes, results, responses, requests, .. }) = (self.members.lock(), &*self.limits);
-        let (lacks_bytes, lacks_results) = (is_short(bytes), lacks_results || is_short(results));
+        let members = self.members.lock();
+        let Limits { bytes, results, responses, requests, .. } = &*self.limits;
+        let lacks_bytes = is_short(bytes);
+        let lacks_results = lacks_results || is_short(results);
         let has_parked = (lacks_bytes || lacks_results) && members.hurry_parked(bytes.max().min(results.max()) / 4);
         let has_slow_requests = lacks_bytes && members.close_slow_requests(bytes);
         let is_reported = [
@@ -150,7 +155,8 @@ impl Members {
         Arc::clone(share)
     }
 
-    /// Ends the waits of the largest parked connections, and closes those that cannot respond early. Returns whether it found any.
+    /// Ends the waits of the largest parked connections, and closes those that cannot respond early.
+    /// Returns whether it found any.
     fn hurry_parked(&self, held_max: usize) -> bool {
         let excess = |share: &Limits| share.bytes.excess() + share.results.excess();
         let parked = self.slowest(|state| &state.parked, excess, held_max, EvictionPolicy::PARKED);
@@ -166,7 +172,9 @@ impl Members {
     fn close_slow_requests(&self, bytes: &Budget) -> bool {
         let policy = EvictionPolicy::for_requests(bytes.used(), bytes.max_with_reserve());
         let slow = self.slowest(|state| &state.request, |share| share.bytes.excess(), bytes.max() / 2, policy);
-        slow.iter().for_each(|state| state.evict(Eviction::SlowRequest));
+        for state in slow.iter() {
+            state.evict(Eviction::SlowRequest);
+        }
         !slow.is_empty()
     }
 
@@ -175,7 +183,9 @@ impl Members {
         let policy = EvictionPolicy::for_responses(responses.used(), responses.max());
         let excess = |share: &Limits| share.responses.excess();
         let slow = self.slowest(|state| &state.responses, excess, responses.max() / 2, policy);
-        slow.iter().for_each(|state| state.evict(Eviction::SlowReader));
+        for state in slow.iter() {
+            state.evict(Eviction::SlowReader);
+        }
         !slow.is_empty()
     }
 
@@ -198,7 +208,8 @@ impl Members {
     fn shortage(&self, limits: &Limits, index: usize) -> Option<Shortage> {
         let used_by = |member: &Member| member.share.budgets()[index].1.used();
         let largest = self.connections.values().max_by_key(|member| (used_by(member), member.state.held_bytes()))?;
-        let ((name, budget), peer) = (limits.budgets()[index], largest.peer.clone()?);
+        let (name, budget) = limits.budgets()[index];
+        let peer = largest.peer.clone()?;
         Some(Shortage { budget: name, used: budget.used(), max: budget.max(), holder_used: used_by(largest), peer })
     }
 }

@@ -30,7 +30,8 @@ pub(super) struct Request<T> {
     timing: Timing,
     /// The share of the budget for requests in progress. Returned when the response is known.
     work: Option<Charge>,
-    /// The share of the budget for frames. Returned when the response is queued, or at once if the request waits for other clients.
+    /// The share of the budget for frames. Returned when the response is queued, or at once if the request waits for
+    /// other clients.
     bytes: Charge,
     /// The share of the budget for results: the estimate, and then the size of the response.
     results: Charge,
@@ -73,7 +74,8 @@ impl<T> Request<T> {
         true
     }
 
-    /// Returns the memory that the outcome does not need, and continues a request whose work ended with [`Done::Replicating`].
+    /// Returns the memory that the outcome does not need, and continues a request whose work ended with
+    /// [`Done::Replicating`].
     fn note_outcome(&mut self) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Done(Done::NoResponse)) {
             Stage::Done(Done::Replicating(replicating)) => {

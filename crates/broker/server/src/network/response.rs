@@ -82,7 +82,8 @@ impl Response {
         self.parts.iter().map(ResponsePart::len).sum()
     }
 
-    /// Returns the frame in one buffer, including its length. Omits slices of files, which only responses to Fetch contain.
+    /// Returns the frame in one buffer, including its length.
+    /// Omits slices of files, which only responses to Fetch contain.
     pub(crate) fn joined(&self) -> Bytes {
         if let [ResponsePart::Bytes(bytes)] = &self.parts[..] {
             return bytes.clone();

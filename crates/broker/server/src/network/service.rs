@@ -35,7 +35,8 @@ pub enum Done {
     Replicating(Replicating),
 }
 
-/// A request that waits for the followers. It returns its share of the budgets, because the fetches of the followers need the same budgets.
+/// A request that waits for the followers. It returns its share of the budgets, because the fetches of the followers
+/// need the same budgets.
 pub struct Replicating {
     /// Completes the request. The requests behind it can start.
     pub response: Pending,
@@ -67,15 +68,16 @@ pub enum Started {
     Done(Done),
     /// The request has taken effect and waits, for example for a flush. The requests behind it can start.
     Pipelined(Pending),
-    /// Like `Pipelined`, but the request waits for the other members of a group, perhaps for long. It ends when its client leaves.
+    /// Like `Pipelined`, but the request waits for the other members of a group, perhaps for long.
+    /// It ends when its client leaves.
     AwaitingGroup(Pending),
     /// The requests behind it wait until it is done.
     Exclusive(Pending),
-    /// Like `Exclusive`, but the request waits for other brokers. It keeps its memory. It does not count as in progress, because those
-    /// brokers can need this broker to read their requests.
+    /// Like `Exclusive`, but the request waits for other brokers. It keeps its memory. It does not count as in
+    /// progress, because those brokers can need this broker to read their requests.
     AwaitingBroker(Pending),
-    /// Like `Exclusive`, but the request waits for other clients, perhaps for long. It does not count as in progress, and keeps no part of
-    /// its frame. A wait for records must end with [`Peer::hurried`].
+    /// Like `Exclusive`, but the request waits for other clients, perhaps for long. It does not count as in progress,
+    /// and keeps no part of its frame. A wait for records must end with [`Peer::hurried`].
     LongPoll(Pending),
 }
 
@@ -135,7 +137,8 @@ pub struct Peer {
     pub software: OnceLock<Software>,
     /// The client id of the first request.
     pub client_id: OnceLock<Arc<str>>,
-    /// Whether the last request was the Fetch of a follower. Other requests wait for it, so it can use the reserve for results.
+    /// Whether the last request was the Fetch of a follower.
+    /// Other requests wait for it, so it can use the reserve for results.
     pub(crate) is_follower: AtomicBool,
     /// See [`hurried`](Peer::hurried).
     pub(crate) is_hurried: AtomicBool,
@@ -168,7 +171,8 @@ impl Peer {
         }
     }
 
-    /// Ready when a waiting request must respond at once: its client has left or has sent much behind it, or others need its memory.
+    /// Ready when a waiting request must respond at once: its client has left or has sent much behind it, or others
+    /// need its memory.
     ///
     /// It needs no waker, because the task of the connection sets the flag and then polls the request.
     pub async fn hurried(&self) {
@@ -238,7 +242,8 @@ pub enum Refusal {
     Invalid(String),
     /// The TLS handshake failed, for this reason: the connection is closed.
     Handshake(String),
-    /// The client has not completed the TLS handshake and the login within `yeoul.login.timeout.ms`: the connection is closed.
+    /// The client has not completed the TLS handshake and the login within `yeoul.login.timeout.ms`: the connection is
+    /// closed.
     SlowLogin,
     /// Accepting a connection failed, usually because the process has no free file descriptors.
     AcceptFailed(io::Error),
@@ -263,7 +268,8 @@ pub trait Service: Send + Sync + 'static {
     /// The data that the service keeps for a request until the response is sent.
     type Ticket: Send + 'static;
 
-    /// Returns the memory that a request can need beside its frame. The request starts when the budget for results has it.
+    /// Returns the memory that a request can need beside its frame.
+    /// The request starts when the budget for results has it.
     ///
     /// # Errors
     /// The reason to close the connection. The request does not start then.
@@ -282,8 +288,8 @@ pub trait Service: Send + Sync + 'static {
     /// Starts a request. Called in the order of arrival. Must not block.
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Self::Ticket, Started);
 
-    /// Returns the time until which the connection must start no further request (KIP-219). Called after the start of a request, and
-    /// again before its response is sent.
+    /// Returns the time until which the connection must start no further request (KIP-219). Called after the start of a
+    /// request, and again before its response is sent.
     fn muted_until(&self, _ticket: &Self::Ticket) -> Option<Instant> {
         None
     }
@@ -296,11 +302,12 @@ pub trait Service: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called when a response was sent, or when a request without a response is done. Not called for a request that closed its connection.
+    /// Called when a response was sent, or when a request without a response is done.
+    /// Not called for a request that closed its connection.
     fn finished(&self, _peer: &Peer, _ticket: Self::Ticket, _finish: &Finish) {}
 
-    /// Called when a connection is refused, delayed or closed. The address is missing if the connection is not accepted yet, and
-    /// the principal if it is not served yet.
+    /// Called when a connection is refused, delayed or closed. The address is missing if the connection is not accepted
+    /// yet, and the principal if it is not served yet.
     fn refused(
         &self,
         _listener: usize,

@@ -1,7 +1,8 @@
 //! Chooses the connections to close when the memory for requests, results or unread responses runs short. Pure.
 //!
-//! A client that holds memory must make progress: it must send the rest of its request, or read its responses. The slowest clients are
-//! disconnected first, and of those the largest. A client within its guaranteed share gives way only to many such clients.
+//! A client that holds memory must make progress: it must send the rest of its request, or read its responses. The
+//! slowest clients are disconnected first, and of those the largest. A client within its guaranteed share gives way
+//! only to many such clients.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -67,16 +68,19 @@ impl EvictionPolicy {
         EvictionPolicy { age_min, rate_max: u64::MAX, keeps_fastest: true }
     }
 
-    /// Returns the rule for clients that do not read their responses. The minimum age shrinks as the responses use more memory.
+    /// Returns the rule for clients that do not read their responses.
+    /// The minimum age shrinks as the responses use more memory.
     ///
-    /// Responses with the same records share memory but are counted separately, so clients that read fast enough are never disconnected.
+    /// Responses with the same records share memory but are counted separately, so clients that read fast enough are
+    /// never disconnected.
     pub(super) fn for_responses(used: usize, max: usize) -> EvictionPolicy {
         let times = u32::try_from(used / max.max(1)).unwrap_or(u32::MAX).max(1);
         EvictionPolicy { age_min: RESPONSE_AGE_MIN / times, rate_max: RESPONSE_RATE_MIN, keeps_fastest: false }
     }
 }
 
-/// Returns the connections to close, the slowest first, so that the remaining slow transfers hold at most `held_max` bytes.
+/// Returns the connections to close, the slowest first, so that the remaining slow transfers hold at most `held_max`
+/// bytes.
 pub(super) fn slowest(mut transfers: Vec<Transfer>, held_max: usize, policy: EvictionPolicy) -> Vec<u64> {
     transfers.retain(|transfer| {
         let rate_max = policy.rate_max.max(transfer.held_bytes as u64 / TRANSFER_SECONDS_MAX);

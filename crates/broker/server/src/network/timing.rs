@@ -60,13 +60,14 @@ impl Timing {
     }
 }
 
-/// The start and the end of a connection's last run of waits for the followers. The connection does not poll most of the later requests
-/// meanwhile, so they notice their flush late.
+/// The start and the end of a connection's last run of waits for the followers. The connection does not poll most of
+/// the later requests meanwhile, so they notice their flush late.
 #[derive(Default)]
 pub(super) struct FollowerWait(Option<(Instant, Instant)>);
 
 impl FollowerWait {
-    /// Records the wait of the next request. Returns how long the request was behind the previous wait, before its own began.
+    /// Records the wait of the next request. Returns how long the request was behind the previous wait, before its own
+    /// began.
     pub(super) fn note(&mut self, timing: &Timing, followers: Duration) -> Duration {
         let flushed = timing.returned + timing.remote().saturating_sub(followers);
         let behind = self.0.map(|(from, to)| to.min(flushed).saturating_duration_since(from.max(timing.returned)));
@@ -109,7 +110,9 @@ mod tests {
 
     #[test]
     fn only_the_requests_during_a_wait_for_the_followers_are_behind_it() {
-        let (start, ms, mut wait) = (Instant::now(), Duration::from_millis, FollowerWait::default());
+        let start = Instant::now();
+        let ms = Duration::from_millis;
+        let mut wait = FollowerWait::default();
         let requests = [(0, 2000, 1990), (5, 2001, 0), (50, 2002, 0), (60, 2090, 80), (70, 2091, 0), (3000, 5000, 0)];
         let behind = requests.map(|(returned, done, followers)| {
             let timing = Timing { done: start + ms(done), ..Timing::started(start, start, start + ms(returned)) };

@@ -1,7 +1,7 @@
 //! Sends the requests of this broker to other brokers.
 //!
-//! A request has a connection for itself, because a broker answers the requests of a connection in order. Each API has its own
-//! connections, because AddPartitionsToTxn can wait for WriteTxnMarkers. Followers do not use this channel.
+//! A request has a connection for itself, because a broker answers the requests of a connection in order. Each API has
+//! its own connections, because AddPartitionsToTxn can wait for WriteTxnMarkers. Followers do not use this channel.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 const CONNECTIONS_MAX: usize = 64;
 /// The same limit for each kind of Inspect.
 const INSPECTIONS_MAX: usize = 8;
-/// The time for a request, with the wait for a connection. Clients wait 30 seconds by default, and must receive an error before that.
+/// The time for a request, with the wait for a connection.
+/// Clients wait 30 seconds by default, and must receive an error before that.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The connections to other brokers, by node id and API.
@@ -75,8 +76,8 @@ impl Node {
         if response.error_code == 0 { Ok(response.payload) } else { Err(response.error_code.into()) }
     }
 
-    /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit. Fails with `UNSUPPORTED_VERSION` if the
-    /// broker lacks the API.
+    /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit. Fails with
+    /// `UNSUPPORTED_VERSION` if the broker lacks the API.
     pub(crate) async fn ask_through<R: Request>(
         &self,
         pool: &ConnectionPool,
@@ -86,7 +87,8 @@ impl Node {
     ) -> Result<R::Response, ErrorCode> {
         let destination = self.destination(node_id).ok_or(ErrorCode::NetworkException)?;
         let exchange = async { pool.lease(self, &destination).await?.call(request, time_limit).await };
-        let (mut published, mut stopping) = (self.published.clone(), self.stopping.clone());
+        let mut published = self.published.clone();
+        let mut stopping = self.stopping.clone();
         let reason = tokio::select! {
             biased;
             outcome = timeout(time_limit, exchange) => match outcome {
@@ -128,7 +130,8 @@ impl Node {
 
     /// Returns the address at which this broker reaches another broker.
     pub(crate) fn inter_broker_address(&self, committed: &CommittedImage, node_id: i32) -> Option<Address> {
-        let (config, endpoints) = (self.config(), &committed.image.cluster.broker(node_id)?.end_points);
+        let config = self.config();
+        let endpoints = &committed.image.cluster.broker(node_id)?.end_points;
         let endpoint = endpoints.iter().find(|endpoint| endpoint.name == config.network.inter_broker_listener)?;
         Some(Address { host: endpoint.host.clone(), port: endpoint.port })
     }

@@ -1,7 +1,7 @@
 //! Sends the requests of this broker to the active controller.
 //!
-//! A request has a connection for itself, because a controller answers the requests of a connection in order. Heartbeats do not use this
-//! channel: the controller watches their connection.
+//! A request has a connection for itself, because a controller answers the requests of a connection in order.
+//! Heartbeats do not use this channel: the controller watches their connection.
 
 use std::future::pending;
 use std::time::Duration;
@@ -21,7 +21,8 @@ use super::{ChangeError, Node, Retry};
 const CONNECTIONS_MAX: usize = 4;
 /// The pause before another attempt with the same controller.
 const RETRY: Retry = Retry::after(Duration::from_millis(50));
-/// The time for a client's request. Clients wait 30 seconds by default, and must receive the reason of a failure before that.
+/// The time for a client's request. Clients wait 30 seconds by default, and must receive the reason of a failure before
+/// that.
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for a request of the broker itself. Its sender tries again.
 const OWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +89,8 @@ impl Node {
         self.ask_controller(request).await
     }
 
-    /// Reports that this node has finished erasures, or why it cannot. After an error, repeat the call: a repetition changes nothing.
+    /// Reports that this node has finished erasures, or why it cannot.
+    /// After an error, repeat the call: a repetition changes nothing.
     pub(crate) async fn confirm_erasure(&self, request: ConfirmErasureRequest) -> Result<(), ErrorCode> {
         let now_ms = self.host.clock.now_ms();
         let decided = self.change_or_ask(&request, |context| {
@@ -132,10 +134,12 @@ impl Node {
         batch.ok()?.filter(|it| it.base_offset < end_offset).map(|it| it.max_timestamp)
     }
 
-    /// Sends a request to the controller listener of the active controller. This broker may apply the change after the response.
+    /// Sends a request to the controller listener of the active controller.
+    /// This broker may apply the change after the response.
     ///
-    /// Repeats the request after NOT_CONTROLLER, a lost connection or an election, until a timeout. Sends AlterPartition at most once,
-    /// because a rejected repetition would hide the success of the first request. After any error, the change may still be committed.
+    /// Repeats the request after NOT_CONTROLLER, a lost connection or an election, until a timeout. Sends
+    /// AlterPartition at most once, because a rejected repetition would hide the success of the first request. After
+    /// any error, the change may still be committed.
     pub(crate) async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, ChangeError> {
         let (pool, time_max) = self.controller_channel.pool_and_timeout(R::API_KEY);
         let failure = "the metadata quorum has no leader; check that a majority of the controllers runs".to_owned();
@@ -152,7 +156,8 @@ impl Node {
 
     /// Waits until this broker has applied all changes that were committed before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), ChangeError> {
-        let (offset, mut stopping) = (self.committed_offset().await?, self.stopping.clone());
+        let offset = self.committed_offset().await?;
+        let mut stopping = self.stopping.clone();
         tokio::select! {
             biased;
             applied = self.await_published(offset) => applied,
@@ -176,7 +181,8 @@ impl Node {
         Ok(described.ok_or(QuorumError::NotController)?.high_watermark)
     }
 
-    /// Returns a response of the active controller when this broker has applied its change, or after [`APPLY_WAIT_MAX`].
+    /// Returns a response of the active controller when this broker has applied its change, or after
+    /// [`APPLY_WAIT_MAX`].
     pub(crate) async fn applied<R: Struct>(&self, response: R) -> R {
         if may_be_unapplied(&response) {
             // The change is committed, so the response is correct also if this wait fails.

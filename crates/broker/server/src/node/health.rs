@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn a_late_timer_shows_a_pause_before_and_after_it_runs() {
-        let (pause, interval) = (LastPause::default(), Duration::from_millis(500));
+        let pause = LastPause::default();
+        let interval = Duration::from_millis(500);
         let within = |span_ms, now_ms| pause.within(Duration::from_millis(span_ms), now_ms).as_millis();
         pause.tick(900, interval);
         pause.tick(1_500, interval);

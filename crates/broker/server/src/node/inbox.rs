@@ -1,4 +1,5 @@
-//! Messages for a task. A newer message replaces an older message with the same key, so the number of keys limits the memory.
+//! Messages for a task. A newer message replaces an older message with the same key, so the number of keys limits the
+//! memory.
 
 use std::collections::BTreeMap;
 

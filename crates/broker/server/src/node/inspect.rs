@@ -1,8 +1,8 @@
-//! Inspect: the request with which a broker's console or a repair reaches another broker, and a ping reaches the controller. It
-//! is not part of Kafka's protocol.
+//! Inspect: the request with which a broker's console or a repair reaches another broker, and a ping reaches the
+//! controller. It is not part of Kafka's protocol.
 //!
-//! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
-//! it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
+//! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients
+//! therefore never see it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
 
 use bytes::Bytes;
 use protocol::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Struct, Uuid, Writer};
@@ -29,11 +29,14 @@ pub(crate) enum Kind {
     Repair = 5,
     /// An offset of `_schemas`, and the committed batches there (`schemas::feed`).
     SchemaFeed = 6,
-    /// An Envelope with a [`registry::Request`] for the leader of `_schemas`, and its [`registry::Response`]. Both are JSON.
+    /// An Envelope with a [`registry::Request`] for the leader of `_schemas`, and its [`registry::Response`].
+    /// Both are JSON.
     SchemaWrite = 7,
-    /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pings`). Only for controllers.
+    /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pings`).
+    /// Only for controllers.
     Ping = 8,
-    /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::peer_reads`).
+    /// An offset of a partition, and a producer snapshot for a replica that starts there
+    /// (`partitions::scrub::peer_reads`).
     BaseSnapshot = 9,
 }
 
@@ -49,7 +52,8 @@ impl Kind {
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct InspectRequest {
     pub(crate) broker_id: i32,
-    /// The incarnation id in the sender's registration. Only readers of the metadata log know it, so it proves that the sender is a node.
+    /// The incarnation id in the sender's registration.
+    /// Only readers of the metadata log know it, so it proves that the sender is a node.
     pub(crate) incarnation_id: Uuid,
     pub(crate) kind: i8,
     pub(crate) payload: Bytes,
@@ -89,7 +93,9 @@ impl Request for InspectRequest {
 
 impl Struct for InspectRequest {
     fn read(reader: &mut Reader, _: i16) -> Result<Self, DecodeError> {
-        let (broker_id, incarnation_id, kind) = (reader.i32()?, reader.uuid()?, reader.i8()?);
+        let broker_id = reader.i32()?;
+        let incarnation_id = reader.uuid()?;
+        let kind = reader.i8()?;
         Ok(InspectRequest { broker_id, incarnation_id, kind, payload: reader.bytes(false)? })
     }
 

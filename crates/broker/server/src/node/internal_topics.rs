@@ -31,7 +31,8 @@ pub(crate) fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
 }
 
-/// Returns the request that creates a topic automatically: with the broker's defaults, or with Kafka's settings for internal topics.
+/// Returns the request that creates a topic automatically: with the broker's defaults, or with Kafka's settings for
+/// internal topics.
 pub(crate) fn creatable(config: &BrokerConfig, cluster: &Cluster, name: String) -> CreatableTopic {
     let (topic, factor) = match &*name {
         CONSUMER_OFFSETS => (consumer_offsets(config), OFFSETS_TOPIC_REPLICATION_FACTOR),
@@ -54,7 +55,9 @@ pub(crate) fn describe_broker(config: &BrokerConfig, cluster: &Cluster) -> Vec<C
             _ => continue,
         };
         row.value = Some(factor.to_string());
-        row.synonyms.iter_mut().for_each(|synonym| synonym.value.clone_from(&row.value));
+        for synonym in row.synonyms.iter_mut() {
+            synonym.value.clone_from(&row.value);
+        }
     }
     rows
 }

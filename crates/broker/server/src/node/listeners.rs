@@ -118,7 +118,8 @@ async fn bind(sockets: &dyn Sockets, config: &BrokerConfig, listener: &Listener)
 
 /// Uses only buffer sizes that are set explicitly: Kafka's defaults would turn off the kernel's automatic tuning.
 fn options(config: &BrokerConfig) -> SocketOptions {
-    let (limits, values) = (&config.limits, config.values());
+    let limits = &config.limits;
+    let values = config.values();
     SocketOptions {
         send_bytes: limits.socket_send_bytes.filter(|_| values.is_set(SOCKET_SEND_BUFFER_BYTES)),
         receive_bytes: limits.socket_receive_bytes.filter(|_| values.is_set(SOCKET_RECEIVE_BUFFER_BYTES)),

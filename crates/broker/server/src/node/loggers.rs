@@ -43,7 +43,9 @@ impl Loggers {
     /// Sets or removes the levels of loggers.
     pub(crate) fn set<'a>(&self, changes: impl Iterator<Item = (&'a str, Option<LogLevel>)>) {
         let mut levels = self.inner.levels.lock();
-        changes.for_each(|(logger, level)| levels.set(logger, level));
+        for (logger, level) in changes {
+            levels.set(logger, level);
+        }
         (self.inner.apply)(&levels);
     }
 }

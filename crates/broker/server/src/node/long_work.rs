@@ -25,7 +25,8 @@ pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Polls a handler only during a turn, while another thread serves the worker's tasks. A page can compute for many milliseconds.
+/// Polls a handler only during a turn, while another thread serves the worker's tasks.
+/// A page can compute for many milliseconds.
 pub(crate) async fn in_turns<F: Future>(handler: F, turns: &Semaphore) -> F::Output {
     let mut handler = pin!(handler);
     loop {
@@ -39,7 +40,8 @@ pub(crate) async fn in_turns<F: Future>(handler: F, turns: &Semaphore) -> F::Out
     }
 }
 
-/// Waits for any number of futures in linear time. With tokio's budget, each poll would complete 128 of them and visit all others.
+/// Waits for any number of futures in linear time.
+/// With tokio's budget, each poll would complete 128 of them and visit all others.
 pub(crate) fn join_many<I: IntoIterator<Item: Future>>(futures: I) -> Unconstrained<JoinAll<I::Item>> {
     unconstrained(join_all(futures))
 }

@@ -1,7 +1,7 @@
 //! Divides the memory that the process may use. Pure.
 //!
-//! The parts together stay well below the total: the program, its threads and the page cache need the rest. So does the state
-//! that clients create, which `client_state` limits.
+//! The parts together stay well below the total: the program, its threads and the page cache need the rest. So does the
+//! state that clients create, which `client_state` limits.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,8 @@ const CONNECTION_SHARE: u64 = 32 * 1024;
 pub(crate) struct MemoryShares {
     /// The tails of all log directories together.
     pub(crate) tail_bytes: u64,
-    /// The journal of a log directory. Its records stay in the tails until their segments are flushed, also beyond `tail_bytes`.
+    /// The journal of a log directory. Its records stay in the tails until their segments are flushed, also beyond
+    /// `tail_bytes`.
     pub(crate) journal_bytes: u64,
     /// Records that wait for the journal of a log directory.
     pub(crate) journal_queue_bytes: usize,
@@ -35,7 +36,8 @@ pub(crate) struct MemoryShares {
     pub(crate) registry_bytes: usize,
     /// The number of idle connections that can be open.
     pub(crate) connections: usize,
-    /// The number of simultaneous searches by timestamp. Each can hold a decompressed batch, and as much again in its decoder.
+    /// The number of simultaneous searches by timestamp.
+    /// Each can hold a decompressed batch, and as much again in its decoder.
     pub(crate) timestamp_lookups: usize,
 }
 
@@ -73,8 +75,8 @@ pub(crate) fn queued_bytes_max(config: &BrokerConfig, memory: MemoryShares) -> u
 
 /// Returns the range in which a topic's `max.message.bytes` is also the largest decompressed size of a new batch.
 ///
-/// Each core can recompress a batch, and so hold it about three times. Beyond that, a topic can allow only what fits into a request
-/// without compression.
+/// Each core can recompress a batch, and so hold it about three times. Beyond that, a topic can allow only what fits
+/// into a request without compression.
 pub(crate) fn decompressed_bytes(config: &BrokerConfig, memory_bytes: u64, cores: usize) -> RangeInclusive<usize> {
     let of_core = (memory_bytes / 8 / cores.max(2) as u64).clamp(8 * MIB, 256 * MIB) as usize;
     let of_request = config.limits.request_bytes_max.min(queued_bytes_max(config, MemoryShares::of(memory_bytes)));

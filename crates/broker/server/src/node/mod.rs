@@ -109,7 +109,8 @@ impl Node {
 
     /// Returns the options of a connection to another node. `timeout` limits the connection attempt and each request.
     pub(crate) fn client_options(&self, route: Route, client_id: String, timeout: Duration) -> ClientOptions {
-        let (sockets, security) = (Arc::clone(&self.sockets), self.outgoing.security(route));
+        let sockets = Arc::clone(&self.sockets);
+        let security = self.outgoing.security(route);
         ClientOptions {
             client_id,
             connect_timeout: timeout,
@@ -145,7 +146,8 @@ impl Node {
         &self,
         decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
     ) -> Result<Changed<R>, QuorumError> {
-        let (config, random) = (self.config(), Arc::clone(&self.host.random));
+        let config = self.config();
+        let random = Arc::clone(&self.host.random);
         self.quorum
             .change(move |image, next_offset| {
                 let mut draw = || random.next_u64();

@@ -1,7 +1,7 @@
 //! TLS and SASL for the connections that this node opens to other nodes.
 //!
-//! A node uses the protocol and the settings of the listener to which it connects: the first controller listener, or the inter-broker
-//! listener. So all nodes need the same settings for these listeners, apart from their certificates.
+//! A node uses the protocol and the settings of the listener to which it connects: the first controller listener, or
+//! the inter-broker listener. So all nodes need the same settings for these listeners, apart from their certificates.
 
 use client::{LoginKeys, Security};
 use config::keys::broker::{
@@ -32,8 +32,8 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     /// Reads certificates and credentials. The error names the setting.
     pub(crate) fn new(config: &BrokerConfig) -> Result<Outgoing, String> {
-        let (to_controllers, to_brokers) =
-            (Target::of(config, Route::Controller), Target::of(config, Route::InterBroker));
+        let to_controllers = Target::of(config, Route::Controller);
+        let to_brokers = Target::of(config, Route::InterBroker);
         to_controllers.check_no_scram(config)?;
         let controller = to_controllers.security(config)?;
         let inter_broker = if config.node.roles.broker { to_brokers.security(config)? } else { Security::default() };
@@ -52,7 +52,8 @@ impl Outgoing {
         targets.try_for_each(|target| target.check_mechanism())
     }
 
-    /// Returns the certificates with which this node connects to a listener of other nodes. A replacement reaches all new connections.
+    /// Returns the certificates with which this node connects to a listener of other nodes.
+    /// A replacement reaches all new connections.
     pub(crate) fn connector(&self, listener: &str) -> Option<&Connector> {
         self.connectors.iter().find(|(name, _)| name == listener).map(|(_, connector)| connector)
     }
@@ -98,7 +99,8 @@ impl<'a> Target<'a> {
     }
 
     fn check_mechanism(&self) -> Result<(), String> {
-        let (key, mechanism) = (self.mechanism_key, self.mechanism());
+        let key = self.mechanism_key;
+        let mechanism = self.mechanism();
         if !self.uses_sasl() || Mechanism::from_name(mechanism).is_some() {
             return Ok(());
         }
@@ -120,7 +122,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// A single node opens no connections, so it starts without credentials. It reports them as missing if another node joins.
+    /// A single node opens no connections, so it starts without credentials.
+    /// It reports them as missing if another node joins.
     fn security(&self, config: &BrokerConfig) -> Result<Security, String> {
         if self.protocol == SecurityProtocol::Plaintext {
             return Ok(Security::default().with_warnings(self.hint()));
@@ -172,7 +175,9 @@ mod tests {
 
     fn outgoing(settings: &[(&str, &str)]) -> Result<Outgoing, String> {
         let mut properties = BrokerConfig::standalone(Path::new("/data"));
-        settings.iter().for_each(|(key, value)| properties.set(*key, *value));
+        for (key, value) in settings.iter() {
+            properties.set(*key, *value);
+        }
         Outgoing::new(&BrokerConfig::of_stopped_node(&properties).unwrap().0)
     }
 

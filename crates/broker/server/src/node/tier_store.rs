@@ -45,7 +45,8 @@ impl Node {
         self.tier_store().err()
     }
 
-    /// Returns the store at `rsm.config.url`, without a request to it. The start opens a bucket, and the first use a directory.
+    /// Returns the store at `rsm.config.url`, without a request to it.
+    /// The start opens a bucket, and the first use a directory.
     pub(crate) fn tier_store(&self) -> Result<TierStore, StoreError> {
         Ok(TierStore {
             unchecked: self.open_store()?,
@@ -68,7 +69,8 @@ impl Node {
     }
 }
 
-/// Has the calls of a [`Store`]. A listing, a missing object and a change count only with the identity. Only changes wait for the ownership.
+/// Has the calls of a [`Store`]. A listing, a missing object and a change count only with the identity.
+/// Only changes wait for the ownership.
 pub(crate) struct TierStore {
     /// Only for the identity and the heartbeat themselves.
     pub(crate) unchecked: Arc<dyn Store>,
@@ -126,7 +128,8 @@ impl TierStore {
         }
     }
 
-    /// Waits until this broker may change the store. It asks the store each time, because a copy can have claimed it during a pause.
+    /// Waits until this broker may change the store.
+    /// It asks the store each time, because a copy can have claimed it during a pause.
     pub(crate) async fn await_ownership(&self) -> Result<(), StoreError> {
         let mut rounds = self.rounds.clone();
         while !self.published.get().image.tiers.is_barred() {

@@ -1,10 +1,12 @@
 //! Executes the erasures of the metadata on this broker. `docs/decisions/erasure.md` has the reasons.
 //!
-//! 1. The publisher [hides](Erasures::hide) the records before any log gets a role. From then on, no log stores a new copy.
+//! 1. The publisher [hides](Erasures::hide) the records before any log gets a role.
+//!    From then on, no log stores a new copy.
 //! 2. A task removes them from the logs, then from stray and deleted directories, and then from the journals.
 //! 3. It confirms each erasure to the controller, or tells it the obstacle and tries again.
 //!
-//! The broker stores no progress. Each start checks all erasures again, because a restored directory has the records again.
+//! The broker stores no progress. Each start checks all erasures again, because a restored directory has the records
+//! again.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +61,8 @@ enum Outcome {
 impl Erasures {
     /// Passes the erasures of an image to the log directories. Never waits for a disk.
     pub(crate) fn hide(&self, image: &Image, directories: &Directories) {
-        let (before, mut requested) = (self.topics.load(), BTreeMap::<Uuid, Vec<_>>::new());
+        let before = self.topics.load();
+        let mut requested = BTreeMap::<Uuid, Vec<_>>::new();
         for erasure in image.erasures.iter() {
             requested.entry(erasure.request.topic_id).or_default().push(Arc::clone(&erasure.request));
         }
@@ -84,7 +87,8 @@ impl Erasures {
 
 /// Removes the bytes of the erasures and confirms them, until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Arc<Directories>) {
-    let (directories, tier) = (Arc::clone(directories), Arc::clone(&partitions.tier));
+    let directories = Arc::clone(directories);
+    let tier = Arc::clone(&partitions.tier);
     let eraser = Eraser { node: Arc::clone(node), directories, tier, outcomes: BTreeMap::new() };
     node.scheduler.spawn("erasure", Phase::Broker, eraser.run(Arc::clone(&partitions.erasures)));
 }
@@ -102,7 +106,8 @@ impl Eraser {
         let mut retry = RETRY;
         loop {
             let pause = retry.pause();
-            let (begin, is_lasting) = (Instant::now(), pause >= LASTING);
+            let begin = Instant::now();
+            let is_lasting = pause >= LASTING;
             let is_done = self.advance(&erasures, is_lasting).await;
             let rest = rest_after(begin.elapsed(), is_lasting);
             if !self.recheck(&erasures, Instant::now() + pause + rest).await {
@@ -121,7 +126,8 @@ impl Eraser {
 
     /// Executes the erasures that wait for this broker or have met an obstacle. Returns whether none is left.
     async fn advance(&mut self, erasures: &Erasures, is_lasting: bool) -> bool {
-        let (topics, mut is_done) = (erasures.topics.load_full(), true);
+        let topics = erasures.topics.load_full();
+        let mut is_done = true;
         let known = BTreeSet::from_iter(topics.values().flat_map(Topic::ids));
         self.outcomes.retain(|id, _| known.contains(id));
         for topic in topics.values() {
@@ -132,7 +138,8 @@ impl Eraser {
         is_done
     }
 
-    /// Uses a pause for the checks that a start repeats, because they delay no receipt. Returns whether it has checked any erasure.
+    /// Uses a pause for the checks that a start repeats, because they delay no receipt.
+    /// Returns whether it has checked any erasure.
     async fn recheck(&mut self, erasures: &Erasures, deadline: Instant) -> bool {
         let count = self.outcomes.len();
         for topic in erasures.topics.load_full().values() {
@@ -153,10 +160,13 @@ impl Eraser {
         let are_all = open.len() == topic.ids().filter(|id| !self.is_removed(*id)).count();
         let hidden = are_all.then(|| Arc::clone(&topic.erased));
         if open.is_empty() {
-            hidden.inspect(|hidden| hidden.note_removed());
+            if let Some(hidden) = hidden {
+                hidden.note_removed();
+            }
             return true;
         }
-        let (directories, requests) = (Arc::clone(&self.directories), open.clone());
+        let directories = Arc::clone(&self.directories);
+        let requests = open.clone();
         let outcomes = tasks::spawn_blocking(move || erase(&directories, &requests, hidden.as_deref()));
         self.outcomes.extend(outcomes.await.unwrap_or_default());
         open.iter().all(|request| self.is_removed(request.erasure_id))
@@ -173,10 +183,11 @@ impl Eraser {
             Outcome::Blocked(format!("the log directory {} is offline. {advice}", directory.absolute_path().display()))
         });
         let mut groups = BTreeMap::<&Outcome, Vec<Uuid>>::new();
-        let (uploading, mut is_final) =
-            (Outcome::Busy("an earlier upload to the tier is still running".to_owned()), true);
+        let uploading = Outcome::Busy("an earlier upload to the tier is still running".to_owned());
+        let mut is_final = true;
         for request in &topic.requests {
-            let (id, is_awaited) = (request.erasure_id, self.is_awaited(request.erasure_id));
+            let id = request.erasure_id;
+            let is_awaited = self.is_awaited(request.erasure_id);
             let is_uploading = is_awaited && self.is_removed(id) && self.tier.can_copy(&self.node, request);
             is_final &= !is_uploading;
             let own = if is_uploading { Some(&uploading) } else { self.outcomes.get(&id) };
@@ -196,7 +207,9 @@ impl Eraser {
     }
 
     fn confirmation(&self, erasure_ids: &[Uuid], outcome: &Outcome) -> ConfirmErasureRequest {
-        let (erasure_ids, node_id, broker_epoch) = (erasure_ids.to_vec(), self.node.id, self.node.epoch());
+        let erasure_ids = erasure_ids.to_vec();
+        let node_id = self.node.id;
+        let broker_epoch = self.node.epoch();
         let request = ConfirmErasureRequest { erasure_ids, node_id, broker_epoch, ..Default::default() };
         match outcome.clone() {
             Outcome::Removed { strays } => ConfirmErasureRequest { strays, ..request },
@@ -211,7 +224,8 @@ impl Outcome {
         if matches!(error, ErasureError::Busy) { Outcome::Busy(obstacle) } else { Outcome::Blocked(obstacle) }
     }
 
-    /// A blocked check withdraws an earlier confirmation. Otherwise the erasure would expire, and expose the records of a restored directory.
+    /// A blocked check withdraws an earlier confirmation.
+    /// Otherwise the erasure would expire, and expose the records of a restored directory.
     fn is_news(&self, is_awaited: bool, is_lasting: bool) -> bool {
         match self {
             Outcome::Removed { .. } => is_awaited,
@@ -231,7 +245,8 @@ impl Topic {
     }
 }
 
-/// Returns the addition to the pause after an attempt. Long attempts that keep failing must leave the disk to the clients.
+/// Returns the addition to the pause after an attempt.
+/// Long attempts that keep failing must leave the disk to the clients.
 fn rest_after(attempt: Duration, is_lasting: bool) -> Duration {
     if is_lasting { attempt.min(REST_MAX) } else { Duration::ZERO }
 }
@@ -245,14 +260,15 @@ fn records_of<'a>(topic_id: Uuid, entries: impl Iterator<Item = &'a ErasureEntry
     partitions.map(|(partition, erased)| (partition, erased.with_wildcard(columns::key::json_wildcard))).collect()
 }
 
-/// Executes erasures of a topic together, so that it rewrites each segment once. Blocks on disk I/O. `hidden` is `None` while reads must
-/// hide the records of further erasures.
+/// Executes erasures of a topic together, so that it rewrites each segment once. Blocks on disk I/O. `hidden` is `None`
+/// while reads must hide the records of further erasures.
 fn erase(
     directories: &Directories,
     requests: &[Arc<ErasureRecord>],
     hidden: Option<&ErasedTopic>,
 ) -> Vec<(Uuid, Outcome)> {
-    let (topic, topic_id) = (&requests[0].topic_name, requests[0].topic_id);
+    let topic = &requests[0].topic_name;
+    let topic_id = requests[0].topic_id;
     let erased = records_of(topic_id, entries_of(requests));
     let obstacles =
         BTreeMap::from_iter(directories.online().flat_map(|it| erase_in_logs(&it.dir, topic, topic_id, &erased)));
@@ -277,7 +293,8 @@ fn erase_outside_logs(
     request: &ErasureRecord,
     erased: &BTreeMap<i32, ErasedRecords>,
 ) -> Outcome {
-    let (mut strays, mut obstacle) = (Vec::new(), None);
+    let mut strays = Vec::new();
+    let mut obstacle = None;
     for OpenDirectory { dir, .. } in directories.online() {
         let found = dir.erase_in_former_logs(&request.topic_name, request.topic_id, erased);
         match dir.wipe_journal().and(found) {
@@ -294,7 +311,8 @@ mod tests {
 
     #[test]
     fn the_rest_grows_with_an_attempt_but_does_not_repeat_a_stall() {
-        let (rewrite, stall) = (Duration::from_secs(10), Duration::from_secs(1200));
+        let rewrite = Duration::from_secs(10);
+        let stall = Duration::from_secs(1200);
         assert_eq!(rest_after(rewrite, false), Duration::ZERO);
         assert_eq!(rest_after(rewrite, true), rewrite);
         assert_eq!(rest_after(stall, true), REST_MAX);

@@ -1,8 +1,9 @@
 //! Moves replicas between log directories while they are written to (KIP-113, KIP-858).
 //!
-//! A thread copies the records below the high watermark, about 1 MiB at a time. When the copy has nearly caught up, the thread blocks appends to the
-//! original, copies the rest, and reports the new directory to the controller. This commits the move: the publisher
-//! then replaces the original with the copy, at once or after a crash. A truncation of the original also reaches the copy.
+//! A thread copies the records below the high watermark, about 1 MiB at a time. When the copy has nearly caught up, the
+//! thread blocks appends to the original, copies the rest, and reports the new directory to the controller. This
+//! commits the move: the publisher then replaces the original with the copy, at once or after a crash. A truncation of
+//! the original also reaches the copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::log_dirs::replica_log::ReplicaLog;
 use crate::node::{ChangeError, Node, Retry};
 
-/// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
+/// Appends to the original are blocked once fewer bytes than this remain to be copied.
+/// Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
 /// The delay before a failed step is retried, for example on a full disk.
 const RETRY: Retry = Retry::after(Duration::from_secs(1));
@@ -70,8 +72,8 @@ struct State {
 }
 
 impl State {
-    /// Returns the first move whose partition no thread is working on. If `may_copy` is false, returns only cancelled moves: those copy
-    /// nothing.
+    /// Returns the first move whose partition no thread is working on. If `may_copy` is false, returns only cancelled
+    /// moves: those copy nothing.
     fn take(&mut self, may_copy: bool) -> Option<Move> {
         let State { waiting, busy, .. } = self;
         let is_next = |next: &Move| !busy.contains(&next.partition) && (may_copy || next.to.is_none());
@@ -90,8 +92,8 @@ impl Moves {
         self.changed.notify_all();
     }
 
-    /// Waits for the next move. None when the broker stops. `throttle_wait` returns how long copying is throttled; this can change while
-    /// waiting.
+    /// Waits for the next move. None when the broker stops. `throttle_wait` returns how long copying is throttled; this
+    /// can change while waiting.
     fn next(&self, throttle_wait: impl Fn() -> Duration) -> Option<Move> {
         let mut state = self.state.lock();
         while !state.is_stopping {
@@ -138,8 +140,8 @@ impl Moves {
     }
 }
 
-/// Starts the move of a replica to another log directory, or cancels a move if the replica is already there. The copy exists when this
-/// returns. Blocks on the disk.
+/// Starts the move of a replica to another log directory, or cancels a move if the replica is already there. The copy
+/// exists when this returns. Blocks on the disk.
 pub(crate) fn begin(
     moves: &Moves,
     directories: &Directories,
@@ -262,13 +264,15 @@ impl Mover {
     fn resume(&self) {
         for opened in self.directories.online() {
             for copy in opened.dir.future_logs() {
-                let (partition, topic_id) = (copy.id().topic_partition(), copy.id().topic_id);
+                let partition = copy.id().topic_partition();
+                let topic_id = copy.id().topic_id;
                 self.moves.set(Move { partition, topic_id, to: Some(opened.id) });
             }
         }
     }
 
-    /// Returns how long copying must pause after this many more bytes (`replica.alter.log.dirs.io.max.bytes.per.second`).
+    /// Returns how long copying must pause after this many more bytes
+    /// (`replica.alter.log.dirs.io.max.bytes.per.second`).
     fn throttle_wait(&self, copied: usize) -> Duration {
         let rate = self.node.config().logs.moving_bytes_per_second_max;
         self.moves.copy_rate.lock().note(self.node.host.clock.monotonic(), copied, rate)
@@ -295,7 +299,8 @@ impl Mover {
             return Ok(None);
         };
         let Some(original) = original else {
-            // The publisher will create the log, unless it is in an offline directory. Then the next start resumes the move.
+            // The publisher will create the log, unless it is in an offline directory.
+            // Then the next start resumes the move.
             let is_expected = directories.online().count() == directories.all().len();
             return if is_expected { Err(StorageError::Closed.into()) } else { Ok(None) };
         };
@@ -373,7 +378,8 @@ impl Mover {
         switched
     }
 
-    /// Repeats the report until its outcome is known. Thawing the original before that could lose records, if the report succeeds later.
+    /// Repeats the report until its outcome is known.
+    /// Thawing the original before that could lose records, if the report succeeds later.
     fn assign(&self, original: &Log, to: &OpenDirectory) -> Result<(), MoveError> {
         let mut is_unknown = false;
         let mut retry = RETRY;
@@ -403,12 +409,14 @@ impl Mover {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let (task, (sender, output)) = (task(Arc::clone(&self.node)), channel());
+        let task = task(Arc::clone(&self.node));
+        let (sender, output) = channel();
         self.runtime.spawn(async move { drop(sender.send(task.await)) });
         output.recv().map_err(|_| ChangeError::Stopping)
     }
 
-    /// Deletes the copies of a partition in all directories except one. Returns only the errors that a retry can overcome.
+    /// Deletes the copies of a partition in all directories except one.
+    /// Returns only the errors that a retry can overcome.
     fn delete_copies(&self, partition: &TopicPartition, except: Option<Uuid>) -> Result<(), MoveError> {
         for opened in self.directories.online().filter(|opened| Some(opened.id) != except) {
             match opened.dir.delete_future_log(partition).map_err(MoveError::from) {
@@ -492,7 +500,8 @@ mod tests {
 
     #[test]
     fn a_new_rate_limit_resets_the_wait() {
-        let (mut copy_rate, second) = (CopyRate::default(), Duration::from_secs(1));
+        let mut copy_rate = CopyRate::default();
+        let second = Duration::from_secs(1);
         let now = 100 * second;
         assert_eq!(copy_rate.note(now, 1_000, None), Duration::ZERO);
         assert_eq!(copy_rate.note(now, 1_000, Some(1)), 999 * second);

@@ -69,7 +69,8 @@ impl Tiered {
     }
 }
 
-/// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
+/// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of
+/// replicas.
 pub(crate) fn in_sync_min(settings: &config::TopicConfig, known: &metadata::Partition) -> usize {
     let replicas = known.replicas.len().saturating_sub(known.incomplete_new_replicas());
     usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
@@ -136,12 +137,14 @@ impl Partition {
         self.meter.read(&self.log)
     }
 
-    /// Like [`check_leader_epoch`](Partition::check_leader_epoch), but only -1 means no epoch. Lower numbers count as an old epoch.
+    /// Like [`check_leader_epoch`](Partition::check_leader_epoch), but only -1 means no epoch.
+    /// Lower numbers count as an old epoch.
     pub(crate) fn check_claimed_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
         if claimed < -1 { Err(ErrorCode::FencedLeaderEpoch) } else { self.check_leader_epoch(claimed) }
     }
 
-    /// Compares the client's leader epoch with the current one (KIP-320). Negative numbers mean that the client sent no epoch.
+    /// Compares the client's leader epoch with the current one (KIP-320).
+    /// Negative numbers mean that the client sent no epoch.
     pub(crate) fn check_leader_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
         match claimed {
             ..0 => Ok(()),
@@ -215,7 +218,8 @@ impl ServedPartitions {
         }
     }
 
-    /// A reassignment can add followers to a single replica during a flush. They can join the ISR and lead without the flushed records.
+    /// A reassignment can add followers to a single replica during a flush.
+    /// They can join the ISR and lead without the flushed records.
     fn replica_of(&self, led: &Partition) -> Result<Option<Arc<LocalReplica>>, ErrorCode> {
         if led.replica.is_some() {
             return Ok(led.replica.clone());
@@ -259,7 +263,9 @@ impl ServedPartitions {
 
     fn keep_counts<'a>(&self, partitions: impl IntoIterator<Item = &'a Partition>) {
         let mut past = self.past.lock();
-        partitions.into_iter().for_each(|partition| *past += partition.counts());
+        for partition in partitions {
+            *past += partition.counts();
+        }
     }
 
     /// Returns the meter of a partition. The meter is kept while this broker serves the partition.
@@ -299,7 +305,9 @@ impl ServedPartitions {
         let removed: Vec<_> = slots.filter(is_there).filter_map(Option::take).collect();
         drop(topics);
         self.keep_counts(removed.iter().map(|partition| &**partition));
-        removed.iter().for_each(|partition| partition.log.wake_watchers());
+        for partition in removed.iter() {
+            partition.log.wake_watchers();
+        }
         removed
     }
 

@@ -1,13 +1,14 @@
 //! Copies small records out of a received frame.
 //!
-//! The memory of a frame is free when all of its records are. The limit for the log tails counts only the records themselves, so a few
-//! bytes must not hold a frame of a megabyte.
+//! The memory of a frame is free when all of its records are. The limit for the log tails counts only the records
+//! themselves, so a few bytes must not hold a frame of a megabyte.
 
 use bytes::BytesMut;
 
 /// Records that are smaller than their frame by more than this factor are copied.
 const FRAME_FACTOR_MAX: usize = 64;
-/// The factor with several log directories. The tails of a quiet directory outlast those of a busy one, and would hold its frames.
+/// The factor with several log directories. The tails of a quiet directory outlast those of a busy one, and would hold
+/// its frames.
 const SEVERAL_DIRS_FACTOR_MAX: usize = 2;
 /// The smallest batch is about 64 bytes, so a block of this size respects `FRAME_FACTOR_MAX`.
 const BLOCK_BYTES: usize = 64 * FRAME_FACTOR_MAX;

@@ -1,7 +1,8 @@
-//! Stores a [backup](tier::backup) of `_schemas` after each change, while the cluster has tiered topics. Later records wait for it.
+//! Stores a [backup](tier::backup) of `_schemas` after each change, while the cluster has tiered topics.
+//! Later records wait for it.
 //!
-//! Nodes that start from old directories take over the newer records in the tier. So they first take over the newer schemas too.
-//! So does the winner of an unclean election, before its backup replaces the former leader's.
+//! Nodes that start from old directories take over the newer records in the tier. So they first take over the newer
+//! schemas too. So does the winner of an unclean election, before its backup replaces the former leader's.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -52,7 +53,8 @@ pub(super) fn check_recovered(broker: &Broker) -> Result<(), Unavailable> {
 
 /// Runs until the node stops. It has a timer only on the leader of `_schemas`, and only with tiered topics.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let (node, mut published) = (&broker.node, broker.node.published.clone());
+    let node = &broker.node;
+    let mut published = broker.node.published.clone();
     node.scheduler.spawn("schema-backup-barrier", Phase::Broker, release_records(Arc::clone(&broker)));
     while let Err(obstacle) = recover(&broker).await {
         pause_after(&broker, obstacle).await;
@@ -75,7 +77,8 @@ async fn release_records(broker: Arc<Broker>) {
     }
 }
 
-/// Waits until the store has all acknowledged schemas. It gives up if only the registry fails, because that must not stop the tier.
+/// Waits until the store has all acknowledged schemas.
+/// It gives up if only the registry fails, because that must not stop the tier.
 async fn await_backup(broker: &Broker, confirmed: &mut Option<(Folder, Bookmark)>) -> Result<(), StoreError> {
     let node = &broker.node;
     let Some((folder, start)) = locate(node, &node.quorum.image().image) else { return Ok(()) };
@@ -123,7 +126,8 @@ fn locate(node: &Node, image: &Image) -> Option<(Folder, Bookmark)> {
 }
 
 async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {
-    let (node, tier) = (&broker.node, &broker.partitions.tier);
+    let node = &broker.node;
+    let tier = &broker.partitions.tier;
     let Some(folder) = checked_folder(node, tier).await? else { return Ok(()) };
     let log = || start.partition(broker).map(|it| Arc::clone(&it.log)).map_err(Unavailable::from);
     if let Some((name, backup)) = newest::<TierSchemas>(node, &folder, Subject::Schemas).await? {
@@ -137,7 +141,8 @@ async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {
         {
             // Clients can change schemas meanwhile. They must get no lost id, and their deletions must last.
             writer::save_id(node, highest_lost_id(backup.highest_id)).await?;
-            let (own, mut lost) = (read(broker, start).await?, schemas_of(backup.records));
+            let own = read(broker, start).await?;
+            let mut lost = schemas_of(backup.records);
             replay(broker, Bookmark { offset, ..start }, &mut lost, |it| it.as_ref().is_none_or(Bytes::is_empty))
                 .await?;
             add_lost(broker, own, &lost, backup.highest_id).await?;
@@ -162,8 +167,8 @@ async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {
     }
 }
 
-/// Returns the first offset of a backup that the leader's log lacks (KIP-101). The contents cannot tell a loss from a later deletion.
-/// `last_epoch` is that of the backup's last record.
+/// Returns the first offset of a backup that the leader's log lacks (KIP-101). The contents cannot tell a loss from a
+/// later deletion. `last_epoch` is that of the backup's last record.
 fn first_lost_offset(log: &Log, backup: BackupName, last_epoch: i32) -> Option<i64> {
     let (epoch, end) = log.end_offset_for_epoch(last_epoch).unwrap_or((last_epoch, log.log_end_offset()));
     (epoch != last_epoch || end < backup.offset).then_some(end.min(backup.offset))
@@ -210,7 +215,8 @@ async fn replay(
     }
 }
 
-/// Succeeds when the registry knows every id of the backups. Only the leader can change that, so the other brokers wait for it.
+/// Succeeds when the registry knows every id of the backups.
+/// Only the leader can change that, so the other brokers wait for it.
 async fn recover(broker: &Arc<Broker>) -> Result<(), Obstacle> {
     let Some(backup) = highest_backup(broker).await? else { return Ok(()) };
     let lost = schemas_of(backup.records);
@@ -276,7 +282,8 @@ async fn append_lost(broker: &Broker, end: Bookmark, records: Vec<Record>) -> Re
 
 /// Returns the backup with the highest id, among those whose records this cluster can have in its tier.
 async fn highest_backup(broker: &Broker) -> Result<Option<TierSchemas>, StoreError> {
-    let (node, mut found) = (&broker.node, Vec::new());
+    let node = &broker.node;
+    let mut found = Vec::new();
     if folder(node, &node.published().image).is_none() {
         return Ok(None);
     }

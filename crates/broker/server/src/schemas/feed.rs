@@ -1,6 +1,7 @@
 //! Reads the committed batches of `_schemas` from its leader, on this broker or through Inspect.
 //!
-//! Unlike Fetch, it needs no ACL on the topic, and it says whether a new leader's high watermark covers all acknowledged records.
+//! Unlike Fetch, it needs no ACL on the topic, and it says whether a new leader's high watermark covers all
+//! acknowledged records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +23,15 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for which the leader waits for a new record.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// An offset in the log of one leadership. After an unclean election or an erasure, the same offset can follow other records.
+/// An offset in the log of one leadership. After an unclean election or an erasure, the same offset can follow other
+/// records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Bookmark {
     pub(super) topic_id: Uuid,
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
-    /// A checksum of the topic's erasures. It changes again when the leader confirms one, because it can have learned it late.
+    /// A checksum of the topic's erasures. It changes again when the leader confirms one, because it can have learned
+    /// it late.
     pub(super) erasures: u32,
     /// The next offset to read.
     pub(super) offset: i64,
@@ -38,7 +41,8 @@ impl Bookmark {
     /// Returns `None` without a leader.
     pub(super) fn start_of(image: &metadata::Image, topic: &metadata::Topic) -> Option<Bookmark> {
         let first = topic.partition(0)?;
-        let (leader, leader_epoch) = (first.leading_broker()?, first.leader_epoch);
+        let leader = first.leading_broker()?;
+        let leader_epoch = first.leader_epoch;
         let erasures = image.erasures.iter().filter(|it| it.request.topic_id == topic.id).fold(0, |sum, erasure| {
             let sum = crc32c::crc32c_append(sum, &erasure.request.erasure_id.0);
             crc32c::crc32c_append(sum, &[erasure.awaits(leader).into()])
@@ -78,7 +82,8 @@ pub(super) async fn read(broker: &Broker, from: Bookmark, waits: bool) -> Result
 }
 
 fn decode(mut bytes: Bytes) -> Option<Portion> {
-    let (log_start, high_watermark) = (bytes.try_get_i64().ok()?, bytes.try_get_i64().ok()?);
+    let log_start = bytes.try_get_i64().ok()?;
+    let high_watermark = bytes.try_get_i64().ok()?;
     Some(Portion { log_start, high_watermark, is_latest: bytes.try_get_u8().ok()? != 0, batches: bytes })
 }
 
@@ -97,9 +102,12 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
     }
     let partition = from.partition(broker)?;
     // The high watermark only rises, so the check must precede it.
-    let (is_latest, log) = (partition.check(Replica::check_latest_offset).is_ok(), Arc::clone(&partition.log));
-    let (log_start, high_watermark) = (log.local_log_start_offset(), log.high_watermark());
-    let (offset, mut batches) = (from.offset.max(log_start), Bytes::new());
+    let is_latest = partition.check(Replica::check_latest_offset).is_ok();
+    let log = Arc::clone(&partition.log);
+    let log_start = log.local_log_start_offset();
+    let high_watermark = log.high_watermark();
+    let offset = from.offset.max(log_start);
+    let mut batches = Bytes::new();
     if offset < high_watermark {
         let request =
             ReadRequest { offset, max_bytes: READ_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
@@ -113,7 +121,8 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
 }
 
 async fn await_change(broker: &Broker, partition: &Partition, offset: i64) {
-    let (changed, mut stopping) = (Arc::new(Notify::new()), broker.node.stopping.clone());
+    let changed = Arc::new(Notify::new());
+    let mut stopping = broker.node.stopping.clone();
     let notice = Arc::clone(&changed);
     let _watch = partition.log.watch(Arc::new(move || notice.notify_one()));
     if partition.log.high_watermark() == offset {

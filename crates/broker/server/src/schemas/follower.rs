@@ -61,11 +61,13 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 }
 
 async fn run_rounds(broker: Arc<Broker>) {
-    let (rounds, mut replay) = (&broker.schemas.rounds, Replay::default());
+    let rounds = &broker.schemas.rounds;
+    let mut replay = Replay::default();
     loop {
         rounds.wanted.notified().await;
         let round = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        // Old metadata could name a deposed leader, or lack the topic. Without the controller, the read still adds known ids.
+        // Old metadata could name a deposed leader, or lack the topic.
+        // Without the controller, the read still adds known ids.
         let has_metadata = broker.node.catches_up(CATCH_UP_TIMEOUT).await;
         let has_metadata = has_metadata && !health::refuses_reads(&broker.node);
         let confirm = |()| has_metadata.then_some(()).ok_or_else(|| Unavailable::now("no controller answers"));
@@ -103,12 +105,14 @@ fn is_current(node: &Node, position: Bookmark) -> bool {
 async fn update(broker: &Arc<Broker>, replay: &mut Replay) -> Result<(), Unavailable> {
     let start = locate(&broker.node, &broker.node.published())?;
     let is_latest;
-    // An interrupted load must start again, because compaction can remove the tombstones of the records that it has read.
+    // An interrupted load must start again, because compaction can remove the tombstones of the records that it has
+    // read.
     (*replay, is_latest) = match start {
         Some(start) => read_to_end(broker, replay.continued_at(start)).await?,
         None => (Replay::default(), true),
     };
-    let (known, mut state) = (broker.schemas.snapshot(), replay.state.clone());
+    let known = broker.schemas.snapshot();
+    let mut state = replay.state.clone();
     if !is_latest && known.position.is_some_and(|known| known.offset > replay.position.offset) {
         return Err(ErrorCode::OffsetNotAvailable.into());
     }
@@ -188,10 +192,13 @@ impl Replay {
         Bookmark { offset: 0, ..self.position }
     }
 
-    /// Applies the next batches. Starts again if the log has lost records since the first read, because a tombstone may be among them.
+    /// Applies the next batches. Starts again if the log has lost records since the first read, because a tombstone may
+    /// be among them.
     fn add(&mut self, portion: &Portion) -> Result<(), BatchError> {
         let (first_start, first_end) = *self.first_read.get_or_insert((portion.log_start, portion.high_watermark));
-        let (from, mut found, mut skipped) = (self.position.offset, 0, None);
+        let from = self.position.offset;
+        let mut found = 0;
+        let mut skipped = None;
         for batch in Batches::new(&portion.batches) {
             let (header, batch) = batch?;
             for record in records(&portion.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX)? {

@@ -2,8 +2,10 @@
 //!
 //! 1. A request arrives as CallRegistry: from a Kafka client, from the console, or from `monitoring::http::registry`.
 //! 2. `follower` updates the metadata, and reads the topic from its leader up to the high watermark (`feed`).
-//! 3. The rules answer from this [`Snapshot`], with the help of a parser (`parsing`). An answer without records is complete.
-//! 4. Otherwise the leader of the topic decides again (`writer`). Its append fails unless the log still ends at the snapshot.
+//! 3. The rules answer from this [`Snapshot`], with the help of a parser (`parsing`).
+//!    An answer without records is complete.
+//! 4. Otherwise the leader of the topic decides again (`writer`).
+//!    Its append fails unless the log still ends at the snapshot.
 
 pub(crate) mod backup;
 pub(crate) mod feed;
@@ -116,14 +118,16 @@ impl Schemas {
     }
 }
 
-/// Returns a state with all writes that were acknowledged before this call. Waits at most 2 s. The broker then keeps following the topic.
+/// Returns a state with all writes that were acknowledged before this call. Waits at most 2 s.
+/// The broker then keeps following the topic.
 pub(crate) async fn catch_up(broker: &Arc<Broker>) -> Result<Arc<Snapshot>, Unavailable> {
     let late = |_| Unavailable::now("the controller or the leader of the topic _schemas does not answer in time");
     timeout(CATCH_UP_TIMEOUT, broker.schemas.rounds.next(broker)).await.map_err(late)??;
     Ok(broker.schemas.snapshot())
 }
 
-/// Answers a request with the permissions of `client`. Dropping the future cancels the request, which may still take effect.
+/// Answers a request with the permissions of `client`.
+/// Dropping the future cancels the request, which may still take effect.
 pub(crate) async fn answer(broker: Arc<Broker>, client: Arc<Peer>, request: Request) -> Response {
     Job::new(broker, client, request, false).run().await
 }
@@ -149,7 +153,8 @@ impl Job {
 
     /// The job has its own task, because the connection of a slow client could stop polling it while it holds a turn.
     async fn run(self) -> Response {
-        let (mut task, mut stopping) = (JoinSet::new(), self.broker.node.stopping.clone());
+        let mut task = JoinSet::new();
+        let mut stopping = self.broker.node.stopping.clone();
         task.spawn(async move { timeout(TIMEOUT, self.repeat()).await.ok() });
         tokio::select! {
             biased;
@@ -173,13 +178,15 @@ impl Job {
         }
     }
 
-    /// An error means that no record was appended. Any other attempt is the last: a second deletion of `latest` would hit another version.
+    /// An error means that no record was appended.
+    /// Any other attempt is the last: a second deletion of `latest` would hit another version.
     async fn attempt(&self) -> Result<Response, Unavailable> {
         let snapshot = match catch_up(&self.broker).await {
             Ok(snapshot) => snapshot,
             Err(error) => return self.known_schema().await.ok_or(error),
         };
-        let (outcome, node) = (self.decide(&snapshot).await, &self.broker.node);
+        let outcome = self.decide(&snapshot).await;
+        let node = &self.broker.node;
         if outcome.records.is_empty() {
             return Ok(outcome.response);
         }
@@ -208,9 +215,11 @@ impl Job {
         Some(self.decide(&self.broker.schemas.snapshot()).await.response).filter(|response| response.status == 200)
     }
 
-    /// A request that needs the parser starts again in its turn. Otherwise it would wait with up to 16 MiB of references.
+    /// A request that needs the parser starts again in its turn.
+    /// Otherwise it would wait with up to 16 MiB of references.
     async fn decide(&self, snapshot: &Snapshot) -> Outcome {
-        let (outcome, parsers) = (self.decide_with(snapshot, &parsing::NoParser).await, &self.broker.schemas.parsers);
+        let outcome = self.decide_with(snapshot, &parsing::NoParser).await;
+        let parsers = &self.broker.schemas.parsers;
         if outcome.response.status < 500 {
             return outcome;
         }

@@ -1,7 +1,8 @@
 //! Appends the records of a request on the leader of `_schemas`.
 //!
-//! An append names the leader epoch and the end offset of the state from which the rules have decided. It fails if the log has any further
-//! record: of an earlier leader, of a request that timed out or was cancelled, or of another registry. The rules then decide again.
+//! An append names the leader epoch and the end offset of the state from which the rules have decided. It fails if the
+//! log has any further record: of an earlier leader, of a request that timed out or was cancelled, or of another
+//! registry. The rules then decide again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,8 @@ use crate::partitions::Partition;
 
 /// The time for which the other writes wait for a parser.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(1);
-/// A batch with several records stays below the default of `max.message.bytes`, which the topic of another registry can have.
+/// A batch with several records stays below the default of `max.message.bytes`, which the topic of another registry can
+/// have.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 /// The time for the flush of another writer's records, for which a single replica cannot wait.
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
@@ -44,7 +46,8 @@ pub(super) async fn write(
     mut snapshot: Arc<Snapshot>,
     mut outcome: Outcome,
 ) -> Result<Response, Unavailable> {
-    let (broker, schemas) = (&job.broker, &job.broker.schemas);
+    let broker = &job.broker;
+    let schemas = &job.broker.schemas;
     super::backup::check_recovered(broker)?;
     loop {
         let turn = schemas.writing.lock().await;
@@ -80,7 +83,8 @@ pub(super) async fn execute(
                       stop it. `yeoul groups --list` shows its group schema-registry";
         return Ok(Some(Response::error(NOT_PERMITTED, reason)));
     }
-    let (partition, now_ms) = (end.partition(broker)?, broker.node.host.clock.now_ms());
+    let partition = end.partition(broker)?;
+    let now_ms = broker.node.host.clock.now_ms();
     partition.check(Replica::check_produce)?;
     // With another end, the append fails, and the next attempt would skip the saved id.
     if partition.log.log_end_offset() == end.offset {
@@ -120,7 +124,8 @@ async fn commit(broker: &Broker, partition: &Partition, appended: Appended) -> R
 
 fn batches(records: &[Record], now_ms: i64) -> BytesMut {
     let new = || BatchBuilder::new(0, Compression::None);
-    let (mut bytes, mut batch) = (BytesMut::new(), new());
+    let mut bytes = BytesMut::new();
+    let mut batch = new();
     for Record { key, value } in records {
         let size = batch.size_in_bytes() + BatchBuilder::record_bytes_max(Some(key), value.as_deref(), &[]);
         if size > BATCH_BYTES_MAX && !batch.is_empty() {
@@ -169,7 +174,8 @@ pub(super) fn saved_id(node: &Node) -> i32 {
     node.quorum.image().image.configs.of_topic(TOPIC).get(YEOUL_REGISTRY_HIGHEST_ID).unwrap_or_default()
 }
 
-/// Stores the highest id outside the topic's records. The controller never lowers it, so a late request of a former leader does no harm.
+/// Stores the highest id outside the topic's records.
+/// The controller never lowers it, so a late request of a former leader does no harm.
 pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
     if id <= saved_id(node) {
         return Ok(());
@@ -190,7 +196,8 @@ pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
     });
     let result = changed.await.map_err(Unavailable::now)?.responses.pop().ok_or(ErrorCode::UnknownServerError)?;
     match result.error_code.into() {
-        // The controller has a higher id, or is Apache Kafka, or denies the change to this broker. The topic still has the id.
+        // The controller has a higher id, or is Apache Kafka, or denies the change to this broker.
+        // The topic still has the id.
         ErrorCode::None | ErrorCode::InvalidConfig | ErrorCode::TopicAuthorizationFailed => Ok(()),
         error => Err(error.into()),
     }

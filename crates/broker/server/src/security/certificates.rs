@@ -33,7 +33,8 @@ struct State {
     failure: Option<ConfigError>,
 }
 
-/// The users of the `ssl.*` settings of one listener name: the listener, the connections to this listener on other nodes, or both.
+/// The users of the `ssl.*` settings of one listener name: the listener, the connections to this listener on other
+/// nodes, or both.
 struct Endpoint<'a> {
     name: &'a str,
     listener: Option<(&'a Listener, &'a ListenerTls)>,
@@ -55,7 +56,8 @@ struct Renewal {
 }
 
 impl Certificates {
-    /// Loads the stores of all listeners with TLS, and starts a thread for the handshakes of each. Renewals keep these threads.
+    /// Loads the stores of all listeners with TLS, and starts a thread for the handshakes of each.
+    /// Renewals keep these threads.
     pub(crate) fn load(config: &BrokerConfig, now_ms: i64) -> Result<Certificates, StartError> {
         let all = config.network.listeners.iter().chain(&config.network.controller_listeners);
         let uses_tls =
@@ -123,7 +125,8 @@ pub(crate) async fn renew(node: &Arc<Node>, certificates: &Arc<Certificates>) {
 
 /// Returns whether all endpoints have their current certificates.
 async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage) -> bool {
-    let (node, certificates) = (Arc::clone(node), Arc::clone(certificates));
+    let node = Arc::clone(node);
+    let certificates = Arc::clone(certificates);
     let renew_all = move || {
         let mut states = certificates.states.lock();
         let config = node.config();
@@ -141,7 +144,8 @@ pub(crate) async fn validate(
     certificates: &Arc<Certificates>,
     proposed: BrokerConfig,
 ) -> Result<(), String> {
-    let (node, certificates) = (Arc::clone(node), Arc::clone(certificates));
+    let node = Arc::clone(node);
+    let certificates = Arc::clone(certificates);
     let validate_all = move || {
         let states = certificates.states.lock();
         endpoints(&node, &certificates, &proposed).iter().try_for_each(|endpoint| {
@@ -156,7 +160,8 @@ pub(crate) async fn validate(
 }
 
 fn endpoints<'a>(node: &'a Node, certificates: &'a Certificates, config: &'a BrokerConfig) -> Vec<Endpoint<'a>> {
-    let (network, listeners) = (&config.network, &certificates.listeners);
+    let network = &config.network;
+    let listeners = &certificates.listeners;
     let outgoing = network.controller_listener_names.iter().take(1).chain([&network.inter_broker_listener]);
     let mut names: Vec<&String> = listeners.iter().map(|(listener, _)| &listener.name).chain(outgoing).collect();
     names.sort();
@@ -206,7 +211,8 @@ impl Endpoint<'_> {
             }
             Err(error) if state.failure.as_ref() == Some(&error) => {}
             Err(error) => {
-                let (reason, hint) = (&error.message, error.hint.as_deref());
+                let reason = &error.message;
+                let hint = error.hint.as_deref();
                 warn!(
                     listener = self.name,
                     reason, hint, "cannot renew the certificates, so the previous ones stay in use"
@@ -242,7 +248,8 @@ fn settings(layers: &Layers, name: &str, listener: Option<&Listener>) -> Result<
     Settings::read(lookup(layers, name, listener))
 }
 
-/// On SASL_SSL, the login gives the principal. As in Kafka, only its own `ssl.client.auth` makes such a listener ask for certificates.
+/// On SASL_SSL, the login gives the principal. As in Kafka, only its own `ssl.client.auth` makes such a listener ask
+/// for certificates.
 fn lookup(layers: &Layers, name: &str, listener: Option<&Listener>) -> impl Fn(&str) -> Option<String> {
     let uses_sasl = listener.is_some_and(|listener| listener.protocol == SecurityProtocol::SaslSsl);
     move |key| {
@@ -261,8 +268,10 @@ fn of_listener(name: &str, error: ConfigError) -> ConfigError {
 }
 
 fn log_start(listener: &Listener, acceptor: &Acceptor, layers: &Layers, now_ms: i64) {
-    let (name, certificate) = (listener.name.as_str(), acceptor.certificate());
-    let (subject, expires) = (certificate.subject.as_str(), certificate.expiry());
+    let name = listener.name.as_str();
+    let certificate = acceptor.certificate();
+    let subject = certificate.subject.as_str();
+    let expires = certificate.expiry();
     if certificate.validity.contains(&(now_ms.unsigned_abs() / 1000)) {
         info!(listener = name, subject, expires, "loaded the certificate");
     } else {

@@ -1,7 +1,9 @@
-//! Limits the memory of the tables that clients fill. [`quota::Ledger`] contains the rules, and `docs/client-state.md` explains them.
+//! Limits the memory of the tables that clients fill.
+//! [`quota::Ledger`] contains the rules, and `docs/client-state.md` explains them.
 //!
 //! 1. The ledger computes the room of a principal in a table, such as groups or sessions.
-//! 2. A coordinator receives this room before a request, and checks it before it enlarges its state. Loading checks nothing.
+//! 2. A coordinator receives this room before a request, and checks it before it enlarges its state.
+//!    Loading checks nothing.
 //! 3. Each entry has a lease for its estimated size. Dropping the lease frees the bytes.
 
 use std::net::IpAddr;
@@ -61,7 +63,8 @@ impl ClientState {
 
 /// Returns the name under which a client's state counts.
 ///
-/// All clients without a login have the same principal, so their address separates them. On the broker's own machine, their client id does.
+/// All clients without a login have the same principal, so their address separates them.
+/// On the broker's own machine, their client id does.
 pub(crate) fn holder(principal: &Principal, address: IpAddr, client_id: &str) -> Holder {
     let address = address.to_canonical();
     if !principal.is_anonymous() {

@@ -41,7 +41,8 @@ pub(crate) fn has_room(table: &Table, image: &Image, token: &NewToken) -> bool {
     token_bytes(principals) <= table.limit().room(own_bytes, other_bytes)
 }
 
-/// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.
+/// Removes expired tokens from the metadata while this node is the active controller.
+/// Logins check the expiry themselves.
 pub(crate) fn start_expiry(node: &Arc<Node>) {
     if secret_key(&node.config()).is_none() {
         return;

@@ -11,16 +11,19 @@
 //!
 //! # A login
 //!
-//! 1. On a secured listener, `network::gate` runs the TLS handshake and then the SASL login, with one deadline for both.
-//! 2. `sasl::server::Session` (pure) decides each step. The resulting principal stays the same for the whole connection.
-//! 3. `access` checks each request against the ACLs in the metadata image. A forwarded request carries the client's principal.
+//! 1. On a secured listener, `network::gate` runs the TLS handshake and then the SASL login, with one deadline for
+//!    both.
+//! 2. `sasl::server::Session` (pure) decides each step.
+//!    The resulting principal stays the same for the whole connection.
+//! 3. `access` checks each request against the ACLs in the metadata image.
+//!    A forwarded request carries the client's principal.
 //!
 //! # Quotas and the audit trail
 //!
-//! 1. If a quota applies to the client, `api::throttling` charges the request and puts the throttle time into the response. The connection
-//!    then starts no request for that time.
-//! 2. For an API in the table of `api::auditing`, the broker queues the bytes of request and response. The thread of `audit` turns them
-//!    into lines.
+//! 1. If a quota applies to the client, `api::throttling` charges the request and puts the throttle time into the
+//!    response. The connection then starts no request for that time.
+//! 2. For an API in the table of `api::auditing`, the broker queues the bytes of request and response. The thread of
+//!    `audit` turns them into lines.
 
 pub(crate) mod access;
 pub mod audit;
@@ -63,7 +66,8 @@ impl Security {
         logins: Logins,
         audit: Option<Arc<AuditTrail>>,
     ) -> Security {
-        let (config, clock) = (node.config(), &node.host.clock);
+        let config = node.config();
+        let clock = &node.host.clock;
         Security {
             certificates: Arc::new(certificates),
             logins,

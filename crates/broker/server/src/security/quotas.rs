@@ -1,4 +1,5 @@
-//! The client quotas of a node: the limits from the metadata, and the measured rates. The rules are in the crate `quota`.
+//! The client quotas of a node: the limits from the metadata, and the measured rates.
+//! The rules are in the crate `quota`.
 
 use std::net::IpAddr;
 use std::sync::Arc;

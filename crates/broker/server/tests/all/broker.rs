@@ -26,7 +26,8 @@ fn records_len(response: &<FetchRequest as Request>::Response) -> usize {
 async fn a_waiting_fetch_misses_no_append() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut writer, mut reader) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut writer = Client::connect(&server).await;
+    let mut reader = Client::connect(&server).await;
     assert_eq!(writer.create_topic("t", 1).await, 0);
     for offset in 0..300 {
         // The wait time is ten minutes, so a missed append makes the test hang.
@@ -42,7 +43,8 @@ async fn a_waiting_fetch_misses_no_append() {
 async fn a_waiting_fetch_returns_when_min_bytes_are_available() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut writer, mut reader) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut writer = Client::connect(&server).await;
+    let mut reader = Client::connect(&server).await;
     assert_eq!(writer.create_topic("t", 1).await, 0);
     let size = batch("v", None).len() as i32;
     // In the second round, `min_bytes` equals the limit of the partition, and two batches do not fill it.
@@ -63,7 +65,8 @@ async fn a_waiting_fetch_returns_when_min_bytes_are_available() {
 async fn a_waiting_fetch_adds_up_the_bytes_of_all_partitions() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut writer, mut reader) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut writer = Client::connect(&server).await;
+    let mut reader = Client::connect(&server).await;
     assert_eq!(writer.create_topic("t", 3).await, 0);
     let size = batch("v", None).len();
     assert_eq!(produced(&writer.request(&produce("t", 0, batch("v", None)), 9).await), (0, 0));
@@ -94,7 +97,8 @@ async fn a_fetch_does_not_wait_for_more_bytes_than_fit_into_the_response() {
 async fn a_waiting_fetch_returns_when_its_topic_is_deleted() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut writer, mut reader) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut writer = Client::connect(&server).await;
+    let mut reader = Client::connect(&server).await;
     assert_eq!(writer.create_topic("t", 1).await, 0);
     reader.send(&fetch("t", 0, 0, 600_000), 12).await;
     let deletion = DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 10_000, ..Default::default() };
@@ -109,7 +113,8 @@ async fn other_clients_are_served_while_a_request_is_decompressed() {
     const PARTITIONS: i32 = 40;
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut heavy, mut light) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut heavy = Client::connect(&server).await;
+    let mut light = Client::connect(&server).await;
     assert_eq!(light.create_topic("t", PARTITIONS).await, 0);
     let value = vec![0; 64 << 20];
     let large = BatchBuilder::new(0, Compression::Zstd).append(1_000, None, Some(&value), &[]).build();
@@ -135,7 +140,8 @@ async fn a_waiting_fetch_does_not_delay_shutdown() {
     let mut reader = Client::connect(&server).await;
     assert_eq!(reader.create_topic("t", 1).await, 0);
     reader.send(&fetch("t", 0, 0, 600_000), 12).await;
-    // The broker handles the requests of a connection in order, so the fetch has started when another connection gets a response.
+    // The broker handles the requests of a connection in order, so the fetch has started when another connection gets a
+    // response.
     let mut other = Client::connect(&server).await;
     assert_eq!(other.create_topic("u", 1).await, 0);
     server.stop().await.unwrap();
@@ -146,7 +152,8 @@ async fn a_waiting_fetch_does_not_delay_shutdown() {
 async fn a_waiting_fetch_returns_an_error_when_its_topic_is_deleted() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut reader, mut other) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut reader = Client::connect(&server).await;
+    let mut other = Client::connect(&server).await;
     assert_eq!(reader.create_topic("t", 1).await, 0);
     // The wait time is ten minutes, so a missed notification makes the test hang.
     reader.send(&fetch("t", 0, 0, 600_000), 12).await;
@@ -162,7 +169,8 @@ async fn a_waiting_fetch_returns_an_error_when_its_topic_is_deleted() {
 async fn a_fetch_during_the_deletion_of_its_topic_reports_no_storage_error() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
-    let (mut reader, mut other) = (Client::connect(&server).await, Client::connect(&server).await);
+    let mut reader = Client::connect(&server).await;
+    let mut other = Client::connect(&server).await;
     let deletion = DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 60_000, ..Default::default() };
     for _ in 0..20 {
         assert_eq!(reader.create_topic("t", 1).await, 0);
@@ -295,7 +303,8 @@ async fn every_advertised_version_works() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_replica_gets_its_lost_topic_id_again_and_acknowledges_records() {
     let data = tempfile::tempdir().unwrap();
-    let (server, request) = (start(data.path()).await, produce("t", 0, batch("v", None)));
+    let server = start(data.path()).await;
+    let request = produce("t", 0, batch("v", None));
     let mut client = Client::connect(&server).await;
     assert_eq!(client.create_topic("t", 1).await, 0);
     assert_eq!(produced(&client.request(&request, 9).await), (0, 0));

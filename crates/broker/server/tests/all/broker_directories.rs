@@ -1,4 +1,5 @@
-//! A broker with two log directories on a simulated disk: replicas move between them, one directory fails, or both are full.
+//! A broker with two log directories on a simulated disk: replicas move between them, one directory fails, or both are
+//! full.
 
 use std::io;
 use std::path::Path;
@@ -188,7 +189,8 @@ fn a_replica_that_moves_during_writes_loses_no_record_in_a_power_failure() {
 
 #[sim::test]
 async fn one_directory_fails_and_the_other_stays_available() {
-    let (disk, sockets) = (SimDisk::new(), sockets());
+    let disk = SimDisk::new();
+    let sockets = sockets();
     let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
     assert_eq!(client.create_topic("t", 2).await, 0);
     let mut on = [0, 0];
@@ -244,7 +246,8 @@ async fn until_leaderless(client: &mut Client, partition: i32) {
 
 #[sim::test]
 async fn the_broker_stops_without_the_directory_of_the_metadata_log() {
-    let (disk, sockets) = (SimDisk::new(), sockets());
+    let disk = SimDisk::new();
+    let sockets = sockets();
     let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
     assert_eq!(client.create_topic("t", 2).await, 0);
     disk.fail_writes("/data/a", io::ErrorKind::Other);
@@ -256,7 +259,8 @@ async fn the_broker_stops_without_the_directory_of_the_metadata_log() {
 
 #[sim::test]
 async fn a_topic_created_on_a_full_disk_becomes_available_when_space_is_free() {
-    let (disk, sockets) = (SimDisk::new(), sockets());
+    let disk = SimDisk::new();
+    let sockets = sockets();
     let (server, mut client) = start(&disk, 1, &sockets).await.expect("the broker starts");
     disk.fail_writes("partition.metadata", io::ErrorKind::StorageFull);
     assert_eq!(client.create_topic("t", 1).await, 0);

@@ -96,7 +96,9 @@ async fn sessions_members_and_waiting_fetches_are_not_affected_by_clock_jumps() 
     let mut member = Member::join(connect().await).await;
     let mut session = FetchRequest { session_epoch: 0, ..fetch("t", 0, 0, 0) };
     let made = client.request(&session, 12).await;
-    (session.session_id, session.session_epoch, session.topics) = (made.session_id, 0, Vec::new());
+    session.session_id = made.session_id;
+    session.session_epoch = 0;
+    session.topics = Vec::new();
     assert_ne!(session.session_id, 0);
     // A day forward, an hour back, and to a time before the start.
     for (round, ahead_ms) in (0..).zip([24 * HOUR_MS, 23 * HOUR_MS, -100 * HOUR_MS]) {

@@ -15,8 +15,9 @@ use server::network::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, `r` waits for followers, `g` gathers, and `o` waits for
-/// others, until the test releases them. An `o` also ends when it is hurried. Each `+` in a frame needs 1 KiB for its result.
+/// Responds to a frame with the same frame. Frames that start with `s` settle, `w` works, `r` waits for followers, `g`
+/// gathers, and `o` waits for others, until the test releases them. An `o` also ends when it is hurried. Each `+` in a
+/// frame needs 1 KiB for its result.
 #[derive(Default)]
 struct Echo {
     started: Mutex<Vec<Bytes>>,
@@ -70,7 +71,8 @@ impl Echo {
             b's' | b'w' | b'o' | b'r' | b'g' => {
                 let (sender, receiver) = oneshot::channel();
                 self.held.lock().push_back(sender);
-                let (echo, peer) = (frame.clone(), Arc::clone(peer));
+                let echo = frame.clone();
+                let peer = Arc::clone(peer);
                 let pending = Box::pin(async move {
                     tokio::select! {
                         _ = receiver => {}
@@ -111,7 +113,8 @@ fn run(bytes_max: usize) -> Running {
 }
 
 fn run_bounded(bytes_max: usize, requests_max: usize) -> Running {
-    let (echo, bytes) = (Arc::new(Echo::default()), Budget::new(bytes_max));
+    let echo = Arc::new(Echo::default());
+    let bytes = Budget::new(bytes_max);
     let limits = Limits {
         request_bytes_max: 10 << 20,
         idle_max: Duration::from_secs(600),
@@ -255,7 +258,8 @@ async fn a_frame_of_several_megabytes_is_received_completely() {
 #[tokio::test]
 async fn a_request_above_the_memory_budget_waits_for_another_one() {
     let running = run(1000);
-    let (mut first, mut second) = (running.connect().await, running.connect().await);
+    let mut first = running.connect().await;
+    let mut second = running.connect().await;
     send(&mut first, &[b's'; 2000]).await;
     running.echo.has_started(1).await;
     assert!(running.bytes.used() >= 2000);
@@ -287,7 +291,9 @@ async fn a_request_above_the_limit_for_requests_in_progress_waits() {
         tokio::task::yield_now().await;
     }
     assert_eq!(running.echo.started.lock().len(), 6);
-    (0..5).for_each(|_| running.echo.release_one());
+    for _ in 0..5 {
+        running.echo.release_one();
+    }
     assert_eq!(receive(&mut late).await.unwrap(), b"a7");
     running.echo.release_one();
     for (client, body) in clients.iter_mut().zip([&b"o1"[..], b"o2", b"s3", b"s4", b"w5", b"w6"]) {
@@ -444,7 +450,8 @@ async fn idle_connections_are_closed_and_stalled_frames_sooner() {
 #[tokio::test(start_paused = true)]
 async fn requests_that_wait_for_followers_leave_the_budgets_and_the_cpu_to_their_fetches() {
     let running = run_bounded(1_000, 1);
-    let (mut producer, mut follower) = (running.connect().await, running.connect().await);
+    let mut producer = running.connect().await;
+    let mut follower = running.connect().await;
     send(&mut producer, &[b'r'; 5_000]).await;
     send(&mut producer, b"answered").await;
     // The paused clock advances only while no task is busy.
@@ -484,7 +491,8 @@ async fn a_large_request_behind_a_waiting_one_ends_the_wait() {
 async fn a_client_that_leaves_frees_everything_at_once_and_its_last_requests_still_run() {
     let running = run(1 << 20);
     for (kind, count) in [(b'o', 3), (b'g', 1), (b'g', 10)] {
-        let (mut client, before) = (running.connect().await, running.echo.started.lock().len());
+        let mut client = running.connect().await;
+        let before = running.echo.started.lock().len();
         for _ in 0..count {
             send(&mut client, &listing(kind, 1)).await;
         }
@@ -521,7 +529,8 @@ async fn the_largest_parked_connections_give_way_and_a_small_one_keeps_waiting()
 #[tokio::test(start_paused = true)]
 async fn a_client_that_exhausts_a_budget_is_reported_and_stops_neither_other_clients_nor_brokers() {
     let running = run(100_000);
-    let (mut greedy, mut same) = (running.connect().await, running.connect().await);
+    let mut greedy = running.connect().await;
+    let mut same = running.connect().await;
     send(&mut greedy, &[b'w'; 60_000]).await;
     send(&mut same, &[b'w'; 60_000]).await;
     running.echo.has_started(2).await;

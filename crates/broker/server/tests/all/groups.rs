@@ -106,7 +106,8 @@ async fn responses_wait_until_the_records_that_they_depend_on_are_durable() {
     assert_eq!(client.commit(1).await, NONE);
 
     let hold = broker.disk.hold_writes("yeoul.journal");
-    let (mut commit, mut fetch) = (pin!(client.commit(2)), pin!(client.fetch()));
+    let mut commit = pin!(client.commit(2));
+    let mut fetch = pin!(client.fetch());
     assert_eq!(poll_immediate(&mut commit).await, None);
     assert_eq!(poll_immediate(&mut fetch).await, None, "the offset could still be lost");
     while broker.logs[0].log_end_offset() < 2 {
@@ -182,7 +183,9 @@ async fn many_groups_on_many_partitions_work_in_parallel() {
             }
         })
     });
-    join_all(lives.collect::<Vec<_>>()).await.into_iter().for_each(|life| life.expect("it does not panic"));
+    for life in join_all(lives.collect::<Vec<_>>()).await {
+        life.expect("it does not panic");
+    }
     let listed = listed(&broker).await;
     assert_eq!(listed.len(), GROUPS);
     assert!(broker.logs.iter().all(|log| log.log_end_offset() > 0), "all partitions contain groups");
@@ -317,7 +320,8 @@ impl Progress {
 
 /// Commits increasing offsets until `is_enough` is set. Returns the last acknowledged and the last sent offset.
 async fn commit_rising(client: Client, progress: Arc<Progress>) -> (i64, i64) {
-    let (mut acknowledged, mut sent) = (-1, -1);
+    let mut acknowledged = -1;
+    let mut sent = -1;
     while !progress.is_enough.load(Ordering::SeqCst) {
         sent += 1;
         match client.commit(sent).await {
@@ -385,7 +389,8 @@ async fn offsets_of_a_topic_that_is_deleted_during_loading_are_removed() {
 #[sim::test]
 async fn a_commit_waits_for_the_followers_and_fails_after_the_commit_timeout() {
     let broker = Broker::start(&SimDisk::new(), 1);
-    let (client, log) = (served(&broker, "g").await, &broker.logs[0]);
+    let client = served(&broker, "g").await;
+    let log = &broker.logs[0];
     log.lead_followers(LEADER_EPOCH).expect("the epoch is current");
     assert_eq!(client.commit(1).await, ErrorCode::CoordinatorNotAvailable.code());
     log.raise_high_watermark(log.log_end_offset() + 1);

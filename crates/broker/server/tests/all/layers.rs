@@ -111,7 +111,8 @@ impl Source {
 
     /// Returns the names in the crate's root through which the paths of this file lead. The root itself is `crate`.
     fn used_roots(&self) -> BTreeSet<String> {
-        let (mut module, mut roots) = (self.module(), BTreeSet::new());
+        let mut module = self.module();
+        let mut roots = BTreeSet::new();
         // For each open brace, whether it belongs to an inline module.
         let mut braces = Vec::new();
         let mut rest = &self.tokens[..];
@@ -139,7 +140,8 @@ impl Source {
         }
     }
 
-    /// Returns the word after each of these keywords. The parameters of `impl<T>` and a path before the word are skipped.
+    /// Returns the word after each of these keywords.
+    /// The parameters of `impl<T>` and a path before the word are skipped.
     fn names_after(&self, keywords: &[&str]) -> impl Iterator<Item = &str> {
         let starts = (0..self.tokens.len()).filter(|index| keywords.contains(&self.tokens[*index].as_str()));
         starts.filter_map(|index| type_name(&self.tokens[index + 1..]))
@@ -189,7 +191,8 @@ fn token_bytes(text: &str) -> usize {
     }
 }
 
-/// Follows the path or the tree of imports at the start from a module, and notes its roots. Returns the number of its tokens.
+/// Follows the path or the tree of imports at the start from a module, and notes its roots.
+/// Returns the number of its tokens.
 fn follow(tokens: &[String], mut path: Vec<String>, roots: &mut BTreeSet<String>) -> usize {
     match tokens[0].as_str() {
         "{" => {

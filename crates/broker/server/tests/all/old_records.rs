@@ -69,7 +69,8 @@ async fn check_damage(damaged: usize, byte: usize) {
     let Rig { disk, sockets, server, whole } = Rig::start(&batch).await;
     let position = damaged * batch.len();
     disk.flip_bit(Path::new(SEGMENT), 8 * (position + byte) as u64 + 2).expect("the byte exists");
-    let (refusal, case) = (Err(ErrorCode::KafkaStorageError.code()), format!("byte {byte} of batch {damaged}"));
+    let refusal = Err(ErrorCode::KafkaStorageError.code());
+    let case = format!("byte {byte} of batch {damaged}");
     let expected = if damaged == 0 { refusal.clone() } else { Ok(whole.slice(..position)) };
     assert!(read(&sockets, 0).await.is_none_or(|first| first == expected), "{case}");
     assert!(read(&sockets, 0).await == Some(expected), "{case}");
@@ -92,7 +93,8 @@ async fn damage_ends_one_connection_and_then_a_consumer_gets_the_intact_batches_
     }
 }
 
-/// Flips the lowest bit of a byte in a batch. Each batch has two records. Returns the number of batches that the first fetch gets.
+/// Flips the lowest bit of a byte in a batch. Each batch has two records.
+/// Returns the number of batches that the first fetch gets.
 async fn first_fetch(damaged: usize, byte: usize, offset: usize, version: i16) -> Option<Result<usize, i16>> {
     let builder = BatchBuilder::new(0, Compression::None);
     let batch = builder.append(1_000, None, None, &[]).append(1_000, None, None, &[]).build();

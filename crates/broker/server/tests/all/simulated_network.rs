@@ -10,7 +10,8 @@ use crate::support::{host, sockets, start_on};
 
 #[sim::test]
 async fn a_client_reaches_a_broker_on_a_simulated_network() {
-    let (disk, sockets) = (SimDisk::new(), sockets());
+    let disk = SimDisk::new();
+    let sockets = sockets();
     let server = start_on(host(&disk, 1), &sockets, Path::new("/data"), 9092).await.expect("the broker starts");
     let options = ClientOptions { sockets: Arc::new(sockets), ..ClientOptions::default() };
     let mut cluster = Cluster::connect("localhost:9092", options).await.expect("the broker listens");

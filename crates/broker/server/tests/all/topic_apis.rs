@@ -104,7 +104,8 @@ async fn the_current_leader_epoch_ends_at_the_end_of_the_log() {
 }
 
 fn producers_of(topic: &str, partitions: &[i32]) -> DescribeProducersRequest {
-    let (name, partition_indexes) = (topic.to_owned(), partitions.to_vec());
+    let name = topic.to_owned();
+    let partition_indexes = partitions.to_vec();
     DescribeProducersRequest { topics: vec![describe_producers_request::TopicRequest { name, partition_indexes }] }
 }
 

@@ -99,7 +99,8 @@ impl Clients {
         let known_end = self.history.end_offset(partition);
         let response = client.request(&fetch(TOPIC, partition, offset, 500), 12).await;
         let fetched = &response.responses[0].partitions[0];
-        let (error, end) = (fetched.error_code, fetched.high_watermark);
+        let error = fetched.error_code;
+        let end = fetched.high_watermark;
         assert!(error == 0 || error == ErrorCode::OffsetOutOfRange.code(), "partition {partition} has error {error}");
         assert!(
             end >= known_end,
@@ -124,7 +125,8 @@ impl Clients {
     }
 
     async fn check_committed_offset(&self, client: &mut Client) {
-        let (stored, committed) = (committed_offset(client).await, self.committed.get());
+        let stored = committed_offset(client).await;
+        let committed = self.committed.get();
         assert!(stored >= committed, "the broker lost the commit of offset {committed}: it returns {stored}");
     }
 }

@@ -182,14 +182,18 @@ impl History {
 #[should_panic(expected = "is a duplicate")]
 fn a_duplicate_is_found() {
     let history = History::default();
-    (7..9).for_each(|offset| history.add(0, offset, &crate::support::batch("a repeated request", None)));
+    for offset in 7..9 {
+        history.add(0, offset, &crate::support::batch("a repeated request", None));
+    }
 }
 
 #[test]
 #[should_panic(expected = "two leaders")]
 fn a_second_leader_in_an_epoch_is_found() {
     let history = History::default();
-    (1..3).for_each(|id| history.add_leader("t", 0, 5, id));
+    for id in 1..3 {
+        history.add_leader("t", 0, 5, id);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! A broker and its clients in a simulation: network, disk, clock, threads and random numbers follow from a seed. The broker stops several
-//! times: cleanly, because its process is killed, or because the power fails. No record that a client has seen may be lost.
-//! The module `cluster` simulates several servers.
+//! A broker and its clients in a simulation: network, disk, clock, threads and random numbers follow from a seed. The
+//! broker stops several times: cleanly, because its process is killed, or because the power fails. No record that a
+//! client has seen may be lost. The module `cluster` simulates several servers.
 //!
 //! A failure prints the command that replays it. `docs/simulation.md` explains the log.
 

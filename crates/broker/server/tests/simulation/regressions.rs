@@ -22,7 +22,8 @@ use crate::world::{DATA, STARTED_MS};
 #[test]
 fn a_request_that_outlasts_the_idle_timeout_does_not_spin() {
     let scenario = async {
-        let (sockets, settings) = (sockets(), [("connections.max.idle.ms", "150")]);
+        let sockets = sockets();
+        let settings = [("connections.max.idle.ms", "150")];
         let host = Host { clock: Arc::new(ScheduleClock { started_ms: STARTED_MS }), ..host(&SimDisk::new(), 1) };
         let server = start_as(host, &sockets, Path::new(DATA), 9092, &settings).await.unwrap();
         let mut client = Client::on(sockets.connect("127.0.0.1:9092").await.unwrap());
@@ -73,7 +74,8 @@ fn a_move_to_a_full_disk_leaves_the_directory_online() {
     dir.create_future_log(&id, LogConfig::default(), 0).unwrap();
 }
 
-/// A client repeated AlterReplicaLogDirs while the disk was slow. The broker forgot the first copy, and never removed it.
+/// A client repeated AlterReplicaLogDirs while the disk was slow.
+/// The broker forgot the first copy, and never removed it.
 #[sim::test]
 fn concurrent_requests_for_a_move_create_one_copy() {
     let disk = SimDisk::new();

@@ -67,7 +67,8 @@ impl Simulation {
 
     /// Runs the seeds, and reports all that fail. Returns the number of runs with each event.
     pub fn run_all(&self, seeds: Range<u64>) -> BTreeMap<String, usize> {
-        let (mut runs, begun) = (Vec::new(), Instant::now());
+        let mut runs = Vec::new();
+        let begun = Instant::now();
         let fails = |seed: &u64| self.try_run(*seed).map(|run| runs.push(run)).is_none();
         let failed: Vec<u64> = seeds.clone().filter(fails).take(FAILURES_MAX).collect();
         assert!(failed.is_empty(), "{} seeds pass, but these fail: {failed:?}", runs.len());
@@ -77,7 +78,9 @@ impl Simulation {
         println!("seeds {seeds:?}: {records} records and {simulated:.0} simulated seconds in {real:.1} seconds");
         assert!(runs.len() < 10 || records > 10 * runs.len(), "with only {records} records, the test proves little");
         let mut events = BTreeMap::new();
-        runs.into_iter().flat_map(|run| run.events).for_each(|event| *events.entry(event).or_default() += 1);
+        for event in runs.into_iter().flat_map(|run| run.events) {
+            *events.entry(event).or_default() += 1;
+        }
         events
     }
 
@@ -91,7 +94,8 @@ impl Simulation {
         assert!(messages.any(|message| message.contains(expected)), "no simulation fails with: {expected}");
     }
 
-    /// A replay has other addresses, has no earlier simulations, and writes the most detailed log. None of this may change the run.
+    /// A replay has other addresses, has no earlier simulations, and writes the most detailed log.
+    /// None of this may change the run.
     pub fn check_replays(&self, seeds: Range<u64>) {
         let mut previous = None;
         for seed in seeds {

@@ -34,11 +34,14 @@ pub const SETTINGS: [(&str, &str); 3] = [
     ("yeoul.journal.bytes.max", "4194304"),
 ];
 
-/// Starts and ends a broker several times, and then reads all records. `settings` are additional settings of the broker.
+/// Starts and ends a broker several times, and then reads all records.
+/// `settings` are additional settings of the broker.
 pub fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
     Schedule::run(seed, 16, || {
         let world = World::new(seed, settings);
-        (0..RESTARTS).for_each(|_| world.run_process());
+        for _ in 0..RESTARTS {
+            world.run_process();
+        }
         complete(world.check());
         Run::new([&world.disk], &world.clients.history, Vec::new())
     })
@@ -70,11 +73,13 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn new(seed: u64, settings: &[(&'a str, &'a str)]) -> World<'a> {
-        let (random, disk) = (SeededRandom::new(seed), SimDisk::new());
+        let random = SeededRandom::new(seed);
+        let disk = SimDisk::new();
         let micros = |bound| Duration::from_micros(random.below(bound));
         let speed = random_disk_speed(&random);
         let link = Link { latency: micros(2_000), jitter: micros(2_000), ..Link::default() };
-        let (flips_bits, large_percent) = (random.below(2) == 0, [0, 0, 5, 30][random.below(4) as usize]);
+        let flips_bits = random.below(2) == 0;
+        let large_percent = [0, 0, 5, 30][random.below(4) as usize];
         info!(seed, ?speed, flips_bits, ?link, large_percent, "the simulation starts");
         disk.set_speed(speed);
         if flips_bits {

@@ -14,7 +14,8 @@ pub(crate) struct InactiveSegment {
     /// The largest timestamp, or the modification time if there is none. Only needed for
     /// [`min_compaction_lag_ms`](CompactionRules::min_compaction_lag_ms).
     pub(crate) largest_timestamp: Option<i64>,
-    /// The largest timestamp of the first batch. Only needed for [`max_compaction_lag_ms`](CompactionRules::max_compaction_lag_ms).
+    /// The largest timestamp of the first batch. Only needed for
+    /// [`max_compaction_lag_ms`](CompactionRules::max_compaction_lag_ms).
     pub(crate) first_timestamp: Option<i64>,
 }
 

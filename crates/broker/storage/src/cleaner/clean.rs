@@ -101,7 +101,8 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, RewriteError> {
         self.prepare()?;
-        let (mut skipped, mut unreadable) = (self.damaged()?, None);
+        let mut skipped = self.damaged()?;
+        let mut unreadable = None;
         let mut suspects = BTreeSet::new();
         loop {
             match self.run_without(&skipped) {
@@ -123,8 +124,9 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Scans a segment. The cleaned offset passes a skipped segment, and only the removal of a corrupt range lowers it again. Without such a range, a later
-    /// cleaning would remove the tombstones of that segment, and keep their values.
+    /// Scans a segment. The cleaned offset passes a skipped segment, and only the removal of a corrupt range lowers it
+    /// again. Without such a range, a later cleaning would remove the tombstones of that segment, and keep their
+    /// values.
     fn confirm_damage(&self, base_offset: i64) -> Result<bool, RewriteError> {
         let segment = self.log.segments().holding(base_offset).ok_or(RewriteError::Canceled)?;
         let mut scan = Scan::new(self.log, Arc::clone(&segment));
@@ -138,7 +140,8 @@ impl Cleaning<'_> {
         Ok(found.has_damaged_bytes())
     }
 
-    /// A new segment would turn the missing end of a file into a gap, and its other corrupt ranges would count as repaired.
+    /// A new segment would turn the missing end of a file into a gap, and its other corrupt ranges would count as
+    /// repaired.
     fn damaged(&self) -> Result<Skipped, RewriteError> {
         let mut damaged = Skipped::from_iter(self.log.segments().damaged().map(|segment| segment.base_offset()));
         for segment in self.log.segments().all() {
@@ -197,8 +200,8 @@ impl Cleaning<'_> {
         })
     }
 
-    /// Maps the keys of the dirty part to their last offsets, until the end or until the memory is full. Ignores unreadable batches: if one
-    /// contains a key, the last readable record of that key is kept.
+    /// Maps the keys of the dirty part to their last offsets, until the end or until the memory is full. Ignores
+    /// unreadable batches: if one contains a key, the last readable record of that key is kept.
     fn map(
         &self,
         segments: &[Inactive],
@@ -207,7 +210,8 @@ impl Cleaning<'_> {
     ) -> Result<OffsetMap, RewriteError> {
         let DirtyPart { first_dirty_offset, first_uncleanable_offset, .. } = self.dirty_part;
         let offsets = usize::try_from(first_uncleanable_offset - first_dirty_offset).unwrap_or(0);
-        let (bytes_max, load_factor) = (self.settings.map_bytes(), self.settings.load_factor);
+        let bytes_max = self.settings.map_bytes();
+        let load_factor = self.settings.load_factor;
         let mut map = OffsetMap::new(bytes_max, load_factor, offsets, &self.secret);
         let mut transactions = self.transactions(first_dirty_offset)?;
         for (segment, end_offset) in segments.iter().filter(|(_, end)| *end > first_dirty_offset) {
@@ -266,7 +270,8 @@ impl Cleaning<'_> {
         end_offset: i64,
         reader: &mut SegmentReader,
     ) -> Result<Rewritten, RewriteError> {
-        let (producers, epochs) = (self.log.last_records(), self.log.epochs());
+        let producers = self.log.last_records();
+        let epochs = self.log.epochs();
         let round = CleaningRound {
             now_ms: self.now_ms,
             delete_retention_ms: self.log.config().compaction.delete_retention_ms,
@@ -282,7 +287,8 @@ impl Cleaning<'_> {
                 filter.pass_unreadable();
             }
             for group in self.groups(segments)? {
-                let (base_offset, unreadable) = (segments[group.start].0.base_offset(), rewritten.unreadable.clone());
+                let base_offset = segments[group.start].0.base_offset();
+                let unreadable = rewritten.unreadable.clone();
                 self.rewrite_group(&segments[group], &mut filter, reader, &mut rewritten)?;
                 if rewritten.unreadable != unreadable {
                     self.log.segments().suspect(base_offset);
@@ -308,7 +314,8 @@ impl Cleaning<'_> {
         };
         let members: Vec<Member> = segments.iter().map(member).collect();
         let config = self.log.config();
-        let (segment_bytes, index_bytes) = (u64::from(config.segment_bytes), u64::from(config.index_bytes));
+        let segment_bytes = u64::from(config.segment_bytes);
+        let index_bytes = u64::from(config.index_bytes);
         Ok(group(&members, GroupLimits { segment_bytes, index_bytes }))
     }
 
@@ -418,7 +425,9 @@ fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, RewriteError> {
 fn note_keys(map: &mut OffsetMap, header: &BatchHeader, batch: &[u8], from: i64) -> Result<bool, BatchError> {
     let (header, payload) = open_batch(header, batch, *DECOMPRESSED_BYTES_MAX)?;
     let records = RecordRefs::new(header.records_count, &payload);
-    records.clone().try_for_each(|record| record.map(drop))?;
+    for record in records.clone() {
+        record.map(drop)?;
+    }
     for record in records {
         let record = record?;
         let offset = header.base_offset + i64::from(record.offset_delta);

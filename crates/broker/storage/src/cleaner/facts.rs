@@ -6,7 +6,8 @@ use crate::log::{Inactive, Log};
 use crate::segment::{Segment, SegmentError};
 
 impl LogFacts {
-    /// Returns the facts that determine whether to compact the log. Can block on disk I/O if the topic limits the compaction lag.
+    /// Returns the facts that determine whether to compact the log.
+    /// Can block on disk I/O if the topic limits the compaction lag.
     pub(crate) fn of(log: &Log, cleaned_offset: Option<i64>) -> Result<LogFacts, StorageError> {
         let rules = log.config().compaction;
         // A log without a role can end with records that the next leader lacks.

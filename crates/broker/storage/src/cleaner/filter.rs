@@ -34,7 +34,8 @@ impl CleaningRound {
         !self.keeps_deletions && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
     }
 
-    /// No horizon begins while a replica is behind. That replica would copy an expired one, and leave its readers no time.
+    /// No horizon begins while a replica is behind.
+    /// That replica would copy an expired one, and leave its readers no time.
     fn new_horizon_ms(&self) -> Option<i64> {
         (!self.keeps_deletions).then(|| self.now_ms.saturating_add(self.delete_retention_ms))
     }
@@ -85,7 +86,8 @@ impl<'a> Filter<'a> {
         Filter { map, producers, epochs, round, transactions, kept, leader_epoch: NO_LEADER_EPOCH }
     }
 
-    /// Keeps all tombstones and markers from now on. Unreadable batches are kept, and their records would become visible again.
+    /// Keeps all tombstones and markers from now on.
+    /// Unreadable batches are kept, and their records would become visible again.
     pub(super) fn pass_unreadable(&mut self) {
         self.transactions.see_unreadable();
     }
@@ -145,8 +147,8 @@ impl<'a> Filter<'a> {
         (is_first || is_last) && self.epochs.last().is_some_and(|latest| latest.epoch > 0)
     }
 
-    /// Returns whether at least the header must be kept. It can contain the last sequence number or epoch of a producer, or mark the end of
-    /// the cleaned part, or an accepted loss.
+    /// Returns whether at least the header must be kept. It can contain the last sequence number or epoch of a
+    /// producer, or mark the end of the cleaned part, or an accepted loss.
     fn must_keep_header(&self, header: &BatchHeader) -> bool {
         let last_of_producer = || {
             let Some(last) = self.producers.get(&header.producer_id) else { return false };
@@ -208,8 +210,8 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// Keeps the place of a batch, because a copy of the log learns the leader epochs only from its batches. Drops the producer,
-/// whose state and transaction marker would otherwise stay for ever.
+/// Keeps the place of a batch, because a copy of the log learns the leader epochs only from its batches. Drops the
+/// producer, whose state and transaction marker would otherwise stay for ever.
 fn placeholder(header: &BatchHeader) -> Outcome {
     if is_placeholder(header) {
         return Outcome::Unchanged;

@@ -22,7 +22,8 @@ pub(crate) struct GroupLimits {
     pub(crate) index_bytes: u64,
 }
 
-/// Groups segments so that each group fits into one segment even if all records are kept. A segment that is too large forms its own group.
+/// Groups segments so that each group fits into one segment even if all records are kept.
+/// A segment that is too large forms its own group.
 pub(super) fn group(members: &[Member], limits: GroupLimits) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     for (index, member) in members.iter().enumerate() {

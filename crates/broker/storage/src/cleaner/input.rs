@@ -47,7 +47,8 @@ impl SegmentReader {
         SegmentReader { buffer: vec![0; read_bytes.max(READ_BYTES_MIN)] }
     }
 
-    /// Reads and verifies the batches of a segment from `position` on, which must be the start of a batch. Closes the file afterwards.
+    /// Reads and verifies the batches of a segment from `position` on, which must be the start of a batch.
+    /// Closes the file afterwards.
     ///
     /// # Errors
     /// [`RewriteError::Unreadable`] at a damaged batch.
@@ -72,7 +73,8 @@ impl SegmentReader {
     ) -> Result<(), RewriteError> {
         let file = segment.log_file()?;
         let mut window = Window::new(&mut self.buffer, file, position, segment.size());
-        let (mut position, mut offset) = (position, segment.base_offset());
+        let mut position = position;
+        let mut offset = segment.base_offset();
         let io = |source| StorageError::io(&segment.path(names::LOG), source);
         loop {
             let unreadable = |source| RewriteError::Unreadable { segment: segment.base_offset(), offset, source };
@@ -111,7 +113,8 @@ impl SegmentReader {
     }
 }
 
-/// Checks that the offsets of a possibly damaged batch match the adjacent batches. `offset` is the end of the previous batch.
+/// Checks that the offsets of a possibly damaged batch match the adjacent batches.
+/// `offset` is the end of the previous batch.
 fn check_offsets(
     segment: &Segment,
     header: &BatchHeader,
@@ -170,7 +173,8 @@ impl<'a> Window<'a> {
         let read = left.min(self.buffer.len() - kept);
         self.file.stream(self.next..self.next + read as u64);
         self.file.read_exact_at(&mut self.buffer[kept..kept + read], self.next)?;
-        (self.from, self.to) = (0, kept + read);
+        self.from = 0;
+        self.to = kept + read;
         self.next += read as u64;
         Ok(read)
     }

@@ -1,7 +1,7 @@
 //! Maps each key in the dirty part of a log to the offset of its last record.
 //!
-//! Like Kafka, the map contains 128-bit hashes instead of keys. The hash is keyed with a secret, so that nobody can construct colliding
-//! keys.
+//! Like Kafka, the map contains 128-bit hashes instead of keys. The hash is keyed with a secret, so that nobody can
+//! construct colliding keys.
 
 use std::hash::Hasher;
 
@@ -49,7 +49,8 @@ impl OffsetMap {
         }
     }
 
-    /// Sets the offset of a key, which must be above all earlier ones. Returns `false` and changes nothing if the map is full.
+    /// Sets the offset of a key, which must be above all earlier ones.
+    /// Returns `false` and changes nothing if the map is full.
     pub fn put(&mut self, key: &[u8], offset: i64) -> bool {
         if self.used >= self.used_max {
             return false;

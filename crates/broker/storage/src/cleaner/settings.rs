@@ -7,7 +7,8 @@ use std::time::Duration;
 pub struct CleanerSettings {
     /// `threads`.
     pub threads: usize,
-    /// `dedupe.buffer.size`: memory for keys in bytes, shared by all threads. A thread allocates its part only while it cleans.
+    /// `dedupe.buffer.size`: memory for keys in bytes, shared by all threads.
+    /// A thread allocates its part only while it cleans.
     pub dedupe_buffer_bytes: usize,
     /// `io.buffer.load.factor`: the largest used fraction of that memory.
     pub load_factor: f64,

@@ -77,7 +77,8 @@ struct Chosen<'a> {
 }
 
 impl Cleaner {
-    /// Creates a cleaner without threads. See [`start`](Cleaner::start) and [`clean_filthiest`](Cleaner::clean_filthiest).
+    /// Creates a cleaner without threads. See [`start`](Cleaner::start) and
+    /// [`clean_filthiest`](Cleaner::clean_filthiest).
     pub fn new(
         host: Host,
         dirs: Vec<Arc<LogDir>>,
@@ -94,7 +95,8 @@ impl Cleaner {
         })
     }
 
-    /// Starts the configured number of threads, at least one. The first thread starts more if the number increases later.
+    /// Starts the configured number of threads, at least one.
+    /// The first thread starts more if the number increases later.
     ///
     /// # Errors
     /// The operating system cannot create a thread. The earlier threads keep running.
@@ -102,13 +104,15 @@ impl Cleaner {
         let wanted = (self.settings)().threads.max(1);
         let mut state = self.state.lock();
         while state.threads.len() < wanted && !self.is_stopping() {
-            let (cleaner, number) = (self.clone(), state.threads.len());
+            let cleaner = self.clone();
+            let number = state.threads.len();
             state.threads.push(threads::spawn(&format!("yeoul-cleaner-{number}"), move || cleaner.work(number))?);
         }
         Ok(())
     }
 
-    /// Cancels running cleanings, and stops the threads. Dropping the cleaner cannot do this, because each thread keeps it alive.
+    /// Cancels running cleanings, and stops the threads.
+    /// Dropping the cleaner cannot do this, because each thread keeps it alive.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         let threads = std::mem::take(&mut self.state.lock().threads);
@@ -121,8 +125,8 @@ impl Cleaner {
 
 /// A single cleaning.
 impl Cleaner {
-    /// Cleans the log with the highest ratio of dirty bytes, if it is due, and returns the result. Logs an error if this fails. The cleaner
-    /// retries the log later, unless another attempt would fail too. Blocks on disk I/O.
+    /// Cleans the log with the highest ratio of dirty bytes, if it is due, and returns the result. Logs an error if
+    /// this fails. The cleaner retries the log later, unless another attempt would fail too. Blocks on disk I/O.
     pub fn clean_filthiest(&self) -> Option<Cleaned> {
         let chosen = self.choose()?;
         let result =

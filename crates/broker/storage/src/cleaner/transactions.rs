@@ -1,7 +1,7 @@
 //! Decides which transactional records and markers compaction removes. Pure.
 //!
-//! Records of aborted transactions are removed immediately. A marker is kept until all records of its transaction are removed, and then as
-//! long as a tombstone, so that no reader misses it (KIP-534).
+//! Records of aborted transactions are removed immediately. A marker is kept until all records of its transaction are
+//! removed, and then as long as a tombstone, so that no reader misses it (KIP-534).
 
 use std::collections::VecDeque;
 
@@ -93,8 +93,8 @@ impl CleanedTransactions {
         self.has_unreadable
     }
 
-    /// Processes a damaged batch, which is kept. If it can be the marker of an aborted transaction, returns the entry that the transaction
-    /// index still needs.
+    /// Processes a damaged batch, which is kept. If it can be the marker of an aborted transaction, returns the entry
+    /// that the transaction index still needs.
     pub(super) fn see_damaged(&mut self, batch: &BatchHeader) -> Option<AbortedTransaction> {
         self.see_unreadable();
         self.begin_up_to(batch.last_offset());

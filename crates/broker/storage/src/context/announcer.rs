@@ -26,7 +26,8 @@ impl<L: Member> Default for Announcer<L> {
 impl<L: Member> Announcer<L> {
     /// Runs a callback when the outcome of an append is known.
     pub(crate) fn add(&self, pending: L::PendingAppend, callback: Callback) {
-        // `announce` takes the lock after the outcome has changed. So it either finds the callback, or the outcome is known here.
+        // `announce` takes the lock after the outcome has changed.
+        // So it either finds the callback, or the outcome is known here.
         let mut waiting = self.waiting.lock();
         match L::outcome(&pending) {
             None => waiting.push((pending, callback)),
@@ -42,7 +43,8 @@ impl<L: Member> Announcer<L> {
         self.changed.lock().push(log);
     }
 
-    /// Runs all callbacks whose outcome is known. Then tells the listener to call the watchers, or calls them if there is no listener.
+    /// Runs all callbacks whose outcome is known. Then tells the listener to call the watchers, or calls them if there
+    /// is no listener.
     pub(crate) fn announce(&self) {
         self.settle();
         match self.listener.get() {
@@ -61,7 +63,9 @@ impl<L: Member> Announcer<L> {
             }
         }
         drop(waiting);
-        known.into_iter().for_each(|(callback, outcome)| callback(outcome));
+        for (callback, outcome) in known {
+            callback(outcome);
+        }
     }
 
     pub(crate) fn set_listener(&self, listener: Box<dyn Fn() + Send + Sync>) {
@@ -71,7 +75,9 @@ impl<L: Member> Announcer<L> {
 
     pub(crate) fn call_watchers(&self) {
         let changed = std::mem::take(&mut *self.changed.lock());
-        changed.iter().for_each(|log| log.call_watchers());
+        for log in changed.iter() {
+            log.call_watchers();
+        }
     }
 
     /// Drops everything, to break reference cycles.

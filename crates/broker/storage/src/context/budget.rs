@@ -1,7 +1,8 @@
-//! The memory of all tails. They keep a *window*: the last `yeoul.tail.bytes.max` bytes that the log directory has received.
+//! The memory of all tails. They keep a *window*: the last `yeoul.tail.bytes.max` bytes that the log directory has
+//! received.
 //!
-//! Batches of several logs share a received frame. They have the same age, so they leave the window together and free the frame.
-//! `docs/decisions/the-tail-is-a-window.md` has the reasons.
+//! Batches of several logs share a received frame. They have the same age, so they leave the window together and free
+//! the frame. `docs/decisions/the-tail-is-a-window.md` has the reasons.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -61,11 +62,14 @@ impl<L: Member> Context<L> {
     /// Evicts the flushed batches outside the window from all logs. The caller holds no lock of a log.
     pub(crate) fn sweep_tails(&self) {
         if self.budget.window_start() > 0 {
-            self.all_logs().iter().for_each(|log| log.evict_outside_window());
+            for log in self.all_logs().iter() {
+                log.evict_outside_window();
+            }
         }
     }
 
-    /// Does the same if the window has moved far. Large appends do not wait for a slow checkpoint, so their eviction must not either.
+    /// Does the same if the window has moved far. Large appends do not wait for a slow checkpoint, so their eviction
+    /// must not either.
     pub(crate) fn sweep_tails_if_due(&self) {
         let step = self.budget.window_start() / SWEEP_BYTES;
         if self.budget.swept_step.fetch_max(step, Ordering::AcqRel) < step {

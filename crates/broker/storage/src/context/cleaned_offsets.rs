@@ -1,4 +1,5 @@
-//! The `cleaner-offset-checkpoint` file of a log directory, in Kafka's format. It contains the end of the cleaned part of each log.
+//! The `cleaner-offset-checkpoint` file of a log directory, in Kafka's format.
+//! It contains the end of the cleaned part of each log.
 
 use host::HashMap;
 
@@ -15,7 +16,8 @@ impl<L: Member> Context<L> {
         self.cleaned_offsets.lock().get(log).copied()
     }
 
-    /// Marks truncated or repaired offsets as dirty. Otherwise the cleaner could remove a tombstone, but keep older values of its key.
+    /// Marks truncated or repaired offsets as dirty.
+    /// Otherwise the cleaner could remove a tombstone, but keep older values of its key.
     pub(crate) fn lower_cleaned_offsets<'a>(
         &self,
         limits: impl IntoIterator<Item = (&'a TopicIdPartition, i64)>,

@@ -19,7 +19,8 @@ impl ErasedTopic {
         Arc::new(ErasedTopic { partitions, may_be_stored: AtomicBool::new(true) })
     }
 
-    /// Lets reads skip the filter. Call it after [`erase_in_logs`](crate::erase_in_logs) has succeeded for all these records in all directories.
+    /// Lets reads skip the filter. Call it after [`erase_in_logs`](crate::erase_in_logs) has succeeded for all these
+    /// records in all directories.
     pub fn note_removed(&self) {
         self.may_be_stored.store(false, Ordering::Release);
     }

@@ -56,7 +56,9 @@ impl<L: Member> Context<L> {
         self.journal.abandon(error.clone());
         self.work.abandon(&error);
         self.announcer.announce();
-        callbacks.into_iter().for_each(|callback| callback(error.clone()));
+        for callback in callbacks {
+            callback(error.clone());
+        }
     }
 
     /// Returns why appends are rejected or lost.
@@ -76,7 +78,8 @@ impl<L: Member> Context<L> {
         self.journal.has_ended() || self.health.failure().is_some()
     }
 
-    /// Handles the failure of a segment write. A full disk is temporary, but any other failure takes the directory offline.
+    /// Handles the failure of a segment write. A full disk is temporary, but any other failure takes the directory
+    /// offline.
     pub(crate) fn note_failed_write(&self, error: &StorageError) {
         if !error.is_disk_full() && !error.is_closed() {
             self.go_offline(error.clone());

@@ -1,6 +1,7 @@
 //! `replication-offset-checkpoint`: the high watermarks with which replicas start.
 //!
-//! A stored high watermark may be too low. It must never be too high, or consumers could read records that a single replica has.
+//! A stored high watermark may be too low. It must never be too high, or consumers could read records that a single
+//! replica has.
 
 use std::sync::Arc;
 

@@ -130,9 +130,11 @@ impl<L: Member> Context<L> {
     pub(crate) fn new(host: Host, path: &Path, limits: Limits, parts: JournalParts) -> Self {
         let reserve = Reserve::new(&*host.disk, path.join(reserve::NAME), limits.space.reserve_bytes);
         let work = Arc::new(Work::default());
-        let (destage_work, wipe_work) = (work.clone(), work.clone());
+        let destage_work = work.clone();
+        let wipe_work = work.clone();
         let announcer = Arc::new(Announcer::default());
-        let (announced, cold_reads) = (announcer.clone(), Arc::new(ColdReads::new(Arc::clone(&host.clock))));
+        let announced = announcer.clone();
+        let cold_reads = Arc::new(ColdReads::new(Arc::clone(&host.clock)));
         let reads = Arc::clone(&cold_reads);
         let large_writes = Arc::new(LargeWrites::new(limits.large_write_bytes));
         let journal_writes = large_writes.clone();

@@ -9,8 +9,8 @@ use crate::error::StorageError;
 /// Largest number of threads.
 const THREADS_MAX: usize = 8;
 
-/// Processes all items with several threads, because a disk flushes many files in about the time of one. Calls `new_worker` for each thread.
-/// Returns the first error of a thread, but only after all items are processed.
+/// Processes all items with several threads, because a disk flushes many files in about the time of one. Calls
+/// `new_worker` for each thread. Returns the first error of a thread, but only after all items are processed.
 pub(crate) fn in_parallel<T, W>(items: &[T], new_worker: impl Fn() -> W + Sync) -> Result<(), StorageError>
 where
     T: Sync,

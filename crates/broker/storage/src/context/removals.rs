@@ -76,11 +76,14 @@ impl<L: Member> Context<L> {
     /// Removes all scheduled files now. Returns whether there were any.
     pub(crate) fn remove_early(&self) -> bool {
         let early = self.removals.waiting.lock().take_due(Duration::MAX);
-        early.iter().for_each(|path| remove(&*self.host.disk, path));
+        for path in early.iter() {
+            remove(&*self.host.disk, path);
+        }
         !early.is_empty()
     }
 
-    /// Frees space for a small file, by removing deleted files or the reserve. Returns whether there was anything to remove.
+    /// Frees space for a small file, by removing deleted files or the reserve.
+    /// Returns whether there was anything to remove.
     pub(crate) fn free_space_for_small_file(&self) -> bool {
         self.remove_early() || self.reserve.release(&*self.host.disk)
     }
@@ -88,7 +91,9 @@ impl<L: Member> Context<L> {
     /// Runs the thread that removes files when they are due.
     pub(crate) fn remove_what_is_due(&self) {
         while let Some(due) = self.removals.wait(&*self.host.clock) {
-            due.iter().for_each(|path| remove(&*self.host.disk, path));
+            for path in due.iter() {
+                remove(&*self.host.disk, path);
+            }
         }
     }
 }

@@ -13,7 +13,8 @@ use super::{Context, Member};
 use crate::journal::{Lsn, Progress, StallDetector};
 use crate::pacing::DiskSpeed;
 
-/// Number of threads for each log directory that flush their writes. A disk flushes several files in about the time of one.
+/// Number of threads for each log directory that flush their writes.
+/// A disk flushes several files in about the time of one.
 pub(crate) const FLUSHING_THREADS: usize = 4;
 /// Number of threads for each log directory that only write to the page cache.
 pub(crate) const MEMORY_THREADS: usize = 2;
@@ -141,7 +142,8 @@ impl<L> SegmentWriters<L> {
     /// Returns how long no write has ended although some have begun, once for each stall.
     pub(crate) fn find_stall(&self, now: Duration) -> Option<Duration> {
         let Queue { busy, ended_count, .. } = *self.queue.lock();
-        let (submitted, durable) = (Lsn(ended_count + busy), Lsn(ended_count));
+        let submitted = Lsn(ended_count + busy);
+        let durable = Lsn(ended_count);
         self.stalls.lock().note(now, Progress { submitted, durable, written_bytes: self.written_bytes() })
     }
 
@@ -161,14 +163,14 @@ impl<L> SegmentWriters<L> {
 }
 
 impl<L: Member> Context<L> {
-    /// Queues a log with batches to write. Appends that are acknowledged from memory have their own threads, so that they do not wait for the
-    /// flushes of other logs.
+    /// Queues a log with batches to write. Appends that are acknowledged from memory have their own threads, so that
+    /// they do not wait for the flushes of other logs.
     pub(crate) fn write_to_segment(&self, log: Arc<L>, acks_from_memory: bool) {
         if acks_from_memory { self.memory_writers.add(log) } else { self.segment_writers.add(log) }
     }
 
-    /// Counts a segment write. Readers of old data take turns with it, and a checkpoint starts after enough bytes. `flushed` is the duration
-    /// if the write includes a flush.
+    /// Counts a segment write. Readers of old data take turns with it, and a checkpoint starts after enough bytes.
+    /// `flushed` is the duration if the write includes a flush.
     pub(crate) fn note_segment_write(&self, bytes: u64, flushed: Option<Duration>) {
         if let Some(took) = flushed {
             self.cold_reads.note(bytes, took);

@@ -181,7 +181,8 @@ impl<L> Work<L> {
         self.change(|todo| todo.stopping = true);
     }
 
-    /// Waits for urgent work, or until a wipe or a checkpoint of dirty logs is due. Then calls `take` with the pending work.
+    /// Waits for urgent work, or until a wipe or a checkpoint of dirty logs is due.
+    /// Then calls `take` with the pending work.
     pub(crate) fn wait<T>(&self, checkpoint_interval: Duration, take: impl FnOnce(&mut Todo<L>) -> T) -> T {
         let mut todo = self.todo.lock();
         while !todo.is_urgent() {

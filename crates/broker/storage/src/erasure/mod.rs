@@ -122,7 +122,8 @@ impl Erasure<'_> {
         result
     }
 
-    /// Reads the batch with this offset, and further ones if they are candidates too. Only a rewrite can judge unreadable batches.
+    /// Reads the batch with this offset, and further ones if they are candidates too.
+    /// Only a rewrite can judge unreadable batches.
     fn search(&self, offset: i64) -> Search {
         let max_bytes = if self.erased.overlaps(offset + 1..offset + 2) { RUN_BYTES } else { 1 };
         let request = ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd };

@@ -18,10 +18,11 @@ use crate::segment::SegmentError;
 ///
 /// The functions of this crate name two groups of variants:
 ///
-/// - A **disk error** is `Io`, `File` or `Segment`: a call to the operating system failed, or a file has invalid contents. If the disk
-///   [is full](StorageError::is_disk_full), a later attempt can succeed.
-/// - A **refusal** says that a log accepts no change now. `Failing` passes when the disk has space again, and `Truncating` after the truncation.
-///   `Offline` lasts until the broker restarts. `Closed` follows a deletion or a shutdown, and also occurs during a move.
+/// - A **disk error** is `Io`, `File` or `Segment`: a call to the operating system failed, or a file has invalid
+///   contents. If the disk [is full](StorageError::is_disk_full), a later attempt can succeed.
+/// - A **refusal** says that a log accepts no change now. `Failing` passes when the disk has space again, and
+///   `Truncating` after the truncation. `Offline` lasts until the broker restarts. `Closed` follows a deletion or a
+///   shutdown, and also occurs during a move.
 #[derive(Clone, Debug, Error)]
 pub enum StorageError {
     /// Reading or writing a file failed.
@@ -156,7 +157,8 @@ impl StorageError {
         self.disk_error().is_some_and(|error| is_full(error.kind()))
     }
 
-    /// Returns whether a segment has a damaged batch. A retry fails too, until a repair or a new copy replaces the batch.
+    /// Returns whether a segment has a damaged batch.
+    /// A retry fails too, until a repair or a new copy replaces the batch.
     pub fn is_damaged_batch(&self) -> bool {
         matches!(self, StorageError::Segment(error) if matches!(**error, SegmentError::Corrupt { .. }))
     }

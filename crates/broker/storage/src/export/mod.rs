@@ -1,4 +1,5 @@
-//! Reads committed records for the tier. No repair reaches a tiered record, so an export waits for the repair of local damage.
+//! Reads committed records for the tier. No repair reaches a tiered record, so an export waits for the repair of local
+//! damage.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -54,7 +55,8 @@ impl Export {
         Export { log: Arc::clone(log), next_offset: offsets.start, offsets, leader_epoch, epochs: Vec::new() }
     }
 
-    /// Returns all aborted transactions that overlap the offsets, also those that end later. The records must be stable.
+    /// Returns all aborted transactions that overlap the offsets, also those that end later.
+    /// The records must be stable.
     ///
     /// # Errors
     /// See [`ExportError`].

@@ -1,4 +1,5 @@
-//! `.kafka_cleanshutdown`: exists after a clean shutdown, so that no log needs recovery. Contains the broker epoch since KIP-966.
+//! `.kafka_cleanshutdown`: exists after a clean shutdown, so that no log needs recovery.
+//! Contains the broker epoch since KIP-966.
 
 use std::path::Path;
 

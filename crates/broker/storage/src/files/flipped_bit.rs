@@ -1,8 +1,8 @@
 //! Repairs a single flipped bit.
 //!
-//! Each flipped bit changes the CRC-32C of a message in a different way. In messages of up to 256 MiB, no other bit and no pair of bits
-//! causes the same change (the minimum distance of the code is 4). So the difference between the stored and the computed checksum
-//! identifies the bit.
+//! Each flipped bit changes the CRC-32C of a message in a different way. In messages of up to 256 MiB, no other bit and
+//! no pair of bits causes the same change (the minimum distance of the code is 4). So the difference between the stored
+//! and the computed checksum identifies the bit.
 
 /// The polynomial of CRC-32C, in reversed bit order like the checksum.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

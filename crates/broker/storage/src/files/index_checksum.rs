@@ -1,7 +1,9 @@
-//! `N.txnproof`, the index checksum: shows that the transaction index of a segment is complete. Only Yeoul has this file, and Apache Kafka ignores it.
+//! `N.txnproof`, the index checksum: shows that the transaction index of a segment is complete. Only Yeoul has this
+//! file, and Apache Kafka ignores it.
 //!
-//! The file has 45 bytes: version 0 (u8), the fields of [`LastBatch`] and of [`Digest`] in their order, and the CRC-32C of these bytes (u32).
-//! The CRC continues the [`PartitionFingerprint`], because two partitions can have the same marker at the same position.
+//! The file has 45 bytes: version 0 (u8), the fields of [`LastBatch`] and of [`Digest`] in their order, and the CRC-32C
+//! of these bytes (u32). The CRC continues the [`PartitionFingerprint`], because two partitions can have the same
+//! marker at the same position.
 
 use bytes::{Buf, BufMut};
 use protocol::records::BatchHeader;
@@ -12,7 +14,8 @@ use super::{Malformed, PartitionFingerprint};
 const VERSION: u8 = 0;
 const CRC_AT: usize = 41;
 
-/// The claim that the first entries of an index are all aborted transactions of a segment, up to and including one batch.
+/// The claim that the first entries of an index are all aborted transactions of a segment, up to and including one
+/// batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexChecksum {
     /// The last batch that the claim covers.
@@ -21,7 +24,8 @@ pub struct IndexChecksum {
     pub entries: Digest,
 }
 
-/// Identifies a batch, and thereby the batches before it. After a truncation or a compaction, another batch is at this position.
+/// Identifies a batch, and thereby the batches before it.
+/// After a truncation or a compaction, another batch is at this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastBatch {
     /// Position of the batch in the log file.
@@ -137,7 +141,8 @@ mod tests {
 
     #[test]
     fn a_digest_accepts_later_entries_but_no_missing_or_changed_one() {
-        let (first, verified) = (&INDEX[..ENTRY_BYTES], &INDEX[..2 * ENTRY_BYTES]);
+        let first = &INDEX[..ENTRY_BYTES];
+        let verified = &INDEX[..2 * ENTRY_BYTES];
         let digest = Digest::default().extended(first).extended(first);
         assert_eq!(
             [&INDEX, verified, first].map(|index| digest.entries_in(index)),

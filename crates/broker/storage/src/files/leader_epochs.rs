@@ -11,7 +11,8 @@ use super::{FileError, Malformed, line_file, whole};
 
 /// Name of the file.
 pub const NAME: &str = "leader-epoch-checkpoint";
-/// A file with this extension has the CRC-32C of a list with several epochs, and then its complement. Apache Kafka ignores it.
+/// A file with this extension has the CRC-32C of a list with several epochs, and then its complement.
+/// Apache Kafka ignores it.
 const CHECKSUM_EXTENSION: &str = "crc";
 
 /// The start of a leader epoch.
@@ -54,7 +55,8 @@ impl LeaderEpochs {
         self.starts.last().copied()
     }
 
-    /// Returns a list that begins at the last deleted record. A start moves it to the log start offset again, also in Apache Kafka.
+    /// Returns a list that begins at the last deleted record.
+    /// A start moves it to the log start offset again, also in Apache Kafka.
     pub(crate) fn with_last_deleted(&self) -> LeaderEpochs {
         LeaderEpochs::from_entries(self.last_deleted.iter().chain(&self.starts).copied().collect())
     }
@@ -97,7 +99,8 @@ impl LeaderEpochs {
         LeaderEpochs { starts: starts.copied().collect(), last_deleted: None }
     }
 
-    /// Returns whether a batch has another epoch than the listed one. Old formats have none, and the list forgets deleted records.
+    /// Returns whether a batch has another epoch than the listed one.
+    /// Old formats have none, and the list forgets deleted records.
     pub(crate) fn contradict(&self, batch: &BatchHeader) -> bool {
         let stored = batch.partition_leader_epoch;
         stored != NO_LEADER_EPOCH && self.epoch_at(batch.last_offset()).is_some_and(|listed| listed != stored)
@@ -115,8 +118,8 @@ impl LeaderEpochs {
         are_ascending(&starts).then_some(LeaderEpochs { starts, last_deleted: self.last_deleted })
     }
 
-    /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch). Returns `None` if `epoch`
-    /// is newer than all known epochs.
+    /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch).
+    /// Returns `None` if `epoch` is newer than all known epochs.
     pub(crate) fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> Option<(i32, i64)> {
         if epoch < 0 {
             return None;
@@ -131,8 +134,8 @@ impl LeaderEpochs {
         Some((floor, end_offset))
     }
 
-    /// Returns the end of the records that a copy has in common with this log, exclusive. Both end offsets are exclusive. Records with the
-    /// same offset and leader epoch are equal.
+    /// Returns the end of the records that a copy has in common with this log, exclusive. Both end offsets are
+    /// exclusive. Records with the same offset and leader epoch are equal.
     pub(crate) fn common_end(&self, log_end_offset: i64, copy: &LeaderEpochs, copy_end_offset: i64) -> i64 {
         let end_of = |epochs: &LeaderEpochs, at: usize, end: i64| {
             epochs.starts.get(at + 1).map_or(end, |next| next.start_offset)
@@ -146,7 +149,8 @@ impl LeaderEpochs {
         copy.starts.first().map_or(copy_end_offset, |first| first.start_offset).min(log_end_offset)
     }
 
-    /// Lowers the start of the oldest epoch to the log start offset, if that epoch begins with the first batch of the log.
+    /// Lowers the start of the oldest epoch to the log start offset, if that epoch begins with the first batch of the
+    /// log.
     pub(crate) fn extend_first(&mut self, first_batch_offset: i64, log_start_offset: i64) {
         if let Some(first) = self.starts.first_mut().filter(|first| first.start_offset == first_batch_offset) {
             first.start_offset = first_batch_offset.min(log_start_offset);
@@ -160,7 +164,8 @@ impl LeaderEpochs {
         before != self.starts.len()
     }
 
-    /// Moves the start of the oldest epoch to the new log start offset, and removes older epochs. Returns whether this changed the list.
+    /// Moves the start of the oldest epoch to the new log start offset, and removes older epochs.
+    /// Returns whether this changed the list.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let last = start_offset - 1;
         self.last_deleted = self.epoch_at(last).map(|epoch| EpochStart { epoch, start_offset: last });
@@ -220,7 +225,8 @@ pub fn store(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Result<(), 
     Ok(())
 }
 
-/// Returns whether the epochs from the file at `path` match their checksum, if they have one. A torn checksum proves nothing.
+/// Returns whether the epochs from the file at `path` match their checksum, if they have one.
+/// A torn checksum proves nothing.
 pub(crate) fn match_checksum(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Option<bool> {
     let computed = checksum(epochs)?;
     let stored = whole::load_whole(disk, &path.with_extension(CHECKSUM_EXTENSION)).ok()??;

@@ -38,7 +38,8 @@ pub(crate) fn encode(properties: &MetaProperties, now_ms: i64) -> String {
     text
 }
 
-/// Decodes the file. A broker that has migrated from ZooKeeper keeps version 0, in which the node id has the key `broker.id`.
+/// Decodes the file. A broker that has migrated from ZooKeeper keeps version 0, in which the node id has the key
+/// `broker.id`.
 pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
     let properties =
         Properties::parse(text).map_err(|_| Malformed::because("meta.properties has an invalid escape"))?;
@@ -64,8 +65,8 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
 /// Reads the file, if it exists.
 ///
 /// # Errors
-/// `Io` if the file is unreadable. `Malformed` if its version is neither 0 nor 1, it lacks the cluster id or the node id, or its directory
-/// id is invalid.
+/// `Io` if the file is unreadable. `Malformed` if its version is neither 0 nor 1, it lacks the cluster id or the node
+/// id, or its directory id is invalid.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<MetaProperties>, FileError> {
     whole::load_text(disk, path, decode)
 }

@@ -1,7 +1,7 @@
 //! The files of a log directory in Apache Kafka's formats, except the log itself.
 //!
-//! Each module contains the type for one kind of file, and pure functions that encode and decode it. For files that are read and replaced
-//! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
+//! Each module contains the type for one kind of file, and pure functions that encode and decode it. For files that are
+//! read and replaced as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
 pub(crate) mod fenced_disk;
@@ -73,8 +73,8 @@ pub(crate) fn is_failure(error: &io::Error) -> bool {
 /// The kernel caches files in chunks of up to this size. It keeps a chunk that is only partly inside the evicted range.
 const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
-/// Lets the next reads from a position on see what the disk has. After a failed flush, Linux keeps the unwritten pages in its cache, and
-/// no later flush writes them. The previous process can have ended before it learned of that failure.
+/// Lets the next reads from a position on see what the disk has. After a failed flush, Linux keeps the unwritten pages
+/// in its cache, and no later flush writes them. The previous process can have ended before it learned of that failure.
 pub(crate) fn evict_pages_from(file: &dyn host::File, position: u64) {
     file.evict_pages(position - position % FOLIO_BYTES_MAX..i64::MAX.unsigned_abs());
 }

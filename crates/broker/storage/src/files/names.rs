@@ -36,7 +36,8 @@ pub const TEMPORARY: &str = ".tmp";
 pub const DELETED: &str = ".deleted";
 /// Suffix of a partition directory that will be removed.
 pub(crate) const DELETED_DIR: &str = "-delete";
-/// Suffix of an empty file: a check has found damage in the segment, so the next start checks it again. Apache Kafka ignores it.
+/// Suffix of an empty file: a check has found damage in the segment, so the next start checks it again.
+/// Apache Kafka ignores it.
 pub const DAMAGED: &str = ".damaged";
 /// Suffix of a file with batches that recovery could not keep in the log. Apache Kafka ignores it.
 pub const SAVED: &str = ".log.saved";
@@ -52,7 +53,8 @@ pub fn offset_in(name: &str, suffix: &str) -> Option<i64> {
     (digits.len() == 20 && all_digits(digits)).then(|| digits.parse().ok()).flatten()
 }
 
-/// Returns the name of a metadata snapshot that contains all records below `end_offset`. `epoch` is the leader epoch of the last record.
+/// Returns the name of a metadata snapshot that contains all records below `end_offset`.
+/// `epoch` is the leader epoch of the last record.
 pub fn of_snapshot(end_offset: i64, epoch: i32) -> String {
     format!("{end_offset:020}-{epoch:010}{CHECKPOINT}")
 }
@@ -71,7 +73,8 @@ pub fn of_partition(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// Returns topic and partition in a directory name, or `None` for other directories, such as those of deleted partitions.
+/// Returns topic and partition in a directory name, or `None` for other directories, such as those of deleted
+/// partitions.
 pub fn partition_in(name: &str) -> Option<(&str, i32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     // Reject `t-00`, which Kafka never writes, so that it is not mistaken for `t-0`.

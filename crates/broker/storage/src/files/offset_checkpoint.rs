@@ -1,8 +1,9 @@
-//! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `replication-offset-checkpoint` and `cleaner-offset-checkpoint`: an
-//! offset for each partition in the log directory.
+//! `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`, `replication-offset-checkpoint` and
+//! `cleaner-offset-checkpoint`: an offset for each partition in the log directory.
 //!
-//! Kafka's format has no checksum, although a wrong digit can delete records. So [`store`] adds a last entry with the CRC-32C of all earlier
-//! bytes. No topic can have its name. Apache Kafka ignores the entry, and omits it when it writes the file.
+//! Kafka's format has no checksum, although a wrong digit can delete records. So [`store`] adds a last entry with the
+//! CRC-32C of all earlier bytes. No topic can have its name.
+//! Apache Kafka ignores the entry, and omits it when it writes the file.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -107,8 +108,8 @@ fn decode_checked(path: &Path, stored: &[u8]) -> Result<Vec<PartitionOffset>, Ma
 /// Reads the file, and corrects a flipped bit. Returns no entries if the file does not exist.
 ///
 /// # Errors
-/// `Io` if the file is unreadable. `Malformed` if the checksum shows more than one flipped bit, the version is not 0, or a line is invalid
-/// or missing.
+/// `Io` if the file is unreadable. `Malformed` if the checksum shows more than one flipped bit, the version is not 0,
+/// or a line is invalid or missing.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<PartitionOffset>, FileError> {
     let bytes = whole::load_whole(disk, path)?.unwrap_or_default();
     decode_checked(path, &bytes).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
@@ -162,8 +163,8 @@ mod tests {
     #[test]
     fn the_checksum_corrects_one_flipped_bit_and_rejects_two() {
         let entries = [("plain", 0, 84), ("another-topic", 11, 12)];
-        let (whole, expected) =
-            (encode_checked(entries.into_iter()).into_bytes(), decode(&encode(entries.into_iter())));
+        let whole = encode_checked(entries.into_iter()).into_bytes();
+        let expected = decode(&encode(entries.into_iter()));
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);

@@ -1,7 +1,8 @@
 //! `N.index`: the positions of some batches in a segment.
 //!
-//! Each entry has 8 bytes: the offset of the batch's last record, relative to the segment's base offset, and the position of the batch in
-//! the log file. Both are i32 and ascending. While Kafka runs, the file has its full size, with zeroes after the entries.
+//! Each entry has 8 bytes: the offset of the batch's last record, relative to the segment's base offset, and the
+//! position of the batch in the log file. Both are i32 and ascending. While Kafka runs, the file has its full size,
+//! with zeroes after the entries.
 
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 8;

@@ -1,9 +1,11 @@
 //! `N.snapshot`: the producer state at offset N.
 //!
-//! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. An entry
-//! describes one batch. Apache Kafka writes one entry for each producer, and uses the last of several.
+//! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of
+//! 46 bytes. An entry describes one batch. Apache Kafka writes one entry for each producer, and uses the last of
+//! several.
 //!
-//! A log adds its [`PartitionFingerprint`] (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
+//! A log adds its [`PartitionFingerprint`] (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores
+//! them.
 
 use std::path::Path;
 
@@ -35,7 +37,8 @@ pub fn encode(entries: Vec<ProducerEntry>, fingerprint: Option<PartitionFingerpr
 /// Decodes the file of any partition.
 ///
 /// # Errors
-/// The file is incomplete, its version is not 1, its CRC is wrong, or other bytes than a fingerprint follow the entries.
+/// The file is incomplete, its version is not 1, its CRC is wrong, or other bytes than a fingerprint follow the
+/// entries.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
     decode_with_fingerprint(bytes).map(|(entries, _)| entries)
 }

@@ -94,8 +94,8 @@ fn voters(value: &Value) -> Result<Vec<i32>, Malformed> {
 /// Reads the file, if it exists.
 ///
 /// # Errors
-/// `Io` if the file is unreadable. `Malformed` if it is no JSON of version 0 or 1, lacks a field, or has an epoch that allows no further
-/// election.
+/// `Io` if the file is unreadable. `Malformed` if it is no JSON of version 0 or 1, lacks a field, or has an epoch that
+/// allows no further election.
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<QuorumState>, FileError> {
     whole::load_text(disk, path, decode)
 }

@@ -1,8 +1,8 @@
 //! `bootstrap.checkpoint` and `OFFSET-EPOCH.checkpoint`: snapshots of the metadata log (KIP-630).
 //!
-//! A snapshot starts with a control batch, which contains the snapshot header and, since `kraft.version` 1, the version and the voters.
-//! Batches of records and a control batch with the footer follow. Offsets start at 0 in each file. All batches have the epoch of the
-//! snapshot.
+//! A snapshot starts with a control batch, which contains the snapshot header and, since `kraft.version` 1, the version
+//! and the voters. Batches of records and a control batch with the footer follow. Offsets start at 0 in each file. All
+//! batches have the epoch of the snapshot.
 
 use std::io;
 use std::path::Path;
@@ -33,8 +33,9 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Creates a snapshot for an epoch. `last_contained_log_timestamp` is the timestamp of the last record in the snapshot, and `now_ms`
-    /// that of its batches, both in milliseconds. `voters` must be `None` with `kraft.version` 0.
+    /// Creates a snapshot for an epoch. `last_contained_log_timestamp` is the timestamp of the last record in the
+    /// snapshot, and `now_ms` that of its batches, both in milliseconds.
+    /// `voters` must be `None` with `kraft.version` 0.
     ///
     /// # Errors
     /// If the name of a voter is longer than 32,767 bytes.
@@ -200,7 +201,8 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Snapshot>, FileError>
     decode(&bytes.into()).map(Some).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
-/// Replaces a snapshot. It is on disk when this returns. The temporary file is named `NAME.part`, which Kafka removes when it starts.
+/// Replaces a snapshot. It is on disk when this returns.
+/// The temporary file is named `NAME.part`, which Kafka removes when it starts.
 ///
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).
@@ -237,7 +239,9 @@ mod tests {
         let now_ms = Batches::new(content).next().unwrap().unwrap().0.max_timestamp;
         let timestamp = snapshot.last_contained_log_timestamp;
         let mut writer = SnapshotWriter::new(epoch, timestamp, now_ms, snapshot.voters).unwrap();
-        snapshot.values.iter().for_each(|value| writer.push(value));
+        for value in &snapshot.values {
+            writer.push(value);
+        }
         writer.finish()
     }
 
@@ -286,7 +290,9 @@ mod tests {
     fn many_records_are_split_into_several_batches() {
         let mut writer = SnapshotWriter::new(3, 1, 2, None).unwrap();
         let value = vec![7; 100_000];
-        (0..50).for_each(|_| writer.push(&value));
+        for _ in 0..50 {
+            writer.push(&value);
+        }
         let content = writer.finish();
         let batches: Vec<_> = Batches::new(&content).map(|batch| batch.unwrap().0).collect();
         assert!(batches.len() > 4);

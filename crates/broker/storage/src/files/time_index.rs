@@ -1,8 +1,8 @@
 //! `N.timeindex`: the largest timestamps up to some offsets in a segment.
 //!
-//! Each entry has 12 bytes: a timestamp in milliseconds (i64), and the last offset of the batch that contains it, relative to the segment's
-//! base offset (i32). No earlier record has a larger timestamp. Both fields are ascending. While Kafka runs, the file has its full size,
-//! with zeroes after the entries.
+//! Each entry has 12 bytes: a timestamp in milliseconds (i64), and the last offset of the batch that contains it,
+//! relative to the segment's base offset (i32). No earlier record has a larger timestamp. Both fields are ascending.
+//! While Kafka runs, the file has its full size, with zeroes after the entries.
 
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 12;
@@ -33,7 +33,8 @@ impl TimeEntry {
         }
     }
 
-    /// Returns whether Kafka would add this entry after `before`. This requires a larger timestamp and no smaller offset.
+    /// Returns whether Kafka would add this entry after `before`.
+    /// This requires a larger timestamp and no smaller offset.
     pub fn may_follow(self, before: Option<TimeEntry>) -> bool {
         let ascends = match before {
             Some(before) => self.timestamp > before.timestamp && self.relative_offset >= before.relative_offset,

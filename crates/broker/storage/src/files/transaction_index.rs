@@ -1,7 +1,8 @@
 //! `N.txnindex`: the aborted transactions of a segment, sorted by last offset.
 //!
-//! Each entry has 34 bytes: version 0 (i16), and then four i64 fields: producer id, first offset, last offset (that of the marker), and the
-//! last stable offset at the time of the marker. The file exists only if the segment has aborted transactions.
+//! Each entry has 34 bytes: version 0 (i16), and then four i64 fields: producer id, first offset, last offset (that of
+//! the marker), and the last stable offset at the time of the marker.
+//! The file exists only if the segment has aborted transactions.
 
 /// Size of an entry in bytes.
 pub const ENTRY_BYTES: usize = 34;
@@ -15,7 +16,8 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
     /// Offset of the marker that ends the transaction.
     pub last_offset: i64,
-    /// The last stable offset, exclusive, when the marker was appended. Later entries only concern records from there on.
+    /// The last stable offset, exclusive, when the marker was appended.
+    /// Later entries only concern records from there on.
     pub last_stable_offset: i64,
 }
 
@@ -67,8 +69,8 @@ pub(crate) fn decode_prefix(bytes: &[u8], base_offset: i64) -> Vec<AbortedTransa
     bytes.as_chunks().0.iter().map_while(ascending).collect()
 }
 
-/// Adds the transactions that overlap a range of offsets to `found`. Returns `true` if later segments cannot contain more. The end is
-/// exclusive.
+/// Adds the transactions that overlap a range of offsets to `found`. Returns `true` if later segments cannot contain
+/// more. The end is exclusive.
 pub(crate) fn collect_aborted(
     entries: &[AbortedTransaction],
     first_offset: i64,

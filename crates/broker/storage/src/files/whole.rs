@@ -19,11 +19,12 @@ pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileE
     }
 }
 
-/// Replaces a file atomically. The new contents are on disk when this returns. After a crash, the file has either the old or the new
-/// contents. Writes and flushes `NAME.tmp`, renames it, and flushes the directory.
+/// Replaces a file atomically. The new contents are on disk when this returns. After a crash, the file has either the
+/// old or the new contents. Writes and flushes `NAME.tmp`, renames it, and flushes the directory.
 ///
 /// # Errors
-/// `Io` if a step fails. The file keeps its old contents, unless only the flush of the directory failed. The temporary file can remain.
+/// `Io` if a step fails. The file keeps its old contents, unless only the flush of the directory failed.
+/// The temporary file can remain.
 pub fn store_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     store_by_way_of(disk, path, names::TEMPORARY, [Ok(bytes)])
 }
@@ -49,7 +50,8 @@ pub fn set_marker(disk: &dyn Disk, path: &Path, is_set: bool) -> Result<(), File
 /// Removes a file and flushes its directory. Returns whether the file existed.
 ///
 /// # Errors
-/// `Io` if the removal or the flush fails. After a failed flush, the file is gone, but a power failure can bring it back.
+/// `Io` if the removal or the flush fails. After a failed flush, the file is gone, but a power failure can bring it
+/// back.
 pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<bool, FileError> {
     let removed = match disk.remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),

@@ -19,10 +19,11 @@ pub(crate) struct IndexRebuild<'a> {
 }
 
 impl IndexRebuild<'_> {
-    /// Rebuilds the index of a segment unless it has a valid checksum, or a damaged batch prevents that. Returns `false` after a cancellation: by
-    /// `on_progress`, a truncation or a deletion. Blocks on disk I/O.
+    /// Rebuilds the index of a segment unless it has a valid checksum, or a damaged batch prevents that. Returns
+    /// `false` after a cancellation: by `on_progress`, a truncation or a deletion. Blocks on disk I/O.
     pub(crate) fn verify(&self, segment: &Segment) -> Result<bool, StorageError> {
-        let (base_offset, mut is_canceled) = (segment.base_offset(), false);
+        let base_offset = segment.base_offset();
+        let mut is_canceled = false;
         let damaged = self.meets_damage(|| {
             is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset)?;
             Ok(())
@@ -51,8 +52,8 @@ impl IndexRebuild<'_> {
         Ok(true)
     }
 
-    /// Scans the segment with a base offset, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
-    /// checksum. Returns `false` after a cancellation.
+    /// Scans the segment with a base offset, and earlier ones if their open transactions are unknown. Rebuilds each
+    /// index that has no checksum. Returns `false` after a cancellation.
     fn rebuild_indexes(&self, base_offset: i64) -> Result<bool, SegmentError> {
         let version = self.log.segments().settled_version();
         let Some((mut segment, open)) = self.scan_start(base_offset) else { return Ok(false) };
@@ -92,14 +93,16 @@ impl IndexRebuild<'_> {
         known.or_else(|| Some((first.clone(), open_at_first())))
     }
 
-    /// Adds all batches of a segment to a scan. Keeps the segment unchanged from then on. Returns `None` after a cancellation.
+    /// Adds all batches of a segment to a scan. Keeps the segment unchanged from then on.
+    /// Returns `None` after a cancellation.
     fn scan_to_end(
         &self,
         segment: &Arc<Segment>,
         scan: &mut MarkerScan,
         version: LogVersion,
     ) -> Result<Option<PinnedSegment<'_>>, SegmentError> {
-        let (mut position, is_canceled) = (0, Cell::new(false));
+        let mut position = 0;
+        let is_canceled = Cell::new(false);
         let cancels_after = |bytes: u64| {
             if is_canceled.get() {
                 return true;
@@ -126,7 +129,8 @@ impl IndexRebuild<'_> {
 /// Replaces the index of a segment with the entries of a scan that has reached its end.
 fn replace_index(segment: &Segment, scan: &MarkerScan) -> Result<(), SegmentError> {
     let entries = scan.aborted.clone();
-    let (aborted, path) = (entries.len(), segment.path(names::TRANSACTION_INDEX));
+    let aborted = entries.len();
+    let path = segment.path(names::TRANSACTION_INDEX);
     match segment.replace_aborted(entries, scan.last_batch.filter(|_| segment.size() > 0))? {
         0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no valid checksum"),
         missing => tracing::warn!(

@@ -1,7 +1,7 @@
 //! Entries of the journal.
 //!
-//! Layout of an entry: kind (u8), topic id (16 bytes), partition (i32), offset (i64), leader epoch (i32), length of the topic name (u16),
-//! length of the records (u32), the topic name, the records. Integers are little-endian.
+//! Layout of an entry: kind (u8), topic id (16 bytes), partition (i32), offset (i64), leader epoch (i32), length of the
+//! topic name (u16), length of the records (u32), the topic name, the records. Integers are little-endian.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(crate) enum EntryKind {
     Start,
     /// A new, empty log was created. Earlier logs of the partition no longer matter.
     Create,
-    /// All records below the offset are flushed in segments, although the journal does not contain all of them. The leader epoch is
-    /// that in which this broker leads the partition, or -1.
+    /// All records below the offset are flushed in segments, although the journal does not contain all of them. The
+    /// leader epoch is that in which this broker leads the partition, or -1.
     Flushed,
 }
 
@@ -61,7 +61,8 @@ pub(crate) trait Owner: Send + Sync {
     fn advance(self: Arc<Self>, end_offset: i64, bytes: usize);
     /// Called when a new log start offset is on disk.
     fn start_at(self: Arc<Self>, offset: i64);
-    /// Called when entries of the log cannot be written. The queue then has no append of the log. Must not call the journal.
+    /// Called when entries of the log cannot be written. The queue then has no append of the log.
+    /// Must not call the journal.
     fn fail(self: Arc<Self>);
     /// Returns whether appends of the log are lost, so that later ones would follow a gap.
     fn has_failed(&self) -> bool;
@@ -83,13 +84,14 @@ impl Entry {
     pub(super) fn omit_flushed(&mut self) {
         if self.kind == EntryKind::Append && self.owner.has_flushed(self.end_offset) {
             self.kind = EntryKind::Flushed;
-            (self.offset, self.leader_epoch) = (self.end_offset, -1);
+            self.offset = self.end_offset;
+            self.leader_epoch = -1;
             self.records = Bytes::new();
         }
     }
 
-    /// Returns whether the entry is written even if the disk is full. This applies to entries that free space and to the metadata log,
-    /// which records deletions and settings.
+    /// Returns whether the entry is written even if the disk is full. This applies to entries that free space and to
+    /// the metadata log, which records deletions and settings.
     pub(super) fn is_essential(&self) -> bool {
         self.kind != EntryKind::Append || self.owner.id().topic_id == Uuid::METADATA_TOPIC_ID
     }
@@ -180,7 +182,8 @@ pub(super) fn decode(mut bytes: Bytes) -> Decoded {
     decoded
 }
 
-/// Returns the logs and offsets of the entries in a damaged frame, or in a part of a large entry. Stops at the first implausible entry.
+/// Returns the logs and offsets of the entries in a damaged frame, or in a part of a large entry.
+/// Stops at the first implausible entry.
 pub(super) fn damaged_entries(mut bytes: &[u8]) -> Vec<DamagedEntry> {
     let mut damaged_entries = Vec::new();
     while let Some(head) = Head::parse(bytes).filter(|head| head.is_plausible(bytes)) {

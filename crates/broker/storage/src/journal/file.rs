@@ -1,13 +1,13 @@
 //! The journal's file: two superblocks, then the ring.
 //!
-//! A superblock contains the start of the live frames. The two superblocks are written in turns, so one of them is always intact. Each is a
-//! block that starts with these little-endian fields: magic (7 bytes), format version (an ASCII digit), journal id (u64), superblock number
-//! (u64), position of the first live frame (u64), its sequence number (u64), number of its first entry (u64), session (u64), CRC-32C of all
-//! these fields (u32).
+//! A superblock contains the start of the live frames. The two superblocks are written in turns, so one of them is
+//! always intact. Each is a block that starts with these little-endian fields: magic (7 bytes), format version (an
+//! ASCII digit), journal id (u64), superblock number (u64), position of the first live frame (u64), its sequence number
+//! (u64), number of its first entry (u64), session (u64), CRC-32C of all these fields (u32).
 //!
-//! Increase the version when an older program would misread the journal. Keep the positions of the magic, the version and the checksum, so
-//! that older programs still recognize the version. Both superblocks have the version before the first entry is written, so one damaged
-//! superblock cannot hide it.
+//! Increase the version when an older program would misread the journal. Keep the positions of the magic, the version
+//! and the checksum, so that older programs still recognize the version. Both superblocks have the version before the
+//! first entry is written, so one damaged superblock cannot hide it.
 
 use std::io;
 use std::path::Path;
@@ -46,7 +46,8 @@ pub(super) struct Superblock {
     pub(super) tail_sequence: u64,
     /// Number of its first entry.
     pub(super) tail_lsn: u64,
-    /// Number of the broker run that wrote the frame before it, or has wiped it. Session numbers never decrease from frame to frame.
+    /// Number of the broker run that wrote the frame before it, or has wiped it.
+    /// Session numbers never decrease from frame to frame.
     pub(super) session: u64,
 }
 
@@ -77,7 +78,8 @@ impl Superblock {
     /// Parses a superblock and its format version. Repairs a single flipped bit.
     fn parse(block: &[u8]) -> Option<(u8, Superblock)> {
         let mut head: [u8; CRC_AT] = *block.first_chunk()?;
-        let (stored, computed) = (u32::from_le_bytes(*block[CRC_AT..].first_chunk()?), crc32c::crc32c(&head));
+        let stored = u32::from_le_bytes(*block[CRC_AT..].first_chunk()?);
+        let computed = crc32c::crc32c(&head);
         if stored != computed
             && let FlippedBit::InMessage { index, mask } = flipped_bit(CRC_AT, stored, computed)?
         {
@@ -143,7 +145,8 @@ impl Superblocks {
     }
 }
 
-/// Reads until the buffer is full or the file ends, and returns the number of bytes. The buffer can be aligned for direct I/O.
+/// Reads until the buffer is full or the file ends, and returns the number of bytes.
+/// The buffer can be aligned for direct I/O.
 pub(super) fn read_up_to(file: &dyn File, buf: &mut [u8], at: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buf.len() {
@@ -176,8 +179,8 @@ pub(super) fn format(
     Ok((file, superblock))
 }
 
-/// Fills the ring with zeroes between two sizes, which allocates its blocks and makes later writes fast. On failure, the file keeps its old
-/// length.
+/// Fills the ring with zeroes between two sizes, which allocates its blocks and makes later writes fast. On failure,
+/// the file keeps its old length.
 pub(super) fn zero(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
     let start = if from == 0 { 0 } else { RING_START + from };
     let zeroed =

@@ -1,11 +1,11 @@
 //! The location of the journal: the file `ring` in the folder `yeoul.journal` of a log directory.
 //!
-//! The folder also keeps Apache Kafka from starting while the newest records are only in the journal. Apache Kafka does not start on a log
-//! directory that contains a folder which is not named like a partition.
+//! The folder also keeps Apache Kafka from starting while the newest records are only in the journal. Apache Kafka does
+//! not start on a log directory that contains a folder which is not named like a partition.
 //!
-//! Apache Kafka writes to the metadata log before it checks the folders. To prevent that, the directory of the metadata log contains a
-//! guard file. It has the suffix of a segment, but its name does not start with an offset. So Apache Kafka fails with an error that quotes
-//! the name.
+//! Apache Kafka writes to the metadata log before it checks the folders. To prevent that, the directory of the metadata
+//! log contains a guard file. It has the suffix of a segment, but its name does not start with an offset. So Apache
+//! Kafka fails with an error that quotes the name.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,8 @@ fn file_in(dir: &Path) -> PathBuf {
     dir.join(JOURNAL_DIR).join(FILE)
 }
 
-/// Finds the journal's file. Fails if an unreleased build has left it elsewhere, because a start would lose its records.
+/// Finds the journal's file. Fails if an unreleased build has left it elsewhere, because a start would lose its
+/// records.
 pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, Unreadable> {
     let path = file_in(dir);
     if disk.exists(&path) {

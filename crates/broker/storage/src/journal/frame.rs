@@ -1,9 +1,9 @@
 //! A frame: the unit that is written to the ring.
 //!
-//! A frame starts at a block boundary with a header of 64 bytes, little-endian: magic (8 bytes), journal id (u64), sequence number (u64),
-//! number of the first entry (u64), number of the last entry (u64), payload length (u32), whether the payload continues in the next frame
-//! (u32), session (u64), zeroes (4 bytes), CRC-32C of all these fields and the payload (u32). The payload follows, and then zeroes up to
-//! the end of the block.
+//! A frame starts at a block boundary with a header of 64 bytes, little-endian: magic (8 bytes), journal id (u64),
+//! sequence number (u64), number of the first entry (u64), number of the last entry (u64), payload length (u32),
+//! whether the payload continues in the next frame (u32), session (u64), zeroes (4 bytes), CRC-32C of all these fields
+//! and the payload (u32). The payload follows, and then zeroes up to the end of the block.
 //!
 //! The payload consists of complete entries, or of a part of one entry that is too large for a frame.
 
@@ -75,9 +75,11 @@ impl FrameHeader {
         possible.then_some(parsed)
     }
 
-    /// Returns whether the bytes start a frame with the same journal id, sequence number and first entry, apart from one flipped bit.
+    /// Returns whether the bytes start a frame with the same journal id, sequence number and first entry, apart from
+    /// one flipped bit.
     pub(super) fn resembles(&self, bytes: &[u8]) -> bool {
-        let (own, other) = (self.to_bytes(), bytes.get(..IDENTITY_BYTES).unwrap_or_default());
+        let own = self.to_bytes();
+        let other = bytes.get(..IDENTITY_BYTES).unwrap_or_default();
         let differing: u32 = own.iter().zip(other).map(|(own, other)| (own ^ other).count_ones()).sum();
         other.len() == IDENTITY_BYTES && differing <= 1
     }
@@ -126,7 +128,8 @@ fn checksums(frame: &[u8]) -> Option<(usize, u32, u32)> {
 
 fn repair_length(frame: &mut [u8]) -> bool {
     (0..32).any(|bit| {
-        let (index, mask) = (LENGTH_AT + bit / 8, 1 << (bit % 8));
+        let index = LENGTH_AT + bit / 8;
+        let mask = 1 << (bit % 8);
         frame[index] ^= mask;
         let repaired = is_whole(frame);
         if !repaired {
@@ -184,7 +187,8 @@ impl FrameBuffer {
     /// Returns the complete frame in whole blocks. Sets the payload length in the header.
     pub(super) fn finish(&mut self, header: FrameHeader) -> &[u8] {
         let header = FrameHeader { payload_bytes: self.payload_bytes as u32, ..header };
-        let (end, frame_end) = (HEADER_BYTES + self.payload_bytes, header.frame_bytes());
+        let end = HEADER_BYTES + self.payload_bytes;
+        let frame_end = header.frame_bytes();
         let bytes = &mut self.buffer.as_mut_slice()[..frame_end];
         let head = header.to_bytes();
         let crc = checksum(&head, &bytes[HEADER_BYTES..end]);

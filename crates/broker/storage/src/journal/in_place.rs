@@ -1,7 +1,8 @@
 //! Writes in place: the thread that has made a small append also writes it, which saves two handovers between threads.
 //!
-//! After a quick write, the journal's thread *stands by*: it releases the [`JournalWriter`] and sleeps for a moment. A small append does not wake
-//! it then, but makes an offer to the broker. If the offer stays unanswered, the journal's thread writes the append when it wakes up.
+//! After a quick write, the journal's thread *stands by*: it releases the [`JournalWriter`] and sleeps for a moment. A
+//! small append does not wake it then, but makes an offer to the broker. If the offer stays unanswered, the journal's
+//! thread writes the append when it wakes up.
 //!
 //! For measurements, see `docs/decisions/one-record.md`.
 
@@ -27,8 +28,8 @@ impl Journal {
     /// Sets the function that offers small appends. It must not block, and should soon cause a call of
     /// [`write_in_place`](crate::LogDir::write_in_place) or [`wake_writer`](Journal::wake_writer).
     ///
-    /// The journal's thread also calls it when it finds a write in place unfinished, so that another thread takes over the duties of the
-    /// blocked one.
+    /// The journal's thread also calls it when it finds a write in place unfinished, so that another thread takes over
+    /// the duties of the blocked one.
     pub fn offer_writes(&self, offer: WriteOffer) {
         assert!(self.offer.set(offer).is_ok(), "the journal already offers its writes");
     }
@@ -54,7 +55,8 @@ impl Journal {
 
     /// Finds a thread for the append at the end of the queue.
     pub(super) fn request_write(&self, queue: MutexGuard<'_, Queue>) {
-        let (is_on_offer, is_first) = (queue.is_on_offer(), queue.entries.len() == 1);
+        let is_on_offer = queue.is_on_offer();
+        let is_first = queue.entries.len() == 1;
         drop(queue);
         if !is_on_offer {
             self.arrived.notify_one();

@@ -17,8 +17,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Returns the frames for `payload_bytes` of entries in a ring of this size. If the ring is too small, the frames are those of the
-    /// larger ring that will replace it.
+    /// Returns the frames for `payload_bytes` of entries in a ring of this size. If the ring is too small, the frames
+    /// are those of the larger ring that will replace it.
     pub(super) fn new(payload_bytes: usize, ring_bytes: u64) -> Layout {
         Layout { payload_bytes, frame_payload_bytes: frame_payload_bytes(ring_bytes.max(payload_bytes as u64)) }
     }
@@ -35,13 +35,14 @@ impl Layout {
         std::iter::repeat_n(frame_bytes(self.frame_payload_bytes), full_frames).chain([frame_bytes(rest)])
     }
 
-    /// Returns how much free space these frames must leave for entries that free space. Large entries can use the whole ring.
+    /// Returns how much free space these frames must leave for entries that free space.
+    /// Large entries can use the whole ring.
     pub(super) fn reserve_bytes(self, ring_bytes: u64) -> u64 {
         if self.payload_bytes as u64 > ring_bytes / 4 { 0 } else { ring_bytes / 8 }
     }
 
-    /// Returns the ring size at which all frames fit into an empty ring, at any start position. The wrap at the end of the ring can waste
-    /// almost the size of a frame.
+    /// Returns the ring size at which all frames fit into an empty ring, at any start position. The wrap at the end of
+    /// the ring can waste almost the size of a frame.
     pub(super) fn ring_bytes(self) -> u64 {
         self.frames().sum::<u64>() + frame_bytes(self.frame_payload_bytes)
     }
@@ -58,8 +59,8 @@ pub(super) fn frame_payload_bytes(ring_bytes: u64) -> usize {
     frame_bytes - frame_bytes % BLOCK_BYTES - HEADER_BYTES
 }
 
-/// Returns the largest size of the records in an entry, if the ring can grow to `ring_bytes_max`. The size of two frames is left over for
-/// the gap at the end of the ring, the headers and the other fields of the entry.
+/// Returns the largest size of the records in an entry, if the ring can grow to `ring_bytes_max`. The size of two
+/// frames is left over for the gap at the end of the ring, the headers and the other fields of the entry.
 pub(super) fn records_bytes_max(ring_bytes_max: u64) -> usize {
     (ring_bytes_max as usize).saturating_sub(2 * FRAME_BYTES_MAX)
 }

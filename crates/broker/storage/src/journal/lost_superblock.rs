@@ -23,7 +23,8 @@ impl FoundFrame {
 
 /// Returns all intact frames of the ring.
 pub(super) fn find_frames(blocks: &mut Blocks<'_>) -> io::Result<Vec<FoundFrame>> {
-    let (mut frames, mut position) = (Vec::new(), RING_START);
+    let mut frames = Vec::new();
+    let mut position = RING_START;
     while position < blocks.end() {
         let found = blocks.whole_frame(position)?;
         frames.extend(found.map(|header| FoundFrame { position, header }));
@@ -32,11 +33,11 @@ pub(super) fn find_frames(blocks: &mut Blocks<'_>) -> io::Result<Vec<FoundFrame>
     Ok(frames)
 }
 
-/// Returns the newest intact superblock if it is still valid, or a new one for these frames. Returns `None` if the journal was never
-/// written.
+/// Returns the newest intact superblock if it is still valid, or a new one for these frames. Returns `None` if the
+/// journal was never written.
 ///
-/// The new superblock can include frames that were already released. That is harmless, because recovery skips records that the segments
-/// contain.
+/// The new superblock can include frames that were already released. That is harmless, because recovery skips records
+/// that the segments contain.
 pub(super) fn restore(mut frames: Vec<FoundFrame>, newest: Option<Superblock>) -> Option<Superblock> {
     // Frames that end below the superblock were released or became invalid when the journal failed.
     let tail_lsn = newest.map_or(0, |superblock| superblock.tail_lsn);
@@ -65,7 +66,8 @@ pub(super) fn restore(mut frames: Vec<FoundFrame>, newest: Option<Superblock>) -
     })
 }
 
-/// Returns whether a later frame has overwritten the start of the live frames. In that case, the newest superblock is lost.
+/// Returns whether a later frame has overwritten the start of the live frames.
+/// In that case, the newest superblock is lost.
 fn is_overwritten(frames: &[FoundFrame], superblock: &Superblock) -> bool {
     let is_there = frames.iter().any(|frame| frame.header.sequence == superblock.tail_sequence);
     let is_covered = frames

@@ -1,8 +1,9 @@
-//! The journal of a log directory: a write-ahead log that all partitions share. It is a single file in its own [folder].
+//! The journal of a log directory: a write-ahead log that all partitions share.
+//! It is a single file in its own [folder].
 //!
-//! One thread writes all queued entries of all logs with a single direct and synchronous write: a [frame]. The frames form a [ring] buffer.
-//! The space of a frame is reused once the segments contain its entries. The ring starts small and grows in zeroed steps, because writes to
-//! blocks that were written before are fast.
+//! One thread writes all queued entries of all logs with a single direct and synchronous write: a [frame]. The frames
+//! form a [ring] buffer. The space of a frame is reused once the segments contain its entries. The ring starts small
+//! and grows in zeroed steps, because writes to blocks that were written before are fast.
 //!
 //! On an idle broker, the thread that appends can also write: see [`in_place`].
 //!
@@ -95,8 +96,8 @@ pub struct Journal {
     stalls: Mutex<StallDetector>,
     stall_count: AtomicU64,
     checkpoint_steps: AtomicU64,
-    /// Held while a failure is reported to all logs and waiters. The journal must not resume before all of them know, or a log could lose
-    /// records that it accepted after the failure.
+    /// Held while a failure is reported to all logs and waiters. The journal must not resume before all of them know,
+    /// or a log could lose records that it accepted after the failure.
     failing: Mutex<()>,
     callbacks: JournalCallbacks,
 }
@@ -179,7 +180,8 @@ impl JournalParts {
             StorageError::io(&path, source)
         })?;
         let ring = Ring::empty(limits.ring_bytes_min, superblock.tail_position, superblock.tail_sequence);
-        let (session, durable) = (superblock.session, Lsn(superblock.tail_lsn - 1));
+        let session = superblock.session;
+        let durable = Lsn(superblock.tail_lsn - 1);
         Ok(JournalParts { file, path, superblock, ring, written: WrittenBlocks::default(), session, durable })
     }
 }
@@ -193,7 +195,8 @@ pub(crate) struct FoundJournal {
 }
 
 impl FoundJournal {
-    /// Reads the journal of a log directory. Returns `None` if there is no journal or it was never formatted. Changes nothing on disk.
+    /// Reads the journal of a log directory. Returns `None` if there is no journal or it was never formatted.
+    /// Changes nothing on disk.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<FoundJournal>, StorageError> {
         let read = || -> Result<_, Unreadable> {
             let Some(path) = folder::find(disk, dir)? else { return Ok(None) };
@@ -276,8 +279,8 @@ impl Journal {
         }
     }
 
-    /// Runs a callback when all entries up to `lsn` are on disk, or with an error if they cannot be written. Runs it immediately if the
-    /// result is known. Otherwise the writer thread runs it, so it must not block.
+    /// Runs a callback when all entries up to `lsn` are on disk, or with an error if they cannot be written. Runs it
+    /// immediately if the result is known. Otherwise the writer thread runs it, so it must not block.
     pub fn when_durable(&self, lsn: Lsn, callback: Box<dyn FnOnce(Result<(), StorageError>) + Send>) {
         self.waiters.add(lsn, callback);
     }
@@ -295,7 +298,8 @@ impl Journal {
     /// Blocks until all entries up to `lsn` are on disk.
     ///
     /// # Errors
-    /// A refusal if the entry is lost: `Failing` on a full disk, `Offline` after a disk failure, `Closed` if the journal stopped first.
+    /// A refusal if the entry is lost: `Failing` on a full disk, `Offline` after a disk failure, `Closed` if the
+    /// journal stopped first.
     pub fn wait_durable(&self, lsn: Lsn) -> Result<(), StorageError> {
         let (sender, receiver) = channel();
         self.when_durable(
@@ -312,9 +316,9 @@ impl Journal {
         self.queue.lock().is_busy(self.limits.queue_bytes_max)
     }
 
-    /// Runs a callback when it is the producer's turn to append `bytes`, possibly immediately. Producers have their turns in the order of
-    /// these calls, and only as many at a time as fit into the queue. The callback must not block. After the append, or if there is none,
-    /// [end the turn](Journal::end_turn).
+    /// Runs a callback when it is the producer's turn to append `bytes`, possibly immediately. Producers have their
+    /// turns in the order of these calls, and only as many at a time as fit into the queue. The callback must not
+    /// block. After the append, or if there is none, [end the turn](Journal::end_turn).
     pub fn wait_for_turn(&self, bytes: usize, turn: Box<dyn FnOnce() + Send>) {
         let mut queue = self.queue.lock();
         queue.wait_for_turn(bytes, turn);
@@ -332,7 +336,9 @@ impl Journal {
     fn begin_turns(&self, mut queue: MutexGuard<'_, Queue>) {
         let turns = queue.begin_turns(self.limits.queue_bytes_max);
         drop(queue);
-        turns.into_iter().for_each(|turn| turn());
+        for turn in turns {
+            turn();
+        }
     }
 
     /// Returns the largest size of the records in one append, in bytes.
@@ -340,7 +346,8 @@ impl Journal {
         layout::records_bytes_max(self.limits.ring_bytes_max)
     }
 
-    /// Decides whether the journal accepts an append. The caller then changes its log, and [submits](Journal::submit_admitted) the append.
+    /// Decides whether the journal accepts an append. The caller then changes its log, and
+    /// [submits](Journal::submit_admitted) the append.
     pub(crate) fn admit(&self, records_bytes: usize, is_essential: bool) -> Result<(), StorageError> {
         if self.is_refusing.load(Ordering::Acquire) {
             self.queue.lock().check(is_essential)?;
@@ -348,8 +355,8 @@ impl Journal {
         self.check_can_hold(records_bytes)
     }
 
-    /// Fails if the ring is too small for the records and could not grow. Also triggers another attempt, so that a later append can
-    /// succeed. Without this check, such an append would be queued and fail all others.
+    /// Fails if the ring is too small for the records and could not grow. Also triggers another attempt, so that a
+    /// later append can succeed. Without this check, such an append would be queued and fail all others.
     fn check_can_hold(&self, records_bytes: usize) -> Result<(), StorageError> {
         // Most appends are small and need no lock.
         if records_bytes as u64 <= self.limits.ring_bytes_min / 4 {
@@ -366,8 +373,9 @@ impl Journal {
         fits
     }
 
-    /// Queues an append that the journal has [admitted](Journal::admit), also [for a segment writer](Journal::add_segment_bytes). From now
-    /// on, only the journal decides its outcome. The appends of a log must be in offset order.
+    /// Queues an append that the journal has [admitted](Journal::admit), also
+    /// [for a segment writer](Journal::add_segment_bytes). From now on, only the journal decides its outcome. The
+    /// appends of a log must be in offset order.
     pub(crate) fn submit_admitted(&self, append: Entry) {
         assert!(
             append.records.len() <= self.records_bytes_max(),
@@ -499,8 +507,8 @@ impl Journal {
         self.ring.lock().is_too_small()
     }
 
-    /// Grows the ring by one zeroed step, or as much as the largest entries need, within the limit. If this fails, entries that need a
-    /// larger ring are rejected until it succeeds.
+    /// Grows the ring by one zeroed step, or as much as the largest entries need, within the limit. If this fails,
+    /// entries that need a larger ring are rejected until it succeeds.
     pub(crate) fn grow(&self) -> Result<(), StorageError> {
         let grown = self.grow_by_step();
         self.ring.lock().cannot_grow = grown.as_ref().err().cloned();
@@ -520,7 +528,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Reports that the ring gets no free space because the segments cannot be written. Entries that wait for space fail.
+    /// Reports that the ring gets no free space because the segments cannot be written.
+    /// Entries that wait for space fail.
     pub(crate) fn fail_space_waiters(&self, error: StorageError) {
         if error.is_disk_full() {
             // Rejecting new entries limits the space that the segments will need.
@@ -549,21 +558,22 @@ impl Journal {
         self.queue.lock().refusal.clone()
     }
 
-    /// Returns the failure because of which the journal rejects all entries except those that free space. It means that the disk is full.
+    /// Returns the failure because of which the journal rejects all entries except those that free space.
+    /// It means that the disk is full.
     pub fn disk_full_error(&self) -> Option<StorageError> {
         if self.is_refusing.load(Ordering::Acquire) { self.queue.lock().disk_full.clone() } else { None }
     }
 
-    /// Accepts all entries again, because the segments can be written again. Logs that lost appends must have been truncated to their
-    /// durable ends, or reject appends until they are.
+    /// Accepts all entries again, because the segments can be written again. Logs that lost appends must have been
+    /// truncated to their durable ends, or reject appends until they are.
     pub(crate) fn clear_disk_full(&self) {
         let _failing = self.failing.lock();
         self.ring.lock().release_failure = None;
         self.change_refusals(|queue| queue.disk_full = None);
     }
 
-    /// Accepts entries again after a failure. All durable entries must have been [released](Journal::release), and every log truncated to
-    /// its durable end. Older frames become invalid.
+    /// Accepts entries again after a failure. All durable entries must have been [released](Journal::release), and
+    /// every log truncated to its durable end. Older frames become invalid.
     pub(crate) fn resume(&self, random: &dyn Random) -> Result<(), StorageError> {
         let _failing = self.failing.lock();
         if let Some(error @ StorageError::Offline { .. }) = self.failure() {

@@ -87,7 +87,8 @@ impl Queue {
         self.waiting.push_back((bytes, turn));
     }
 
-    /// Begins the turns of as many producers as fit, in the order of their arrival. If all appends fail anyway, begins all turns.
+    /// Begins the turns of as many producers as fit, in the order of their arrival.
+    /// If all appends fail anyway, begins all turns.
     pub(super) fn begin_turns(&mut self, bytes_max: usize) -> Vec<Turn> {
         let mut turns = Vec::new();
         while (self.backlog_bytes() + self.turn_bytes < bytes_max || self.check(false).is_err())
@@ -110,8 +111,8 @@ impl Queue {
         Ok(self.last_lsn())
     }
 
-    /// Adds an append that was admitted, even if the disk has become full since then. Drops it if earlier appends of its log are lost, or if
-    /// the journal has stopped.
+    /// Adds an append that was admitted, even if the disk has become full since then. Drops it if earlier appends of
+    /// its log are lost, or if the journal has stopped.
     pub(super) fn push_admitted(&mut self, append: Entry) {
         if self.refusal.is_some() {
             append.owner.fail();
@@ -146,8 +147,8 @@ impl Queue {
         }
     }
 
-    /// Starts to reject all but essential entries. Returns the entries of the queue and of `group` that are lost. These are all entries if
-    /// `group` contains only essential ones, because then even those do not fit.
+    /// Starts to reject all but essential entries. Returns the entries of the queue and of `group` that are lost. These
+    /// are all entries if `group` contains only essential ones, because then even those do not fit.
     pub(super) fn reject_nonessential(
         &mut self,
         group: &mut Vec<QueuedEntry>,

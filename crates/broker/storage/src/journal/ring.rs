@@ -70,7 +70,9 @@ impl Ring {
     /// Creates a ring with live frames.
     pub(super) fn with(bytes: u64, superblock: &Superblock, marks: Vec<FrameMark>) -> Ring {
         let mut ring = Ring::empty(bytes, superblock.tail_position, superblock.tail_sequence);
-        marks.into_iter().for_each(|mark| ring.push(mark));
+        for mark in marks {
+            ring.push(mark);
+        }
         ring
     }
 
@@ -108,7 +110,8 @@ impl Ring {
         FreeSpace { end: self.end, head: self.head, tail: self.live.front().map(|mark| mark.position) }
     }
 
-    /// Returns the position for a frame of `bytes`, if there is enough space: after the last frame, or at the start of the ring.
+    /// Returns the position for a frame of `bytes`, if there is enough space: after the last frame, or at the start of
+    /// the ring.
     pub(super) fn position_for(&self, bytes: u64) -> Option<u64> {
         self.free_space().position_for(bytes)
     }
@@ -127,7 +130,8 @@ impl Ring {
         self.live.push_back(mark);
     }
 
-    /// Returns the next larger size of the ring: one step more, or what the largest entries need. Returns `None` if the limit is reached.
+    /// Returns the next larger size of the ring: one step more, or what the largest entries need.
+    /// Returns `None` if the limit is reached.
     pub(super) fn larger_capacity(&self, needed_bytes: u64, bytes_max: u64) -> Option<u64> {
         let capacity = self.capacity();
         let step = (capacity * 2).min(capacity + GROWTH_BYTES_MAX);

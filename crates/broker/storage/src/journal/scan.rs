@@ -1,7 +1,8 @@
 //! Reads the journal after a crash.
 //!
-//! The journal writes one frame at a time, so only the last frame can be torn. If an intact frame of the same journal was written after an
-//! unreadable one, the unreadable frame was damaged later. A frame with a single flipped bit is repaired in both cases.
+//! The journal writes one frame at a time, so only the last frame can be torn. If an intact frame of the same journal
+//! was written after an unreadable one, the unreadable frame was damaged later.
+//! A frame with a single flipped bit is repaired in both cases.
 
 use std::io;
 use std::path::Path;
@@ -209,8 +210,8 @@ impl<'a> RingReader<'a> {
         Ok(Some(Frame { position, header, payload }))
     }
 
-    /// Returns whether the payload completes the current entries. A torn frame can match the checksum by chance after a repair, but its
-    /// batches are not valid then.
+    /// Returns whether the payload completes the current entries. A torn frame can match the checksum by chance after a
+    /// repair, but its batches are not valid then.
     fn is_entries(&self, header: &FrameHeader, payload: &[u8]) -> bool {
         let decoded = entry::decode([&self.parts[..], payload].concat().into());
         decoded.is_exact && decoded.unusable.is_empty() && decoded.count() <= entry_count(header)

@@ -39,7 +39,8 @@ impl StallDetector {
         let has_moved = (progress.durable, progress.written_bytes) != (self.last.durable, self.last.written_bytes);
         // A pause of the whole process is no fault of the disk.
         self.moved_at += now.saturating_sub(self.checked_at).saturating_sub(CHECK_INTERVAL_MAX);
-        (self.last, self.checked_at) = (progress, now);
+        self.last = progress;
+        self.checked_at = now;
         if is_idle || has_moved {
             self.moved_at = now;
             self.is_reported = false;
@@ -94,8 +95,8 @@ impl fmt::Display for WaitsFor {
 impl Journal {
     /// Returns a stall of the journal, if there is a new one, and counts it. Never blocks on disk I/O.
     pub(crate) fn find_stall(&self, now: Duration) -> Option<Stall> {
-        let (durable, written_bytes) =
-            (self.durable(), self.written_bytes() + self.checkpoint_steps.load(Ordering::Relaxed));
+        let durable = self.durable();
+        let written_bytes = self.written_bytes() + self.checkpoint_steps.load(Ordering::Relaxed);
         // Rejected and lost entries are not waiting.
         let last = self.submitted();
         let submitted = if self.outcome(last).is_some() { durable } else { last };
@@ -108,7 +109,8 @@ impl Journal {
         self.stalls.lock().stalled_for()
     }
 
-    /// Notes a write or a flush of a checkpoint. An overloaded journal can wait long for its space, although the disk works.
+    /// Notes a write or a flush of a checkpoint. An overloaded journal can wait long for its space, although the disk
+    /// works.
     pub(crate) fn note_checkpoint_step(&self) {
         self.checkpoint_steps.fetch_add(1, Ordering::Relaxed);
     }

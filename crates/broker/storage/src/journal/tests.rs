@@ -85,7 +85,8 @@ fn read(disk: &SimDisk) -> Recovered {
 /// Returns the positions and payload sizes of the frames.
 fn frames(disk: &SimDisk) -> Vec<(u64, usize)> {
     let file = disk.open(Path::new(RING), OpenMode::Read).unwrap();
-    let (mut frames, mut position) = (Vec::new(), RING_START);
+    let mut frames = Vec::new();
+    let mut position = RING_START;
     loop {
         let mut header = [0; HEADER_BYTES];
         file.read_exact_at(&mut header, position).unwrap();
@@ -102,7 +103,8 @@ fn flip(disk: &SimDisk, byte: u64, bit: u64) {
 #[sim::test]
 fn any_single_flipped_bit_is_repaired() {
     let disk = journal(&[10, 300, 5_000, 1]);
-    let (whole, frames) = (read(&disk).entries, frames(&disk));
+    let whole = read(&disk).entries;
+    let frames = frames(&disk);
     assert_eq!((whole.len(), frames.len()), (4, 4));
     let superblocks = (0..64).chain(4096..4096 + 64);
     let in_frames = frames.iter().flat_map(|(position, payload_bytes)| {
@@ -123,11 +125,14 @@ fn any_single_flipped_bit_is_repaired() {
 #[sim::test]
 fn a_damaged_frame_before_an_intact_one_is_reported_as_a_gap_with_its_offsets() {
     let disk = journal(&[10, 300, 40, 1]);
-    let (whole, frames) = (read(&disk).entries, frames(&disk));
+    let whole = read(&disk).entries;
+    let frames = frames(&disk);
     for (damaged, (position, payload_bytes)) in frames.iter().enumerate().take(3) {
         let in_records = position + (HEADER_BYTES + payload_bytes - 8) as u64;
         for byte in [in_records, *position, position + 45] {
-            [0, 2, 5].into_iter().for_each(|bit| flip(&disk, byte, bit));
+            for bit in [0, 2, 5] {
+                flip(&disk, byte, bit);
+            }
             let Recovered { entries, gaps, .. } = read(&disk);
             let mut expected = whole.clone();
             let lost = expected.remove(damaged);
@@ -135,7 +140,9 @@ fn a_damaged_frame_before_an_intact_one_is_reported_as_a_gap_with_its_offsets() 
             assert_eq!((gaps.len(), gaps[0].before, gaps[0].entries), (1, damaged, 1));
             let reported: Vec<_> = gaps[0].damaged.iter().map(|it| (&it.log, it.offsets.clone())).collect();
             assert_eq!(reported, [(&lost.log, lost.offset..lost.end_offset())]);
-            [0, 2, 5].into_iter().for_each(|bit| flip(&disk, byte, bit));
+            for bit in [0, 2, 5] {
+                flip(&disk, byte, bit);
+            }
         }
     }
 }
@@ -145,7 +152,9 @@ fn the_journal_can_be_read_without_its_superblocks() {
     let disk = journal(&[10, 300, 40, 1]);
     let whole = read(&disk).entries;
     for byte in [10, 20, 4096 + 10, 4096 + 20] {
-        [1, 3, 4].into_iter().for_each(|bit| flip(&disk, byte, bit));
+        for bit in [1, 3, 4] {
+            flip(&disk, byte, bit);
+        }
     }
     let recovered = read(&disk);
     assert_eq!((recovered.entries, recovered.gaps), (whole, vec![]));
@@ -155,14 +164,19 @@ fn the_journal_can_be_read_without_its_superblocks() {
 fn a_large_entry_with_a_damaged_part_is_one_gap() {
     // Frames of this small ring have at most 16 KiB.
     let disk = journal(&[10, 40_000, 20, 1]);
-    let (whole, frames) = (read(&disk).entries, frames(&disk));
+    let whole = read(&disk).entries;
+    let frames = frames(&disk);
     assert!(frames.len() > 5);
     for (position, _) in &frames[1..4] {
-        [0, 2, 5].into_iter().for_each(|bit| flip(&disk, position + 200, bit));
+        for bit in [0, 2, 5] {
+            flip(&disk, position + 200, bit);
+        }
         let Recovered { entries, gaps, .. } = read(&disk);
         assert_eq!(entries, [&whole[..1], &whole[2..]].concat());
         assert_eq!((gaps.len(), gaps[0].before, gaps[0].entries), (1, 1, 1), "{gaps:?}");
-        [0, 2, 5].into_iter().for_each(|bit| flip(&disk, position + 200, bit));
+        for bit in [0, 2, 5] {
+            flip(&disk, position + 200, bit);
+        }
     }
 }
 
@@ -172,7 +186,9 @@ fn a_superblock_that_was_lost_is_stored_again_with_the_start_of_an_entry() {
     let disk = journal(&[40_000, 20]);
     let whole = read(&disk).entries;
     for byte in [0, 10, 20, 4096, 4096 + 10, 4096 + 20, RING_START, RING_START + 10, RING_START + 20] {
-        [1, 3, 4].into_iter().for_each(|bit| flip(&disk, byte, bit));
+        for bit in [1, 3, 4] {
+            flip(&disk, byte, bit);
+        }
     }
     for _ in 0..2 {
         let found = FoundJournal::read(&disk, Path::new(DIR)).unwrap().expect("there is a journal");

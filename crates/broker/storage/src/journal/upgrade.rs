@@ -5,8 +5,8 @@ use super::file::{Superblock, Superblocks};
 use crate::error::StorageError;
 
 impl Journal {
-    /// Stores both superblocks again, unless both are intact and have the current format version. Call this before the first new entry is
-    /// written, because only programs that know this version can read it.
+    /// Stores both superblocks again, unless both are intact and have the current format version. Call this before the
+    /// first new entry is written, because only programs that know this version can read it.
     pub(crate) fn upgrade(&self) -> Result<(), StorageError> {
         let superblocks = self.with_file(Superblocks::load).map_err(|source| StorageError::io(&self.path, source))?;
         if !superblocks.are_current {
@@ -16,8 +16,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Stores both superblocks again. Each write replaces the older one, so one of them is intact at any time. No live frame may be older
-    /// than the `session`.
+    /// Stores both superblocks again. Each write replaces the older one, so one of them is intact at any time. No live
+    /// frame may be older than the `session`.
     pub(super) fn renew_superblocks(&self, session: u64) -> Result<(), StorageError> {
         for _ in 0..2 {
             let current = self.ring.lock().superblock;

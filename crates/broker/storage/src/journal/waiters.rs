@@ -67,7 +67,9 @@ impl Waiters {
         let later = waiting.callbacks.split_off(&(durable.0 + 1));
         let due = std::mem::replace(&mut waiting.callbacks, later);
         drop(waiting);
-        due.into_values().flatten().for_each(|callback| callback(Ok(())));
+        for callback in due.into_values().flatten() {
+            callback(Ok(()));
+        }
     }
 
     /// Records that these entries are lost, although later ones can still be written. `lsns` is in ascending order.
@@ -81,7 +83,9 @@ impl Waiters {
         }
         let due: Vec<Callback> = lsns.iter().filter_map(|lsn| waiting.callbacks.remove(lsn)).flatten().collect();
         drop(waiting);
-        due.into_iter().for_each(|callback| callback(Err(error.clone())));
+        for callback in due {
+            callback(Err(error.clone()));
+        }
     }
 
     /// Fails all waiting callbacks, because no further entry can be written.
@@ -90,7 +94,9 @@ impl Waiters {
         waiting.failure = Some(error.clone());
         let due = std::mem::take(&mut waiting.callbacks);
         drop(waiting);
-        due.into_values().flatten().for_each(|callback| callback(Err(error.clone())));
+        for callback in due.into_values().flatten() {
+            callback(Err(error.clone()));
+        }
     }
 
     /// Resumes after a failure. All entries up to `submitted` that are not on disk are lost.
@@ -124,7 +130,8 @@ mod tests {
     fn callbacks_run_when_their_entry_is_on_disk() {
         let waiters = Waiters::starting_at(Lsn(3));
         assert_eq!(*result_of(&waiters, 3).lock(), Some(true));
-        let (fourth, fifth) = (result_of(&waiters, 4), result_of(&waiters, 5));
+        let fourth = result_of(&waiters, 4);
+        let fifth = result_of(&waiters, 5);
         waiters.advance(Lsn(4));
         assert_eq!((*fourth.lock(), *fifth.lock()), (Some(true), None));
     }

@@ -15,7 +15,8 @@ const BUSY_ZERO_BYTES: usize = 256 * 1024;
 /// Marks a block of zeroes. No wipe reaches this number.
 const BLANK: Lsn = Lsn(u64::MAX);
 
-/// For each block of the ring, the entry whose release permits a wipe of the block. Pure. All positions are file positions.
+/// For each block of the ring, the entry whose release permits a wipe of the block. Pure.
+/// All positions are file positions.
 #[derive(Debug, Default)]
 pub(super) struct WrittenBlocks(Vec<Lsn>);
 
@@ -27,7 +28,9 @@ impl WrittenBlocks {
 
     /// Notes that a crash or a failed write can have left bytes anywhere. The live frames end with the entry `last`.
     pub(super) fn suspect_all(&mut self, ring_end: u64, last: Lsn) {
-        self.at(RING_START..ring_end).iter_mut().for_each(|block| *block = last.min(*block));
+        for block in self.at(RING_START..ring_end).iter_mut() {
+            *block = last.min(*block);
+        }
     }
 
     fn at(&mut self, positions: Range<u64>) -> &mut [Lsn] {
@@ -40,8 +43,8 @@ impl WrittenBlocks {
         self.0.iter().any(|block| *block <= up_to)
     }
 
-    /// Returns the next chunk to wipe. The oldest frames follow the `head`, and vanish first: a recovery without superblocks must not find
-    /// an old truncation without the appends after it.
+    /// Returns the next chunk to wipe. The oldest frames follow the `head`, and vanish first: a recovery without
+    /// superblocks must not find an old truncation without the appends after it.
     fn next_chunk(&self, head: u64, up_to: Lsn, bytes_max: usize) -> Option<Range<u64>> {
         let head = block_at(head).min(self.0.len());
         let first = (head..self.0.len()).chain(0..head).find(|block| self.0[*block] <= up_to)?;
@@ -56,16 +59,19 @@ fn block_at(position: u64) -> usize {
 }
 
 impl Journal {
-    /// Starts to wipe all released frames. Only the thread that [releases](Journal::release) frames may call this, after a checkpoint.
+    /// Starts to wipe all released frames. Only the thread that [releases](Journal::release) frames may call this,
+    /// after a checkpoint.
     pub(crate) fn begin_wipe(&self) -> Result<(), StorageError> {
-        let (up_to, state) = (self.released(), self.ring.lock());
+        let up_to = self.released();
+        let state = self.ring.lock();
         if !state.written.has_any(up_to) {
             return Ok(());
         }
         let session = state.session;
         drop(state);
-        // Recovery can fall back to the older superblock, and would take wiped frames for lost ones. The same holds for a half-wiped
-        // entry that an earlier run has not finished. The current session makes recovery ignore its frames.
+        // Recovery can fall back to the older superblock, and would take wiped frames for lost ones. The same holds for
+        // a half-wiped entry that an earlier run has not finished.
+        // The current session makes recovery ignore its frames.
         self.renew_superblocks(session)?;
         self.queue.lock().wipe_up_to = Some(up_to);
         self.arrived.notify_one();

@@ -94,7 +94,8 @@ impl Journal {
         (self.callbacks.announced)();
     }
 
-    /// Waits for entries. A wipe uses this time, and gets at least one chunk for each group. Returns `None` when the journal is closed.
+    /// Waits for entries. A wipe uses this time, and gets at least one chunk for each group.
+    /// Returns `None` when the journal is closed.
     fn await_entries(&self) -> Option<MutexGuard<'_, Queue>> {
         let mut queue = self.queue.lock();
         loop {
@@ -121,11 +122,14 @@ impl Journal {
         ring_bytes: u64,
         clock: &dyn Clock,
     ) {
-        let (JournalWriter { frame, group, was_quick }, begun) = (writer, clock.monotonic());
+        let JournalWriter { frame, group, was_quick } = writer;
+        let begun = clock.monotonic();
         group.first_lsn = self.durable().0 + 1;
         queue.take(frame_payload_bytes(ring_bytes), &mut group.entries);
         self.begin_turns(queue);
-        group.entries.iter_mut().for_each(|queued| queued.entry.omit_flushed());
+        for queued in &mut group.entries {
+            queued.entry.omit_flushed();
+        }
         let written = self.write_group(group, frame, clock);
         // Unlike the time of a frame, this includes the wait for space, which must not happen in place.
         *was_quick = clock.monotonic().saturating_sub(begun) <= QUICK_WRITE_MAX;
@@ -179,7 +183,8 @@ impl Journal {
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         let took = clock.monotonic().saturating_sub(begun);
         self.writes.note_duration(took);
-        // The note of a flush follows a large write and waits behind the next ones, so its duration would overstate the cost of a flush.
+        // The note of a flush follows a large write and waits behind the next ones, so its duration would overstate the
+        // cost of a flush.
         if group.entries.iter().any(|queued| queued.entry.kind != EntryKind::Flushed) {
             (self.callbacks.written)(bytes, took);
         }
@@ -194,9 +199,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Waits until all frames of a group fit into the ring. This must happen before the first frame is written. The ring cannot release any
-    /// frame of an entry before the last one is written, so the group would otherwise wait for itself. Only the writer allocates frames,
-    /// so free space stays free until the group uses it.
+    /// Waits until all frames of a group fit into the ring. This must happen before the first frame is written. The
+    /// ring cannot release any frame of an entry before the last one is written, so the group would otherwise wait for
+    /// itself. Only the writer allocates frames, so free space stays free until the group uses it.
     fn wait_for_space(&self, layout: Layout, is_essential: bool) -> Result<(), NotWritten> {
         let mut state = self.ring.lock();
         let found = loop {
@@ -247,9 +252,11 @@ impl Journal {
         }
     }
 
-    /// Reports that a group is on disk: first to each log, and then to everything that waits for the journal or the logs.
+    /// Reports that a group is on disk: first to each log, and then to everything that waits for the journal or the
+    /// logs.
     fn announce(&self, group: &mut Group) {
-        let (last_lsn, deletes_records) = (group.last_lsn(), group.deletes_records());
+        let last_lsn = group.last_lsn();
+        let deletes_records = group.deletes_records();
         for QueuedEntry { entry, .. } in group.entries.drain(..) {
             match entry.kind {
                 EntryKind::Start => entry.owner.start_at(entry.offset),
@@ -272,7 +279,9 @@ impl Journal {
         let lost = self.change_refusals(|queue| {
             let lost = queue.reject_nonessential(&mut group.entries, refusal.clone());
             // The logs must know their loss before they can queue their next append.
-            lost.iter().for_each(|queued| queued.entry.owner.clone().fail());
+            for queued in lost.iter() {
+                queued.entry.owner.clone().fail();
+            }
             lost
         });
         let lsns: Vec<u64> = lost.into_iter().map(|queued| queued.lsn).collect();
@@ -282,7 +291,8 @@ impl Journal {
         (self.callbacks.needs_space)();
     }
 
-    /// Fails the group and all queued entries, and rejects new ones. If the disk is only full, the journal can resume later.
+    /// Fails the group and all queued entries, and rejects new ones.
+    /// If the disk is only full, the journal can resume later.
     pub(super) fn fail(&self, group: impl Iterator<Item = QueuedEntry>, error: StorageError) {
         let refusal = match error {
             StorageError::Offline { .. } | StorageError::Closed => error,
@@ -299,7 +309,9 @@ impl Journal {
     pub(super) fn refuse(&self, group: impl Iterator<Item = QueuedEntry>, refusal: StorageError) {
         let _failing = self.failing.lock();
         let queued = self.change_refusals(|queue| queue.refuse(refusal.clone()));
-        group.chain(queued).for_each(|queued| queued.entry.owner.fail());
+        for queued in group.chain(queued) {
+            queued.entry.owner.fail();
+        }
         self.waiters.fail(&refusal);
         self.begin_turns(self.queue.lock());
         (self.callbacks.announced)();

@@ -15,8 +15,8 @@ impl Log {
         }
     }
 
-    /// Evicts the batches that are not worth their memory, as soon as a checkpoint has flushed them. With thousands of logs, the end of the
-    /// checkpoint is many seconds away.
+    /// Evicts the batches that are not worth their memory, as soon as a checkpoint has flushed them. With thousands of
+    /// logs, the end of the checkpoint is many seconds away.
     pub(crate) fn evict_unneeded(&self, is_one_of_many: bool) {
         self.evict_outside_window();
         if self.state.is_metadata_log() {

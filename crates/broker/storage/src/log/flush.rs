@@ -8,15 +8,16 @@ use crate::error::StorageError;
 use crate::pacing::WriteThrottle;
 
 impl Log {
-    /// Writes all records to the segments that are acknowledged now, and flushes them. The journal can release them after that.
+    /// Writes all records to the segments that are acknowledged now, and flushes them.
+    /// The journal can release them after that.
     pub(crate) fn flush_acknowledged(&self, throttle: &Mutex<&mut WriteThrottle>) -> Result<(), StorageError> {
         let end = self.acknowledged_end();
         loop {
             self.segments.destage(&mut throttle.lock())?;
             self.flush()?;
             self.state.context.journal.note_checkpoint_step();
-            // Before the flush, a segment writer whose own flush failed can have removed some of these records from the segments.
-            // A truncation lowers the end.
+            // Before the flush, a segment writer whose own flush failed can have removed some of these records from the
+            // segments. A truncation lowers the end.
             if self.is_deleted() || self.recovery_point() >= end.min(self.acknowledged_end()) {
                 return Ok(());
             }
@@ -32,8 +33,8 @@ impl Log {
         self.segments.flush()
     }
 
-    /// Leaves the segments in the same state as Kafka after a clean shutdown: no zeroes after the last batch, complete indexes, everything
-    /// flushed. All batches must be in the segments.
+    /// Leaves the segments in the same state as Kafka after a clean shutdown: no zeroes after the last batch, complete
+    /// indexes, everything flushed. All batches must be in the segments.
     pub(crate) fn finish(&self) -> Result<(), StorageError> {
         // The next start must recover a log whose truncation has failed.
         self.state.check_not_truncating()?;
@@ -63,9 +64,11 @@ impl Log {
     /// Stores the recovery point. After a crash, the journal is then not searched for records below it.
     /// Waits for a whole checkpoint if the journal still has a truncation, or acknowledged records are not durable.
     pub(crate) fn persist_recovery_point(&self) -> Result<(), StorageError> {
-        // The cleaner relies on the markers above the recovery point too. If they are only in memory, a crash reopens their transactions.
+        // The cleaner relies on the markers above the recovery point too.
+        // If they are only in memory, a crash reopens their transactions.
         let has_volatile_records = self.acknowledged_end() > self.durable_end_offset();
-        // A start repeats each truncation in the journal, and appends the later batches again. That would undo a part of the cleaning.
+        // A start repeats each truncation in the journal, and appends the later batches again.
+        // That would undo a part of the cleaning.
         if has_volatile_records || self.state.must_use_journal() {
             return self.state.context.work.checkpoint_and_wait();
         }

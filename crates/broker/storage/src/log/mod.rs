@@ -2,7 +2,8 @@
 //!
 //! A [`Log`] coordinates three parts:
 //!
-//! - [`LogState`] has what is in memory: the tail, the [offsets](state::LogOffsets), the leader epochs and the settings.
+//! - [`LogState`] has what is in memory: the tail, the [offsets](state::LogOffsets), the leader epochs and the
+//!   settings.
 //! - [`LogSegments`] has the files and their lock.
 //! - [`Writer`] has what only appends need: the role and the producers.
 //!
@@ -72,13 +73,15 @@ use read::Watchers;
 use replica::{Leadership, MoveState};
 use state::LogState;
 
-/// When this many bytes are durable, a log's batches are written to its segment, unless that happens earlier for another reason.
+/// When this many bytes are durable, a log's batches are written to its segment, unless that happens earlier for
+/// another reason.
 const DESTAGE_BYTES: usize = 1024 * 1024;
 
 /// The log of a partition.
 ///
 /// # Locks
-/// A thread that holds a lock may acquire only locks further down in this table. Only the first three and the last are ever held for long.
+/// A thread that holds a lock may acquire only locks further down in this table.
+/// Only the first three and the last are ever held for long.
 ///
 /// | lock | protects | held |
 /// | --- | --- | --- |
@@ -92,8 +95,8 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `aborted`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
 /// | `unlocked_flush` in `destage` | the error of a flush that has released `destage` | for that flush. Its holder acquires no other lock |
 ///
-/// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
-/// search, at a gap, or without a transaction index.
+/// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change
+/// under it: after a failed search, at a gap, or without a transaction index.
 pub struct Log {
     state: Arc<LogState>,
     segments: LogSegments,
@@ -157,19 +160,20 @@ impl Log {
         self.state.offsets.recovery_point()
     }
 
-    /// Returns the offset after the last record that consumers can read. All in-sync replicas have stored the earlier records: on disk, or in
-    /// the page cache if the topic acknowledges records before the flush.
+    /// Returns the offset after the last record that consumers can read. All in-sync replicas have stored the earlier
+    /// records: on disk, or in the page cache if the topic acknowledges records before the flush.
     pub fn high_watermark(&self) -> i64 {
         self.state.offsets.high_watermark()
     }
 
-    /// Returns the offset after the last record that this replica has stored: on disk, or in the page cache if the topic acknowledges
-    /// records before the flush.
+    /// Returns the offset after the last record that this replica has stored: on disk, or in the page cache if the
+    /// topic acknowledges records before the flush.
     pub fn acknowledged_end(&self) -> i64 {
         self.state.offsets.acknowledged_end()
     }
 
-    /// Updates everything that depends on the high watermark after it may have been raised. The caller holds no lock of the log.
+    /// Updates everything that depends on the high watermark after it may have been raised.
+    /// The caller holds no lock of the log.
     pub(crate) fn announce_high_watermark(self: &Arc<Self>) {
         {
             // Producers see the new end after this block, and the next checkpoint must then include it.
@@ -224,8 +228,8 @@ impl Log {
         self.state.context.work.disk_may_have_space();
     }
 
-    /// Returns whether a read at this offset can block on disk I/O, for its batches or for their aborted transactions. A read that
-    /// hides erased records counts too, because it can decompress batches.
+    /// Returns whether a read at this offset can block on disk I/O, for its batches or for their aborted transactions.
+    /// A read that hides erased records counts too, because it can decompress batches.
     pub fn is_cold(&self, offset: i64) -> bool {
         self.is_below_tail(offset) || self.hidden().is_some()
     }
@@ -234,14 +238,15 @@ impl Log {
         offset < self.state.tail.read().start_offset()
     }
 
-    /// Registers a callback for changes of the high watermark and the acknowledged end, until the returned handle is dropped. To miss no
-    /// change, register before reading. Any thread can call the callback, also without a change, and it must not block.
+    /// Registers a callback for changes of the high watermark and the acknowledged end, until the returned handle is
+    /// dropped. To miss no change, register before reading.
+    /// Any thread can call the callback, also without a change, and it must not block.
     pub fn watch(self: &Arc<Self>, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
         self.watch_up_to(ReadLimit::HighWatermark, callback)
     }
 
-    /// Like [`watch`](Log::watch), for a reader with this limit. Each append that is [fetchable early](Log::set_unflushed_fetchable) calls the callbacks of
-    /// followers too, on its own thread.
+    /// Like [`watch`](Log::watch), for a reader with this limit. Each append that is
+    /// [fetchable early](Log::set_unflushed_fetchable) calls the callbacks of followers too, on its own thread.
     pub fn watch_up_to(self: &Arc<Self>, up_to: ReadLimit, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
         Watch { id: self.watchers.add(up_to == ReadLimit::Follower, callback), log: self.clone() }
     }
@@ -250,7 +255,8 @@ impl Log {
         self.state.offsets.is_truncating()
     }
 
-    /// Takes the log directory offline if the error is a disk failure, as Kafka does. The caller must not hold a lock of the log.
+    /// Takes the log directory offline if the error is a disk failure, as Kafka does.
+    /// The caller must not hold a lock of the log.
     pub(crate) fn handle_disk_error(&self, error: &StorageError) {
         self.state.context.handle_disk_error(error);
     }
@@ -282,7 +288,8 @@ impl Log {
         self.state.backlog.checkpoint.set(false);
     }
 
-    /// Frees the memory of the log because it is deleted, and calls `remove_dir` to remove its directory while nothing can write there.
+    /// Frees the memory of the log because it is deleted, and calls `remove_dir` to remove its directory while nothing
+    /// can write there.
     pub(crate) fn delete<T>(&self, remove_dir: impl FnOnce() -> T) -> T {
         let done = self.segments.delete_all(|| {
             let done = remove_dir();

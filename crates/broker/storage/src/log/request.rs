@@ -44,7 +44,8 @@ pub struct Appended {
 pub enum ReadLimit {
     /// The log end offset, for coordinators and the quorum.
     LogEnd,
-    /// The end of the records that this replica has stored or [made fetchable](super::Log::set_unflushed_fetchable), for followers.
+    /// The end of the records that this replica has stored or [made fetchable](super::Log::set_unflushed_fetchable),
+    /// for followers.
     Follower,
     /// The high watermark.
     HighWatermark,

@@ -36,14 +36,16 @@ use strays::quarantine::Quarantine;
 
 /// An open log directory, locked against other processes.
 ///
-/// Dropping it has the effect of a crash: records that are not on disk are lost. Use [`close`](LogDir::close) for a clean shutdown.
+/// Dropping it has the effect of a crash: records that are not on disk are lost.
+/// Use [`close`](LogDir::close) for a clean shutdown.
 pub struct LogDir {
     context: Arc<Context<Log>>,
     options: LogDirOptions,
     quarantine: Arc<Quarantine>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     broker_epoch: Mutex<BrokerEpoch>,
-    /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same copy.
+    /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same
+    /// copy.
     creating_copy: Mutex<()>,
     /// Shared while a stray directory is filled, so that an erasure can wait for it.
     creating_stray: RwLock<()>,
@@ -72,8 +74,8 @@ impl LogDir {
         &self.context.journal
     }
 
-    /// Accepts an [offer](Journal::offer_writes) of the journal. Blocks for one write, or leaves the appends to the journal's thread.
-    /// The caller must hold no lock that a callback needs.
+    /// Accepts an [offer](Journal::offer_writes) of the journal. Blocks for one write, or leaves the appends to the
+    /// journal's thread. The caller must hold no lock that a callback needs.
     pub fn write_in_place(&self) {
         self.context.journal.write_in_place(&*self.context.host.clock);
     }
@@ -93,8 +95,9 @@ impl LogDir {
         self.context.logs.read().len() + self.context.futures.read().len()
     }
 
-    /// Returns the log of a partition with the given settings, and creates it if it does not exist. The new directory is not flushed: the
-    /// metadata log lists all partitions, and the journal holds all appended records. Can block on disk I/O.
+    /// Returns the log of a partition with the given settings, and creates it if it does not exist. The new directory
+    /// is not flushed: the metadata log lists all partitions, and the journal holds all appended records.
+    /// Can block on disk I/O.
     ///
     /// # Errors
     /// No log is created, and an existing log keeps its settings.
@@ -113,7 +116,8 @@ impl LogDir {
         }
         self.check_online()?;
         let _no_new_copy = self.ignores_case.then(|| self.creating_copy.lock());
-        // This lock also orders the creations. The list stays unlocked, because its readers must not wait for a disk that hangs.
+        // This lock also orders the creations. The list stays unlocked, because its readers must not wait for a disk
+        // that hangs.
         let mut deletions = self.deletions.lock();
         self.finish_deletions(&mut deletions)?;
         if let Some(log) = self.log(&partition) {
@@ -129,7 +133,8 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Gives the topic id to a log that has lost it, and opens the log again. The log must have no role yet. Blocks on disk I/O.
+    /// Gives the topic id to a log that has lost it, and opens the log again. The log must have no role yet.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// A refusal or a disk error. The log then rejects appends until another call succeeds.
@@ -204,8 +209,9 @@ impl LogDir {
     /// Writes all durable batches to the segments, flushes them and frees the journal. Blocks on disk I/O.
     ///
     /// # Errors
-    /// `Offline` or `Closed` if the destage thread has stopped, or a disk error. The journal keeps its records. On a full disk, the
-    /// directory rejects appends until a later checkpoint succeeds. Any other disk error takes it offline.
+    /// `Offline` or `Closed` if the destage thread has stopped, or a disk error. The journal keeps its records. On a
+    /// full disk, the directory rejects appends until a later checkpoint succeeds.
+    /// Any other disk error takes it offline.
     pub fn checkpoint(&self) -> Result<(), StorageError> {
         self.context.work.checkpoint_and_wait()
     }

@@ -14,7 +14,8 @@ impl LogDir {
         self.context.host.disk.exists(&self.context.dir.join(MARK))
     }
 
-    /// Changes [`is_of_witness`](LogDir::is_of_witness) durably. The directory must have no partitions. Blocks on disk I/O.
+    /// Changes [`is_of_witness`](LogDir::is_of_witness) durably. The directory must have no partitions.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error.
@@ -22,8 +23,8 @@ impl LogDir {
         Ok(set_marker(&*self.context.host.disk, &self.context.dir.join(MARK), is_of_witness)?)
     }
 
-    /// Returns the bytes that a witness can still use for records. The rest lets the journal grow and empty, so that the node keeps its
-    /// vote. Blocks on disk I/O.
+    /// Returns the bytes that a witness can still use for records. The rest lets the journal grow and empty, so that
+    /// the node keeps its vote. Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`space`](LogDir::space).

@@ -1,8 +1,8 @@
 //! How reads of old data share a disk with the journal. Pure.
 //!
-//! A large read delays the next write of the journal, and producers wait for that write. So while the broker receives records, the readers
-//! of a log directory take turns and read one small chunk each. If the journal is still slow, they also pause. At other times, reads are
-//! unlimited. For measurements, see `docs/decisions/cold-reads.md`.
+//! A large read delays the next write of the journal, and producers wait for that write. So while the broker receives
+//! records, the readers of a log directory take turns and read one small chunk each. If the journal is still slow, they
+//! also pause. At other times, reads are unlimited. For measurements, see `docs/decisions/cold-reads.md`.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use std::time::Duration;
 const TURN_BYTES: usize = 128 * 1024;
 /// Reads are limited until this long after the last journal write.
 const PRODUCING: Duration = Duration::from_millis(500);
-/// A slow write extends that time to three times its duration, up to this limit. Otherwise the turns would end during the next write, and the
-/// unlimited reads would keep each write slow.
+/// A slow write extends that time to three times its duration, up to this limit. Otherwise the turns would end during
+/// the next write, and the unlimited reads would keep each write slow.
 const PRODUCING_MAX: Duration = Duration::from_secs(30);
 /// Larger journal writes are slow anyway, so their duration is ignored.
 const SMALL_WRITE_BYTES: u64 = 64 * 1024;
@@ -131,7 +131,9 @@ mod tests {
     fn large_journal_writes_cause_no_pauses() {
         let mut throttle = ColdReadThrottle::default();
         let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
-        (0..50).for_each(|_| throttle.note(now, 1 << 20, 8 * MILLI));
+        for _ in 0..50 {
+            throttle.note(now, 1 << 20, 8 * MILLI);
+        }
         assert_eq!((throttle.turn_bytes(now), throttle.pause(now)), (Some(TURN_BYTES), Duration::ZERO));
     }
 

@@ -1,7 +1,7 @@
 //! Measures the disk, and determines from which size on an append is written straight to its segment. Pure.
 //!
-//! The broker writes records in the journal a second time, to their segment. A write straight to the segment avoids that, but needs a separate
-//! flush. So it is cheaper when writing the records takes longer than a flush.
+//! The broker writes records in the journal a second time, to their segment. A write straight to the segment avoids
+//! that, but needs a separate flush. So it is cheaper when writing the records takes longer than a flush.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ const THRESHOLD_BYTES_MAX: usize = 1024 * 1024;
 const SMALL_WRITE_BYTES: u64 = 32 * 1024;
 /// The duration of a larger write depends on the transfer.
 const LARGE_WRITE_BYTES: u64 = 256 * 1024;
-/// The best of this many measurements counts until the next ones are complete. The others include the time that a write waited for earlier
-/// ones.
+/// The best of this many measurements counts until the next ones are complete.
+/// The others include the time that a write waited for earlier ones.
 const MEASUREMENTS: u32 = 128;
 
 /// The smallest of the last measurements, in seconds or seconds per byte.
@@ -107,7 +107,9 @@ mod tests {
     fn the_threshold_follows_a_disk_that_becomes_slower() {
         let mut speed = measured(Duration::from_micros(200), 500e6);
         let before = speed.threshold_bytes();
-        (0..2 * MEASUREMENTS).for_each(|_| speed.note(4096, Duration::from_millis(1)));
+        for _ in 0..2 * MEASUREMENTS {
+            speed.note(4096, Duration::from_millis(1));
+        }
         assert!(speed.threshold_bytes() > 4 * before);
     }
 }

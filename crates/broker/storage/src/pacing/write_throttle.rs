@@ -1,9 +1,9 @@
 //! The write speed of segments. Pure.
 //!
-//! After a large write, a disk delays the next synchronous write. Producers wait for the synchronous writes of the journal. So segments are
-//! flushed in small chunks with pauses between them, at a few times the journal's speed. There are no pauses if the journal is too fast for
-//! them or nearly full. Segments are then written in large chunks, which a checkpoint flushes. For measurements, see
-//! `docs/decisions/one-journal-and-a-memory-tail.md`.
+//! After a large write, a disk delays the next synchronous write. Producers wait for the synchronous writes of the
+//! journal. So segments are flushed in small chunks with pauses between them, at a few times the journal's speed. There
+//! are no pauses if the journal is too fast for them or nearly full. Segments are then written in large chunks, which a
+//! checkpoint flushes. For measurements, see `docs/decisions/one-journal-and-a-memory-tail.md`.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ pub(crate) struct WriteThrottle {
 }
 
 impl WriteThrottle {
-    /// Records how many bytes the journal has written so far and how full it is. `now` is the time of the monotonic clock.
+    /// Records how many bytes the journal has written so far and how full it is.
+    /// `now` is the time of the monotonic clock.
     pub(crate) fn note(&mut self, now: Duration, journal_bytes: u64, fill: RingFill) {
         self.is_urgent = fill.is_nearly_full();
         let elapsed = now.saturating_sub(self.since);
@@ -55,7 +56,8 @@ impl WriteThrottle {
         }
         let speed = journal_bytes.saturating_sub(self.journal_bytes) as f64 / elapsed.as_secs_f64();
         self.journal_speed = speed.max((self.journal_speed * 3.0 + speed) / 4.0);
-        (self.since, self.journal_bytes) = (now, journal_bytes);
+        self.since = now;
+        self.journal_bytes = journal_bytes;
     }
 
     /// Returns the size of the next flushed chunk, or `None` if there is no time for pauses.

@@ -1,7 +1,7 @@
 //! The oldest batch of each producer that the leader has received, but not appended.
 //!
-//! A batch with a gap before it can have overtaken an earlier batch. A producer's retries start with its oldest batch, so the gap is real
-//! only if the producer repeats the oldest one.
+//! A batch with a gap before it can have overtaken an earlier batch. A producer's retries start with its oldest batch,
+//! so the gap is real only if the producer repeats the oldest one.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use super::state::Idleness;
 
 /// An attempt must outlast the pause before its retry, also with a tiny `producer.id.expiration.ms`.
 const EXPIRATION_MS_MIN: i64 = 10_000;
-/// A producer has given its oldest batch up if it starts its retries so often without it. No order of five batches in flight looks like that.
+/// A producer has given its oldest batch up if it starts its retries so often without it.
+/// No order of five batches in flight looks like that.
 const RESTARTS_MAX: u8 = 5;
 
 /// What a leader knows about the order of a batch.

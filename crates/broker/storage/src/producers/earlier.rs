@@ -2,11 +2,13 @@
 //!
 //! The last five batches do not identify every retry, for three reasons:
 //! - A producer snapshot of Apache Kafka has only the last batch.
-//! - Java's producer limits its requests for each broker. While it waits for a former leader, it sends any number of batches to the new leader.
+//! - Java's producer limits its requests for each broker. While it waits for a former leader, it sends any number of
+//!   batches to the new leader.
 //! - A batch can fail after its append, for example by a timeout, while later batches succeed.
 //!
-//! A producer that gets OUT_OF_ORDER_SEQUENCE_NUMBER for a retry sends the records again in a new epoch, and so duplicates them.
-//! The leader therefore searches its log backwards when such a retry arrives. Each search continues where the previous search stopped.
+//! A producer that gets OUT_OF_ORDER_SEQUENCE_NUMBER for a retry sends the records again in a new epoch, and so
+//! duplicates them. The leader therefore searches its log backwards when such a retry arrives. Each search continues
+//! where the previous search stopped.
 
 use std::collections::VecDeque;
 
@@ -40,7 +42,8 @@ impl EarlierBatches {
         (self.unread_end > 0 && distance <= i32::MAX / 2).then_some(self.unread_end)
     }
 
-    /// Adds the next older batch of the log, until the search reaches `retry`. Keeps it only if it has the same producer and epoch.
+    /// Adds the next older batch of the log, until the search reaches `retry`.
+    /// Keeps it only if it has the same producer and epoch.
     pub(crate) fn add(&mut self, batch: &BatchHeader, retry: &BatchHeader) {
         if self.unread_end(retry).is_none() {
             return;

@@ -1,7 +1,7 @@
 //! The state of a partition's idempotent and transactional producers (KIP-98, KIP-360). Pure.
 //!
-//! An append first [checks](Producers::check) a batch, which changes nothing, and [records](Producers::record) it once it has its offsets.
-//! Recovery records batches without checking them.
+//! An append first [checks](Producers::check) a batch, which changes nothing, and [records](Producers::record) it once
+//! it has its offsets. Recovery records batches without checking them.
 
 mod attempts;
 mod earlier;
@@ -31,7 +31,8 @@ fn is_sequence_after(sequence: i32, other: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
 
-/// Returns the batches below an offset, for a log that starts there. Omits the transactions, whose markers that log may never get.
+/// Returns the batches below an offset, for a log that starts there.
+/// Omits the transactions, whose markers that log may never get.
 pub(crate) fn sequences_below(entries: Vec<ProducerEntry>, offset: i64) -> Vec<ProducerEntry> {
     let below = entries.into_iter().filter(|entry| (0..offset).contains(&entry.last_offset));
     below.map(|entry| ProducerEntry { coordinator_epoch: -1, current_txn_first_offset: -1, ..entry }).collect()
@@ -158,7 +159,8 @@ impl Producers {
         producers
     }
 
-    /// Adds a base snapshot without transactions. This state must have recorded all batches from the snapshot's offset on.
+    /// Adds a base snapshot without transactions. This state must have recorded all batches from the snapshot's offset
+    /// on.
     pub(crate) fn add_history(&mut self, snapshot: &[ProducerEntry]) {
         for (id, history) in Producers::from_snapshot(snapshot).states {
             self.states.entry(id).and_modify(|state| state.add_history(&history)).or_insert(history);
@@ -167,7 +169,9 @@ impl Producers {
 
     /// Notes that the producers can retry batches that this state does not contain.
     pub(crate) fn allow_searches(&mut self) {
-        self.states.values_mut().for_each(|state| state.allow_searches());
+        for state in self.states.values_mut() {
+            state.allow_searches();
+        }
     }
 
     /// Returns the earlier batches of the producer and epoch of `retry`.
@@ -175,8 +179,9 @@ impl Producers {
         self.states.get_mut(&retry.producer_id)?.earlier_batches(retry.producer_epoch)
     }
 
-    /// Checks a batch of the producer's current epoch that no search has found. Fails unless OUT_OF_ORDER_SEQUENCE_NUMBER is a safe
-    /// answer: after that error, a producer without a transaction sends the records again in a new epoch.
+    /// Checks a batch of the producer's current epoch that no search has found. Fails unless
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER is a safe answer: after that error, a producer without a transaction sends the
+    /// records again in a new epoch.
     pub(crate) fn check_late_retry(&self, retry: &BatchHeader, high_watermark: i64) -> Result<(), ProducerError> {
         let state = self.states.get(&retry.producer_id).filter(|_| !retry.is_transactional());
         state.map_or(Ok(()), |state| state.check_late_retry(retry, high_watermark))
@@ -201,7 +206,8 @@ impl Producers {
         entries
     }
 
-    /// Like [`to_snapshot`](Self::to_snapshot), but a producer first has an entry for each earlier batch that can be in flight.
+    /// Like [`to_snapshot`](Self::to_snapshot), but a producer first has an entry for each earlier batch that can be in
+    /// flight.
     pub(crate) fn to_full_snapshot(&self) -> Vec<ProducerEntry> {
         let with_earlier =
             |last: ProducerEntry| self.states[&last.producer_id].earlier_entries(last.producer_id).chain([last]);
@@ -268,7 +274,8 @@ impl Producers {
         Some(self.states.get(&id)?.to_entry(id))
     }
 
-    /// Starts to verify that the partition belongs to the producer's transaction. Returns no guard if that transaction is already open here.
+    /// Starts to verify that the partition belongs to the producer's transaction.
+    /// Returns no guard if that transaction is already open here.
     ///
     /// # Errors
     /// `StaleEpoch` if the partition knows a newer epoch of the producer. No verification begins.
@@ -284,11 +291,12 @@ impl Producers {
         Ok(Some(self.verifications.get_or_insert_default().begin(write, uptime_ms)))
     }
 
-    /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned `guard`.
+    /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned
+    /// `guard`.
     ///
     /// # Errors
-    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is not open here, and
-    /// the guard is missing or no longer valid.
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is
+    /// not open here, and the guard is missing or no longer valid.
     pub fn check_guard(
         &self,
         producer_id: i64,
@@ -315,8 +323,10 @@ impl Producers {
     /// Checks a batch, which does not have its final offsets yet. `marker` is set if the batch ends a transaction.
     ///
     /// # Errors
-    /// - `StaleEpoch`: the producer has a newer epoch, or a marker of version 2 does not raise the epoch of its transaction.
-    /// - `OutOfOrderSequence` or `NotTransactional`: the records do not continue the producer's last batch or its open transaction.
+    /// - `StaleEpoch`: the producer has a newer epoch, or a marker of version 2 does not raise the epoch of its
+    ///   transaction.
+    /// - `OutOfOrderSequence` or `NotTransactional`: the records do not continue the producer's last batch or its open
+    ///   transaction.
     /// - `Unverified`: the batch fails [`check_guard`](Self::check_guard).
     /// - `CoordinatorFenced`: the producer has a marker from a newer coordinator.
     pub fn check(
@@ -344,8 +354,9 @@ impl Producers {
         Ok(Admission::New)
     }
 
-    /// Checks a duplicate whose first copy is below the log's start. No producer waits for a batch of an ended transaction. But a
-    /// coordinator from an old backup repeats the epochs in the tier, so such a batch can have new records.
+    /// Checks a duplicate whose first copy is below the log's start. No producer waits for a batch of an ended
+    /// transaction. But a coordinator from an old backup repeats the epochs in the tier, so such a batch can have new
+    /// records.
     ///
     /// # Errors
     /// `OutOfOrderSequence`: the producer then aborts, and continues with the next epoch.
@@ -355,8 +366,8 @@ impl Producers {
         ended.map_or(Ok(()), |state| state.check_records(batch, true))
     }
 
-    /// Records an appended batch with its final offsets and timestamps. If it aborted a transaction, returns the entry for the transaction
-    /// index.
+    /// Records an appended batch with its final offsets and timestamps. If it aborted a transaction, returns the entry
+    /// for the transaction index.
     pub fn record(&mut self, batch: &BatchHeader, marker: Option<EndTxn>) -> Option<AbortedTransaction> {
         if !batch.has_producer_id() {
             return None;
@@ -380,8 +391,8 @@ impl Producers {
         })
     }
 
-    /// Returns the first offset of the oldest transaction that is open or whose marker is not below the high watermark yet. The last stable
-    /// offset is the lower of this and the high watermark.
+    /// Returns the first offset of the oldest transaction that is open or whose marker is not below the high watermark
+    /// yet. The last stable offset is the lower of this and the high watermark.
     pub fn first_unstable_offset(&self) -> Option<i64> {
         self.transactions.first_unstable_offset()
     }

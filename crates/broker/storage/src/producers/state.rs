@@ -139,8 +139,11 @@ impl ProducerState {
         let Some(last) = history.last().filter(|_| history.epoch >= self.epoch) else { return };
         self.enter_epoch(history.epoch);
         let later = Vec::from_iter(self.batches().iter().copied().filter(|it| it.last_offset > last.last_offset));
-        (self.batches, self.batches_len) = (history.batches, history.batches_len);
-        later.into_iter().for_each(|batch| self.push(batch));
+        self.batches = history.batches;
+        self.batches_len = history.batches_len;
+        for batch in later {
+            self.push(batch);
+        }
     }
 
     pub(super) fn to_entry(&self, producer_id: i64) -> ProducerEntry {
@@ -157,7 +160,8 @@ impl ProducerState {
         }
     }
 
-    /// Returns an entry for each batch. Apache Kafka uses the last entry that has not expired, so no other may outlive the last.
+    /// Returns an entry for each batch. Apache Kafka uses the last entry that has not expired, so no other may outlive
+    /// the last.
     pub(super) fn entries(&self, producer_id: i64) -> impl Iterator<Item = ProducerEntry> {
         self.batches().iter().map(move |&RecordedBatch { last_offset, timestamp, last_sequence, offset_delta }| {
             let timestamp = timestamp.min(self.last_timestamp);
@@ -171,7 +175,8 @@ impl ProducerState {
         self.entries(producer_id).take(count)
     }
 
-    /// Only the last batch of such a producer must outlive its records, because a transaction aborts after an unknown retry.
+    /// Only the last batch of such a producer must outlive its records, because a transaction aborts after an unknown
+    /// retry.
     fn is_transactional(&self) -> bool {
         self.transaction().is_some() || self.has_marker()
     }
@@ -278,8 +283,9 @@ impl ProducerState {
         }
     }
 
-    /// A marker of version 2 has the epoch of the next transaction, so it must not end an open transaction of that epoch. Without one,
-    /// the marker is a harmless repetition (KAFKA-19999). The largest epoch is exempt, because no marker can exceed it.
+    /// A marker of version 2 has the epoch of the next transaction, so it must not end an open transaction of that
+    /// epoch. Without one, the marker is a harmless repetition (KAFKA-19999).
+    /// The largest epoch is exempt, because no marker can exceed it.
     pub(super) fn check_marker(&self, batch: &BatchHeader, marker: EndTxn, is_v2: bool) -> Result<(), ProducerError> {
         let BatchHeader { producer_id, producer_epoch: epoch, .. } = *batch;
         self.check_epoch(producer_id, epoch)?;
@@ -289,7 +295,8 @@ impl ProducerState {
         if marker.coordinator_epoch >= self.coordinator_epoch {
             return Ok(());
         }
-        let (epoch, current) = (marker.coordinator_epoch, self.coordinator_epoch);
+        let epoch = marker.coordinator_epoch;
+        let current = self.coordinator_epoch;
         Err(ProducerError::CoordinatorFenced { epoch, current })
     }
 
@@ -306,7 +313,8 @@ impl ProducerState {
         begins
     }
 
-    /// Records a marker, and returns the first offset of the transaction that it ends. There is none if the coordinator repeats a marker.
+    /// Records a marker, and returns the first offset of the transaction that it ends.
+    /// There is none if the coordinator repeats a marker.
     pub(super) fn record_marker(&mut self, batch: &BatchHeader, marker: EndTxn) -> Option<i64> {
         self.enter_epoch(batch.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;

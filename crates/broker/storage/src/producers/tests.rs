@@ -25,7 +25,9 @@ impl Batch {
         if self.transactional {
             builder = builder.transactional();
         }
-        (0..self.count).for_each(|_| builder.push(1_000, None, None, &[]));
+        for _ in 0..self.count {
+            builder.push(1_000, None, None, &[]);
+        }
         BatchHeader::parse(&builder.build()).unwrap()
     }
 
@@ -386,7 +388,8 @@ fn only_the_oldest_batch_gives_up_its_place() {
 
 #[test]
 fn the_next_batch_does_not_overtake_the_parts_of_a_split_batch() {
-    let (mut producers, large) = (Producers::default(), batch(0, 0, 4, 0).header());
+    let mut producers = Producers::default();
+    let large = batch(0, 0, 4, 0).header();
     producers.note_attempt(&large, 0);
     producers.abandon_attempt(&large);
     assert_eq!(attempts(&mut producers, [4, 0]), [Doubtful, Certain]);

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Open transactions, and completed ones whose markers are not below the high watermark yet. Both are sorted by first offset.
+/// Open transactions, and completed ones whose markers are not below the high watermark yet.
+/// Both are sorted by first offset.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
     /// Producer ids by first offset.
@@ -16,8 +17,8 @@ impl Transactions {
         self.open.insert(first_offset, producer_id);
     }
 
-    /// Ends a transaction, and returns the last stable offset for its index entry: the start of the oldest open transaction, or the offset
-    /// after the marker.
+    /// Ends a transaction, and returns the last stable offset for its index entry: the start of the oldest open
+    /// transaction, or the offset after the marker.
     pub(super) fn end(&mut self, first_offset: i64, marker_offset: i64) -> i64 {
         self.open.remove(&first_offset);
         self.ended.insert(first_offset, marker_offset);

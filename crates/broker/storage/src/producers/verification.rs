@@ -1,7 +1,7 @@
 //! Producers that wait for the transaction coordinator to confirm the partition (KIP-890).
 //!
-//! The transaction can end while the confirmation travels. An append after its marker would open a transaction that never ends. The marker
-//! therefore invalidates the guard that the append needs.
+//! The transaction can end while the confirmation travels. An append after its marker would open a transaction that
+//! never ends. The marker therefore invalidates the guard that the append needs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,8 +71,8 @@ impl Verifications {
         Some(self.0.get(&producer_id)?.guard)
     }
 
-    /// Checks the first batch of an unknown producer. It must not overtake a batch whose verification has failed, because the log would
-    /// reject each retry of that batch (KAFKA-14920).
+    /// Checks the first batch of an unknown producer. It must not overtake a batch whose verification has failed,
+    /// because the log would reject each retry of that batch (KAFKA-14920).
     pub(super) fn check_first_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let BatchHeader { producer_id, base_sequence: sequence, .. } = *batch;
         match self.0.get(&producer_id) {
@@ -87,8 +87,9 @@ impl Verifications {
 
     /// Ends a verification after a batch or a marker.
     ///
-    /// A marker with the epoch of a version 2 write usually ends the previous transaction. But EndTxn 4 keeps the epoch, so the marker can
-    /// also end the verified transaction. Only the coordinator can tell, so the leader must ask it again.
+    /// A marker with the epoch of a version 2 write usually ends the previous transaction. But EndTxn 4 keeps the
+    /// epoch, so the marker can also end the verified transaction.
+    /// Only the coordinator can tell, so the leader must ask it again.
     pub(super) fn end(&mut self, producer_id: i64) {
         self.0.remove(&producer_id);
     }

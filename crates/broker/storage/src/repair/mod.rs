@@ -25,11 +25,12 @@ use crate::rewrite::{Output, RewriteError, SegmentRewrite};
 use crate::segment::{CorruptRange, Segment};
 use patch::Patch;
 
-/// A repair collects about this many bytes in memory. A larger corrupt range at the end of a segment takes several repairs.
+/// A repair collects about this many bytes in memory.
+/// A larger corrupt range at the end of a segment takes several repairs.
 const PATCH_BYTES_MAX: u64 = 64 << 20;
 
-/// The repair of a segment. [Add](Repair::add_response) the [wanted](Repair::wanted) records of the other replicas, and then
-/// [apply](Repair::apply) it.
+/// The repair of a segment. [Add](Repair::add_response) the [wanted](Repair::wanted) records of the other replicas, and
+/// then [apply](Repair::apply) it.
 pub struct Repair {
     log: Arc<Log>,
     /// `None` for the corrupt range before the first segment.
@@ -60,7 +61,8 @@ pub struct AcceptedLoss {
 /// The result of [`Repair::apply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// The log has the new segment. If that lacks a part of a corrupt range, this stray directory has the damaged bytes.
+    /// The log has the new segment. If that lacks a part of a corrupt range, this stray directory has the damaged
+    /// bytes.
     Done(Option<PathBuf>),
     /// The log is busy or has changed, so a new repair must follow.
     Postponed,
@@ -103,11 +105,13 @@ impl Repair {
         self.patches.iter().find(|patch| !patch.wanted.is_empty() && has_room).map(|patch| patch.wanted.start)
     }
 
-    /// Takes what fits of a replica's answer for the [wanted](Repair::wanted) offset. Returns the offset below which that replica has nothing
-    /// more. The leader epochs prove that a batch belongs to this log. So does a committed offset, if both replicas `are_in_sync`.
+    /// Takes what fits of a replica's answer for the [wanted](Repair::wanted) offset. Returns the offset below which
+    /// that replica has nothing more. The leader epochs prove that a batch belongs to this log. So does a committed
+    /// offset, if both replicas `are_in_sync`.
     pub fn add_response(&mut self, response: &RepairResponse, are_in_sync: bool) -> i64 {
         let belongs = |header: &BatchHeader, range_end: i64| {
-            // A list that was rebuilt from the batches begins an epoch only after the corrupt range that hides its first batch.
+            // A list that was rebuilt from the batches begins an epoch only after the corrupt range that hides its
+            // first batch.
             let listed = [header.last_offset(), range_end].map(|offset| self.log.listed_epoch(offset));
             listed.contains(&Some(header.partition_leader_epoch))
                 || (are_in_sync && header.next_offset() <= self.log.high_watermark())
@@ -174,7 +178,8 @@ impl Repair {
         deleted.or(patch.batches.is_empty().then_some(first))
     }
 
-    /// Writes the new segment, and puts it into the log. The [lost](Repair::lost) offsets stay without records. Blocks on disk I/O.
+    /// Writes the new segment, and puts it into the log. The [lost](Repair::lost) offsets stay without records.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error, or new damage. The log then keeps its segment.
@@ -295,7 +300,8 @@ impl Repair {
         output.finish()
     }
 
-    /// Keeps a verified transaction index, because a lost batch can have been a marker. It must know the abort markers of the patches.
+    /// Keeps a verified transaction index, because a lost batch can have been a marker.
+    /// It must know the abort markers of the patches.
     fn keep_index(&self, new: &Segment, aborted: Option<Vec<AbortedTransaction>>) {
         let mut aborts =
             self.batches().filter(|(_, batch)| matches!(read_end_txn(batch), Ok(Some(end)) if !end.committed));
@@ -309,7 +315,8 @@ impl Repair {
         }
     }
 
-    /// Saves the bytes of the corrupt ranges that are not filled completely, because they can contain the last copy of a record.
+    /// Saves the bytes of the corrupt ranges that are not filled completely, because they can contain the last copy of
+    /// a record.
     fn save_damaged_bytes(&self, dir: &LogDir) -> Result<Option<PathBuf>, StorageError> {
         let unfilled = self.patches.iter().filter(|patch| patch.lacks_records());
         let corrupt_ranges =
@@ -320,7 +327,8 @@ impl Repair {
                 segment
                     .copy_to(&stray.join(names::of_offset(range.offsets.start, names::SAVED)), range.positions.clone())
             };
-            let (disk, path) = (&self.log.segments().partition_dir().disk, segment.path(names::LOG));
+            let disk = &self.log.segments().partition_dir().disk;
+            let path = segment.path(names::LOG);
             if corrupt_ranges.iter().try_for_each(copy).is_ok() {
                 return Ok(());
             }

@@ -35,8 +35,8 @@ impl Patch {
         Patch { is_doubted: range.intact.is_some(), range, wanted, batches, lost: Vec::new() }
     }
 
-    /// Takes the batches that continue the patch. `belongs` says whether a batch is one of this log. Returns the offset below which the
-    /// replica has no further records.
+    /// Takes the batches that continue the patch. `belongs` says whether a batch is one of this log. Returns the offset
+    /// below which the replica has no further records.
     pub(super) fn take(&mut self, records: &[u8], has_gaps: bool, belongs: impl Fn(&BatchHeader) -> bool) -> i64 {
         if let Some((own, _)) = &self.range.intact {
             self.is_doubted = verified(records).next().is_none_or(|(received, _)| received != *own);
@@ -92,7 +92,8 @@ impl Patch {
         }
     }
 
-    /// Returns whether records of the corrupt range are still wanted or lost, also if another replica has given them up first.
+    /// Returns whether records of the corrupt range are still wanted or lost, also if another replica has given them up
+    /// first.
     pub(super) fn lacks_records(&self) -> bool {
         let marks_loss = |header: &BatchHeader| !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE;
         !self.lost.is_empty() || !self.wanted.is_empty() || self.batches.iter().any(|(header, _)| marks_loss(header))
@@ -102,8 +103,9 @@ impl Patch {
         self.batches.iter().map(|(_, batch)| batch.len() as u64).sum()
     }
 
-    /// Returns the batches that the corrupt range had, if they are certain: one with the same checksum and size, or all records with the same size.
-    /// Another replica of a compacted log can keep a value whose tombstone this log has removed, or lack a tombstone that this log needs.
+    /// Returns the batches that the corrupt range had, if they are certain: one with the same checksum and size, or all
+    /// records with the same size. Another replica of a compacted log can keep a value whose tombstone this log has
+    /// removed, or lack a tombstone that this log needs.
     pub(super) fn original_batches(&self) -> Option<&[(BatchHeader, Bytes)]> {
         let CorruptRange { offsets, positions, crc, missing_bytes, .. } = &self.range;
         let size_bytes = positions.end - positions.start + missing_bytes;
@@ -114,8 +116,8 @@ impl Patch {
         same.map(std::slice::from_ref).or(are_all.then_some(&self.batches))
     }
 
-    /// Fills the lost offsets with empty batches, as compaction leaves them, so that consumers and followers pass them. Restores the markers
-    /// of the `aborted` transactions, because a follower would otherwise expose their records.
+    /// Fills the lost offsets with empty batches, as compaction leaves them, so that consumers and followers pass them.
+    /// Restores the markers of the `aborted` transactions, because a follower would otherwise expose their records.
     pub(super) fn fill_lost(
         &mut self,
         epochs: &LeaderEpochs,

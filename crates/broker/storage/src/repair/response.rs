@@ -20,7 +20,8 @@ impl RepairResponse {
     /// Returns about 1 MiB of verified batches for the repair of another replica. Blocks on disk I/O.
     ///
     /// # Errors
-    /// A disk error, or damage whose extent is not known yet. The segment is then a [suspect](crate::Scan::next_suspect).
+    /// A disk error, or damage whose extent is not known yet. The segment is then a
+    /// [suspect](crate::Scan::next_suspect).
     pub fn read(log: &Log, offset: i64) -> Result<RepairResponse, StorageError> {
         if log.is_truncating() {
             return Err(StorageError::Truncating);

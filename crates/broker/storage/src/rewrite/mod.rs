@@ -4,13 +4,13 @@
 //! 2. [`SegmentRewrite::run`] excludes other rewrites of the log. Appends, reads, retention and truncations continue.
 //! 3. The originals must be inactive and below the stored recovery point, so that neither an append nor the journal
 //!    needs them. The cleaner chooses only such segments. The others call [`SegmentRewrite::make_replaceable`].
-//! 4. [`SegmentRewrite::write`] creates `.cleaned` files, and the caller fills them. This long step holds no lock of the
-//!    log.
+//! 4. [`SegmentRewrite::write`] creates `.cleaned` files, and the caller fills them.
+//!    This long step holds no lock of the log.
 //! 5. [`SegmentRewrite::commit`] checks under the file lock that the version and the originals are still current. It
 //!    then renames the files, and changes the list of segments.
 //!
-//! A crash leaves either the originals or the new segment: `log::segments::swap` has the order of the renames. A reader of
-//! an original keeps its open file.
+//! A crash leaves either the originals or the new segment: `log::segments::swap` has the order of the renames. A reader
+//! of an original keeps its open file.
 //!
 //! # If the log changes meanwhile
 //! - **A truncation** at any offset cancels the commit: while it runs, and afterwards through the version.
@@ -131,7 +131,8 @@ impl<'a> SegmentRewrite<'a> {
         Ok(replaced?)
     }
 
-    /// Passes the batches between the corrupt ranges to `on_batch`. Further damage fails, and makes the segment a suspect.
+    /// Passes the batches between the corrupt ranges to `on_batch`.
+    /// Further damage fails, and makes the segment a suspect.
     pub(crate) fn for_each_intact_batch(
         &self,
         segment: &Segment,

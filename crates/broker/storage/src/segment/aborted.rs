@@ -1,7 +1,7 @@
 //! The transaction index of a segment, and its checksum.
 //!
-//! A missing entry would mean "committed", so a segment uses its index only while it knows that the index is complete. Without a checksum, it
-//! still appends new entries to the file, because Apache Kafka trusts the file.
+//! A missing entry would mean "committed", so a segment uses its index only while it knows that the index is complete.
+//! Without a checksum, it still appends new entries to the file, because Apache Kafka trusts the file.
 
 use host::OpenMode;
 
@@ -60,7 +60,8 @@ impl TransactionIndex {
 }
 
 impl Segment {
-    /// Adds an aborted transaction, unless the index has it already. Call this after its marker was appended, and before the next flush.
+    /// Adds an aborted transaction, unless the index has it already.
+    /// Call this after its marker was appended, and before the next flush.
     pub fn append_aborted(&self, transaction: AbortedTransaction) {
         let index = &mut self.state.write().transactions;
         if transaction.last_offset >= index.end_offset {
@@ -69,8 +70,8 @@ impl Segment {
         }
     }
 
-    /// Returns the aborted transactions whose markers are in this segment, sorted by last offset. Returns `None` if nothing proves that the
-    /// index is complete. Can block on disk I/O.
+    /// Returns the aborted transactions whose markers are in this segment, sorted by last offset. Returns `None` if
+    /// nothing proves that the index is complete. Can block on disk I/O.
     ///
     /// # Errors
     /// A file cannot be read. A missing or damaged index or checksum is no error: the result is `None`.
@@ -132,8 +133,9 @@ impl Segment {
         if is_unchecked() { self.borrow_file(|| self.open_transaction_index(i64::MAX)) } else { Ok(()) }
     }
 
-    /// Reads the index and its checksum. The caller must then [append](Segment::append_aborted) all transactions whose markers are at or above
-    /// `appended_from`. Changes no entry of the file, because a crash can follow before the next flush.
+    /// Reads the index and its checksum. The caller must then [append](Segment::append_aborted) all transactions whose
+    /// markers are at or above `appended_from`. Changes no entry of the file, because a crash can follow before the
+    /// next flush.
     pub(super) fn open_transaction_index(&self, appended_from: i64) -> Result<(), SegmentError> {
         let file = self.load(names::TRANSACTION_INDEX)?;
         let leaves_no_gap = |IndexChecksum { last_batch, .. }: &IndexChecksum| {
@@ -169,7 +171,8 @@ impl Segment {
         Some(self.stored_index_checksum().ok()??.last_batch.end_position)
     }
 
-    /// Like [`aborted`](Segment::aborted), but also if a corrupt range contains the last batch, to which the checksum refers.
+    /// Like [`aborted`](Segment::aborted), but also if a corrupt range contains the last batch, to which the checksum
+    /// refers.
     pub(crate) fn aborted_before_damage(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
         let range = self.findings().and_then(|found| found.corrupt_ranges.last().cloned()).unwrap_or_default();
         let ends_in_range = |IndexChecksum { last_batch, .. }: &IndexChecksum| {
@@ -208,8 +211,8 @@ impl Segment {
         self.flush_entries()
     }
 
-    /// Replaces the index with the entries from a scan of all batches, of which `last_batch` is the last. Returns the number of entries
-    /// that the index lacked. No other thread may append or truncate.
+    /// Replaces the index with the entries from a scan of all batches, of which `last_batch` is the last. Returns the
+    /// number of entries that the index lacked. No other thread may append or truncate.
     pub(crate) fn replace_aborted(
         &self,
         entries: Vec<AbortedTransaction>,
@@ -231,7 +234,8 @@ impl Segment {
         self.flush_aborted().map(|()| missing)
     }
 
-    /// Flushes the new entries, and then writes the checksum. The caller holds `flushing`, and no other thread may append.
+    /// Flushes the new entries, and then writes the checksum.
+    /// The caller holds `flushing`, and no other thread may append.
     pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
         self.flush_entries()?;
         let Some(checksum) = self.index_checksum() else { return Ok(()) };
@@ -258,13 +262,15 @@ impl Segment {
         self.write_entries(stored.size_bytes() as u64, &bytes)?;
         let index = &mut self.state.write().transactions;
         index.recent.drain(..bytes.len() / transaction_index::ENTRY_BYTES);
-        (index.stored, index.has_excess) = (stored.extended(&bytes), false);
+        index.stored = stored.extended(&bytes);
+        index.has_excess = false;
         Ok(())
     }
 
     /// Makes `bytes` the end of the index file, from a position on. They are on disk when this returns.
     fn write_entries(&self, at: u64, bytes: &[u8]) -> Result<(), SegmentError> {
-        let (disk, path) = (&*self.partition_dir.disk, self.path(names::TRANSACTION_INDEX));
+        let disk = &*self.partition_dir.disk;
+        let path = self.path(names::TRANSACTION_INDEX);
         let append = || {
             let file = disk.open(&path, OpenMode::ReadWrite)?;
             file.write_all_at(bytes, at)?;

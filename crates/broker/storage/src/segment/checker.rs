@@ -1,7 +1,7 @@
 //! Verifies stored batches that arrive in chunks of any size (pure).
 //!
-//! The CRC of a batch covers neither its length, nor its base offset, nor its leader epoch. So the checker compares them with what the
-//! log knows.
+//! The CRC of a batch covers neither its length, nor its base offset, nor its leader epoch. So the checker compares
+//! them with what the log knows.
 
 use std::ops::Range;
 
@@ -15,9 +15,11 @@ const WRONG_EPOCH: BatchError =
 const WRONG_LENGTH: BatchError =
     BatchError::InvalidRecord("the length of the batch does not match the adjacent batches");
 
-/// Checks consecutive batches: each CRC matches, the offsets rise, and each leader epoch is the listed one, so that epochs never fall.
+/// Checks consecutive batches: each CRC matches, the offsets rise, and each leader epoch is the listed one, so that
+/// epochs never fall.
 ///
-/// Compaction leaves gaps, so only the next batch reveals a raised offset. Trust no batch before the last chunk has passed.
+/// Compaction leaves gaps, so only the next batch reveals a raised offset.
+/// Trust no batch before the last chunk has passed.
 #[derive(Clone, Debug)]
 pub struct BatchChecker {
     /// The offsets that later batches can have.
@@ -38,7 +40,8 @@ struct Body {
 }
 
 impl BatchChecker {
-    /// Expects whole batches of `len` bytes in all, within `offsets`. A batch before the first of the `epochs` can have any epoch.
+    /// Expects whole batches of `len` bytes in all, within `offsets`.
+    /// A batch before the first of the `epochs` can have any epoch.
     pub fn new(len: usize, offsets: Range<i64>, epochs: LeaderEpochs) -> BatchChecker {
         BatchChecker { offsets, epochs, later_bytes: len, header: Vec::new(), body: None }
     }
@@ -124,7 +127,8 @@ mod tests {
     #[test]
     fn each_flipped_bit_fails_also_in_a_single_batch() {
         for places in [&[(4, 2)][..], &[(4, 2), (5, 2), (6, 3)]] {
-            let (whole, offsets) = (batches(places), 4..4 + places.len() as i64);
+            let whole = batches(places);
+            let offsets = 4..4 + places.len() as i64;
             assert!(passes(&whole, offsets.clone(), 7));
             for bit in 0..8 * whole.len() {
                 let mut bytes = whole.clone();

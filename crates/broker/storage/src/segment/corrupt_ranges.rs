@@ -39,7 +39,8 @@ pub(crate) struct Findings {
     pub(crate) corrupt_ranges: Vec<CorruptRange>,
     /// Whether valid batches skip offsets, which only compaction causes.
     pub(crate) has_gaps: bool,
-    /// Whether adjacent batches share an epoch that the log does not list for them. That is no damage: a later leader had a lower epoch.
+    /// Whether adjacent batches share an epoch that the log does not list for them.
+    /// That is no damage: a later leader had a lower epoch.
     pub(crate) has_unlisted_epochs: bool,
     /// Whether the check has read all batches. Otherwise it has only compared the last batch with the next segment.
     pub(crate) is_complete: bool,
@@ -59,8 +60,8 @@ pub(crate) struct CorruptionScan {
     offsets: Range<i64>,
     log_start: i64,
     epochs: LeaderEpochs,
-    /// Whether the position results from a search after the last corrupt range. A record's value can imitate batches, so they count only if they lead
-    /// to an index entry or to the end.
+    /// Whether the position results from a search after the last corrupt range. A record's value can imitate batches,
+    /// so they count only if they lead to an index entry or to the end.
     is_guessed: bool,
     findings: Findings,
 }
@@ -84,7 +85,8 @@ impl CorruptionScan {
         CorruptionScan { epochs, ..self }
     }
 
-    /// Continues, and returns the number of checked bytes, or 0 at the end. Bytes that are unreadable twice are a corrupt range.
+    /// Continues, and returns the number of checked bytes, or 0 at the end.
+    /// Bytes that are unreadable twice are a corrupt range.
     pub(crate) fn step(&mut self, segment: &Segment) -> Result<u64, SegmentError> {
         let start = self.positions.start;
         match self.read(segment).or_else(|_| self.read(segment)) {
@@ -150,7 +152,8 @@ impl CorruptionScan {
         match self.open_range() {
             // A compressed message of an old format does not show where it starts.
             Some(range) if header.following(start) != header => {
-                (range.offsets.end, range.positions.end) = (header.next_offset().min(end), end_position);
+                range.offsets.end = header.next_offset().min(end);
+                range.positions.end = end_position;
             }
             Some(range) => range.offsets.end = header.base_offset,
             None => self.findings.has_gaps |= header.following(start).base_offset > start.max(self.log_start),
@@ -159,7 +162,8 @@ impl CorruptionScan {
         self.offsets.start = header.next_offset();
     }
 
-    /// Gives a batch with an unexpected leader epoch a corrupt range of its own, unless the previous batch has that epoch too.
+    /// Gives a batch with an unexpected leader epoch a corrupt range of its own, unless the previous batch has that
+    /// epoch too.
     fn add_doubted(&mut self, header: BatchHeader, batch: Bytes) {
         let start = if self.open_range().is_some() { header.base_offset } else { self.offsets.start };
         let positions = self.positions.start..self.positions.start + batch.len() as u64;
@@ -170,7 +174,8 @@ impl CorruptionScan {
         };
         self.findings.has_unlisted_epochs = self.findings.corrupt_ranges.pop_if(shares_epoch).is_some();
         if !self.findings.has_unlisted_epochs {
-            let (offsets, intact) = (start..header.next_offset(), Some((header, batch)));
+            let offsets = start..header.next_offset();
+            let intact = Some((header, batch));
             self.findings.corrupt_ranges.push(CorruptRange {
                 offsets,
                 positions,
@@ -203,8 +208,10 @@ impl CorruptionScan {
             ..CorruptRange::default()
         };
         let mut range = self.findings.corrupt_ranges.pop_if(|_| continues).unwrap_or(new);
-        (range.offsets.end, range.positions.end) = (self.offsets.end, end_position);
-        (self.offsets.start, self.positions.start) = (range.offsets.start, end_position);
+        range.offsets.end = self.offsets.end;
+        range.positions.end = end_position;
+        self.offsets.start = range.offsets.start;
+        self.positions.start = end_position;
         self.findings.corrupt_ranges.push(range);
     }
 
@@ -215,7 +222,8 @@ impl CorruptionScan {
 }
 
 impl SegmentError {
-    /// Whether the file is damaged, unreadable, missing or too short. A lack of memory or of file descriptors proves nothing.
+    /// Whether the file is damaged, unreadable, missing or too short.
+    /// A lack of memory or of file descriptors proves nothing.
     pub(crate) fn is_damage(&self) -> bool {
         let SegmentError::Io { source, .. } = self else { return matches!(self, SegmentError::Corrupt { .. }) };
         let is_missing = matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
@@ -263,7 +271,8 @@ impl Segment {
     /// Ends an inactive segment at the new segment that fills its only corrupt range.
     pub(crate) fn end_at(&self, offset: i64) {
         let mut state = self.state.write();
-        (state.next_offset, state.findings) = (offset, Some(Arc::default()));
+        state.next_offset = offset;
+        state.findings = Some(Arc::default());
     }
 
     /// Returns whether the record at an offset is in damaged bytes, also below the log start offset.
@@ -272,7 +281,8 @@ impl Segment {
         self.findings().is_some_and(|found| found.corrupt_ranges.iter().any(has_record))
     }
 
-    /// Returns the corrupt ranges with damaged bytes that come last before an offset, and first after it. Reads stay between them.
+    /// Returns the corrupt ranges with damaged bytes that come last before an offset, and first after it.
+    /// Reads stay between them.
     pub(super) fn corrupt_ranges_around(&self, offset: i64) -> [Option<CorruptRange>; 2] {
         let state = self.state.read();
         let mut corrupt_ranges =
@@ -290,7 +300,8 @@ impl Segment {
         if start >= end {
             return Ok(());
         }
-        let (mut batches, mut position) = (Verified::uncached(self, start, end)?, start);
+        let mut batches = Verified::uncached(self, start, end)?;
+        let mut position = start;
         while let Some(batch) = batches.next_bounded()? {
             let (header, bytes) = batch.map_err(|fault| self.corrupt(position, fault))?;
             on_batch(&header, bytes)?;
@@ -310,8 +321,9 @@ impl Segment {
         self.corrupt(range.positions.start, BatchError::InvalidRecord("the records are damaged or missing"))
     }
 
-    /// Returns by how much the log file was shortened, if its batches end at this offset. The checksum file of the transaction index has the former
-    /// size. An index must confirm it, because Apache Kafka leaves that file behind when it compacts the segment.
+    /// Returns by how much the log file was shortened, if its batches end at this offset. The checksum file of the
+    /// transaction index has the former size. An index must confirm it, because Apache Kafka leaves that file behind
+    /// when it compacts the segment.
     pub(crate) fn missing_bytes(&self, end_offset: i64) -> u64 {
         let missing_bytes = self.size_at_checksum().unwrap_or(0).saturating_sub(self.size());
         let by_offset = || self.offset_floor(|_| true).ok()?.map(|entry| self.offset_of(&entry));

@@ -1,6 +1,7 @@
 //! Renames the files of segments that compaction replaces or retention deletes.
 //!
-//! A reader can hold a segment and open one of its files only after a rename. So renaming and opening files use the same lock.
+//! A reader can hold a segment and open one of its files only after a rename.
+//! So renaming and opening files use the same lock.
 
 use std::io;
 use std::path::PathBuf;
@@ -92,7 +93,8 @@ impl Segment {
             return Ok(());
         }
         let mut files = names::SEGMENT_FILES;
-        // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are complete.
+        // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are
+        // complete.
         if *file_state != FileState::Swap {
             files.reverse();
         }

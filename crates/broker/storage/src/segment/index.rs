@@ -97,7 +97,9 @@ impl<E: Entry> SparseIndex<E> {
     /// Returns the file position and the bytes of the entries that are not in the file yet.
     pub(super) fn unflushed(&self) -> (u64, Vec<u8>) {
         let mut bytes = Vec::with_capacity(self.in_memory.len() * E::BYTES);
-        self.in_memory.iter().for_each(|entry| entry.write(&mut bytes));
+        for entry in &self.in_memory {
+            entry.write(&mut bytes);
+        }
         (u64::from(self.in_file) * E::BYTES as u64, bytes)
     }
 
@@ -110,13 +112,15 @@ impl<E: Entry> SparseIndex<E> {
     }
 }
 
-/// Searches the first `count` entries of a file for the last one for which `holds` is true. It must also be true for all earlier entries.
+/// Searches the first `count` entries of a file for the last one for which `holds` is true.
+/// It must also be true for all earlier entries.
 pub(super) fn floor_in_file<E: Entry>(
     file: &dyn File,
     count: u32,
     holds: impl Fn(&E) -> bool,
 ) -> io::Result<Option<E>> {
-    let (mut low, mut high) = (0, entry_count::<E>(file)?.min(u64::from(count)));
+    let mut low = 0;
+    let mut high = entry_count::<E>(file)?.min(u64::from(count));
     let mut found = None;
     while low < high {
         let middle = low + (high - low) / 2;
@@ -131,14 +135,15 @@ pub(super) fn floor_in_file<E: Entry>(
     Ok(found)
 }
 
-/// Returns the number of entries in a file. Apache Kafka preallocates index files and truncates them when it closes the segment. Some
-/// versions do not flush that, so after a power failure zeroes can follow the entries (KAFKA-20979).
+/// Returns the number of entries in a file. Apache Kafka preallocates index files and truncates them when it closes the
+/// segment. Some versions do not flush that, so after a power failure zeroes can follow the entries (KAFKA-20979).
 pub(super) fn entry_count<E: Entry>(file: &dyn File) -> io::Result<u64> {
     let count = file.len()? / E::BYTES as u64;
     if count == 0 || !is_padding::<E>(file, count - 1)? {
         return Ok(count);
     }
-    let (mut entries, mut padding) = (0, count - 1);
+    let mut entries = 0;
+    let mut padding = count - 1;
     while entries < padding {
         let middle = entries + (padding - entries) / 2;
         if is_padding::<E>(file, middle)? { padding = middle } else { entries = middle + 1 }
@@ -146,7 +151,8 @@ pub(super) fn entry_count<E: Entry>(file: &dyn File) -> io::Result<u64> {
     Ok(entries)
 }
 
-/// Returns whether an entry is padding. No real entry is all zeroes, because the first one is created after some batches.
+/// Returns whether an entry is padding. No real entry is all zeroes, because the first one is created after some
+/// batches.
 fn is_padding<E: Entry>(file: &dyn File, number: u64) -> io::Result<bool> {
     let mut bytes = [0; 16];
     file.read_exact_at(&mut bytes[..E::BYTES], number * E::BYTES as u64)?;

@@ -1,4 +1,5 @@
-//! Finds aborted transactions in the batches themselves. The markers are the truth, and the transaction index is their cache.
+//! Finds aborted transactions in the batches themselves.
+//! The markers are the truth, and the transaction index is their cache.
 
 use std::sync::Arc;
 
@@ -73,11 +74,13 @@ fn only_open(producers: Vec<ProducerEntry>) -> OpenTransactions {
 }
 
 impl Segment {
-    /// Adds the batches from `position` on to the scan, until `is_done` or the end of the segment. Returns the next position. Bypasses the
-    /// page cache, unless damage prevents an index: each `read_committed` fetch then scans, until the repair.
+    /// Adds the batches from `position` on to the scan, until `is_done` or the end of the segment. Returns the next
+    /// position. Bypasses the page cache, unless damage prevents an index: each `read_committed` fetch then scans,
+    /// until the repair.
     ///
     /// # Errors
-    /// [`SegmentError::Corrupt`] if a damaged batch may be the marker of an open transaction, or hides the later batches.
+    /// [`SegmentError::Corrupt`] if a damaged batch may be the marker of an open transaction, or hides the later
+    /// batches.
     pub(crate) fn scan_markers(
         &self,
         scan: &mut MarkerScan,
@@ -106,8 +109,8 @@ impl Segment {
         Ok(position)
     }
 
-    /// Returns the transactions that are open at the base offset, if an earlier scan or a producer snapshot shows them. Can block on
-    /// disk I/O.
+    /// Returns the transactions that are open at the base offset, if an earlier scan or a producer snapshot shows them.
+    /// Can block on disk I/O.
     pub(crate) fn open_at_start(&self) -> Option<OpenTransactions> {
         if let Some(open) = &self.state.read().open_at_start {
             return Some(open.clone());

@@ -1,8 +1,9 @@
 //! A segment: the records of a partition from a base offset on, in a log file with index files.
 //!
-//! A segment grows in three steps. The log writes a batch to the [file](Segment::log_file). [`append`](Segment::append) then shows it to
-//! readers. [`flush_indexes`](Segment::flush_indexes) writes the new index entries. Entries on disk are not kept in
-//! memory. So a segment of any size needs only a few hundred bytes of memory, and is opened with a few reads.
+//! A segment grows in three steps. The log writes a batch to the [file](Segment::log_file). [`append`](Segment::append)
+//! then shows it to readers. [`flush_indexes`](Segment::flush_indexes) writes the new index entries. Entries on disk
+//! are not kept in memory. So a segment of any size needs only a few hundred bytes of memory, and is opened with a few
+//! reads.
 //!
 //! Readers hold a lock only briefly, and never during disk I/O.
 
@@ -104,7 +105,8 @@ impl PartitionDir {
         self.fenced_disk.fence();
     }
 
-    /// Returns the fingerprint of the producer snapshots. Unlike an index checksum, a snapshot can hold state that no batch restores.
+    /// Returns the fingerprint of the producer snapshots.
+    /// Unlike an index checksum, a snapshot can hold state that no batch restores.
     pub(crate) fn snapshot_fingerprint(&self) -> Option<PartitionFingerprint> {
         self.has_topic_id.then_some(self.fingerprint)
     }
@@ -207,7 +209,8 @@ struct State {
     first_timestamp: Option<i64>,
     /// `None` if there is no batch with a timestamp, or the segment was not searched yet.
     max_timestamp: Option<TimestampOffset>,
-    /// The positions of the batches whose unverified headers have determined `max_timestamp` and the later time index entries.
+    /// The positions of the batches whose unverified headers have determined `max_timestamp` and the later time index
+    /// entries.
     unverified_times: Range<u64>,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
@@ -301,10 +304,12 @@ impl State {
 }
 
 impl Segment {
-    /// Creates an empty segment. Truncates an existing log file, and removes old indexes. The caller must flush the directory.
+    /// Creates an empty segment. Truncates an existing log file, and removes old indexes.
+    /// The caller must flush the directory.
     ///
     /// # Errors
-    /// `Io` if the log file cannot be created or emptied, and `Index` if an old index cannot be removed. An empty log file can remain.
+    /// `Io` if the log file cannot be created or emptied, and `Index` if an old index cannot be removed.
+    /// An empty log file can remain.
     pub fn create(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -321,8 +326,11 @@ impl Segment {
     }
 
     fn with(partition_dir: Arc<PartitionDir>, base_offset: i64, created_ms: i64, state: State) -> Segment {
-        let (file_state, state) = (RwLock::default(), RwLock::new(state));
-        let (resume, flushing, streamed) = (ResumePositions::default(), Mutex::new(()), Mutex::new(false));
+        let file_state = RwLock::default();
+        let state = RwLock::new(state);
+        let resume = ResumePositions::default();
+        let flushing = Mutex::new(());
+        let streamed = Mutex::new(false);
         Segment {
             partition_dir,
             base_offset,
@@ -374,7 +382,8 @@ impl Segment {
         Ok(self.state.write().log_file.get_or_insert(file).clone())
     }
 
-    /// Returns the largest timestamp if it is in memory. Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.
+    /// Returns the largest timestamp if it is in memory.
+    /// Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.
     pub(crate) fn known_max_timestamp(&self) -> Option<i64> {
         self.state.read().max_timestamp.map(|max| max.timestamp)
     }
@@ -410,15 +419,15 @@ impl Segment {
         result
     }
 
-    /// Adds a batch with its final offsets and timestamps, and returns the position for its bytes. Only one thread may append at a time.
-    /// Not allowed for sealed segments.
+    /// Adds a batch with its final offsets and timestamps, and returns the position for its bytes. Only one thread may
+    /// append at a time. Not allowed for sealed segments.
     pub fn append(&self, batch: &BatchHeader, index_interval_bytes: u32) -> u64 {
         self.state.write().append(self.base_offset, batch, index_interval_bytes)
     }
 
-    /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the recovery point
-    /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because its checksum follows.
-    /// No other thread may append.
+    /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the
+    /// recovery point advances, because a later start uses the indexes below it. The transaction index is always
+    /// flushed, because its checksum follows. No other thread may append.
     ///
     /// # Errors
     /// `Io` or `Index` if a write or a flush fails. The unwritten entries stay in memory for the next call.
@@ -435,7 +444,8 @@ impl Segment {
         self.flush_aborted()
     }
 
-    /// The next start trusts the time index of a segment without a mark, so no entry may come from an unverified header.
+    /// The next start trusts the time index of a segment without a mark, so no entry may come from an unverified
+    /// header.
     fn verify_new_times(&self) -> Result<(), SegmentError> {
         let is_verified = {
             let state = self.state.read();
@@ -469,7 +479,8 @@ impl Segment {
         if sync { file.sync_data() } else { Ok(()) }
     }
 
-    /// Completes the indexes like Kafka, when a segment is rolled or closed: adds an entry for the largest timestamp. Flushes the indexes.
+    /// Completes the indexes like Kafka, when a segment is rolled or closed: adds an entry for the largest timestamp.
+    /// Flushes the indexes.
     ///
     /// # Errors
     /// Those of [`flush_indexes`](Segment::flush_indexes). Another call adds no second entry.

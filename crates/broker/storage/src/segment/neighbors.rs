@@ -1,4 +1,5 @@
-//! Determines the base offset and the leader epoch of a batch from its neighbors (pure). The CRC of a batch covers neither.
+//! Determines the base offset and the leader epoch of a batch from its neighbors (pure).
+//! The CRC of a batch covers neither.
 
 use std::ops::Range;
 
@@ -30,11 +31,13 @@ pub(super) struct Neighbors {
 
 /// Checks that all offsets of a batch are in the range that its neighbors leave.
 pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(), BatchError> {
-    let (first, last) = (batch.base_offset, batch.last_offset());
+    let first = batch.base_offset;
+    let last = batch.last_offset();
     if range.start <= first && first <= last && last < range.end { Ok(()) } else { Err(MISPLACED) }
 }
 
-/// Checks the record count of an unverified batch. It is the last field, so a damaged sector that begins in the header also covers it.
+/// Checks the record count of an unverified batch.
+/// It is the last field, so a damaged sector that begins in the header also covers it.
 pub(crate) fn check_count(batch: &BatchHeader) -> Result<(), BatchError> {
     let count_min = i64::from(batch.size_in_bytes() > HEADER_BYTES);
     let is_possible = batch.is_legacy() || (count_min..=offset_count(batch)).contains(&i64::from(batch.records_count));
@@ -58,13 +61,15 @@ fn variants_within(batch: BatchHeader, range: Range<i64>) -> impl Iterator<Item 
 impl Neighbors {
     /// Moves on to the batch after this one.
     pub(super) fn pass(&mut self, batch: &BatchHeader) {
-        (self.previous_end, self.previous_epoch) = (batch.next_offset(), Some(batch.partition_leader_epoch));
+        self.previous_end = batch.next_offset();
+        self.previous_epoch = Some(batch.partition_leader_epoch);
     }
 
-    /// Returns the true base offset of a batch, or `None` if the batch contradicts its neighbors and more than one offset is possible.
-    /// Compaction leaves real gaps, and a follower copies them.
+    /// Returns the true base offset of a batch, or `None` if the batch contradicts its neighbors and more than one
+    /// offset is possible. Compaction leaves real gaps, and a follower copies them.
     pub(super) fn base_offset(&self, batch: &BatchHeader) -> Option<i64> {
-        let (stored, expected) = (batch.base_offset, self.previous_end);
+        let stored = batch.base_offset;
+        let expected = self.previous_end;
         if stored == expected || batch.is_legacy() {
             return (stored >= expected).then_some(stored);
         }
@@ -77,7 +82,8 @@ impl Neighbors {
         }
     }
 
-    /// Returns the offset that one flipped bit explains, unless another flipped bit of this batch or of the next one explains the order too.
+    /// Returns the offset that one flipped bit explains, unless another flipped bit of this batch or of the next one
+    /// explains the order too.
     fn only_variant(&self, batch: &BatchHeader) -> Option<i64> {
         let [limit, next_limit] = self.next.map(|next| next.map(|next| next.base_offset).or(self.next_base));
         let after_stored = batch.next_offset()..next_limit.unwrap_or(i64::MAX);
@@ -116,8 +122,8 @@ impl Neighbors {
             }
     }
 
-    /// Returns the true leader epoch of a batch. Epochs never decrease, so this corrects one that is out of order and differs from a
-    /// neighbor in one bit.
+    /// Returns the true leader epoch of a batch. Epochs never decrease, so this corrects one that is out of order and
+    /// differs from a neighbor in one bit.
     pub(super) fn leader_epoch(&self, batch: &BatchHeader) -> i32 {
         let stored = batch.partition_leader_epoch;
         let [next, after] = self.next.map(|next| next.map(|next| next.partition_leader_epoch));

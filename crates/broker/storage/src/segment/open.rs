@@ -17,8 +17,9 @@ use crate::files::offset_index::OffsetEntry;
 use crate::files::time_index::TimeEntry;
 
 impl Segment {
-    /// Opens a segment for reading only. The caller knows its size from the file length, and its end from the base offset of the next
-    /// segment. Reads nothing from disk. To truncate the segment, [recover](Segment::recover) it first.
+    /// Opens a segment for reading only. The caller knows its size from the file length, and its end from the base
+    /// offset of the next segment. Reads nothing from disk.
+    /// To truncate the segment, [recover](Segment::recover) it first.
     pub(crate) fn sealed(partition_dir: Arc<PartitionDir>, base_offset: i64, size: u64, next_offset: i64) -> Segment {
         let mut state = State::new(size, next_offset);
         state.offsets = SparseIndex::all_in_file();
@@ -27,7 +28,8 @@ impl Segment {
         Segment { writable: false, ..Segment::with(partition_dir, base_offset, 0, state) }
     }
 
-    /// Opens a segment for appends after a clean shutdown. Uses valid index entries, and reads only the batch headers after the last one.
+    /// Opens a segment for appends after a clean shutdown.
+    /// Uses valid index entries, and reads only the batch headers after the last one.
     ///
     /// # Errors
     /// `Corrupt` if a header is damaged beyond repair, or the file ends within a batch: the segment then needs
@@ -41,7 +43,8 @@ impl Segment {
         Segment::open_ending_at(partition_dir, base_offset, None, created_ms, index_interval_bytes)
     }
 
-    /// Does the same. `known_end` is the expected end offset, which reveals a flipped bit in the offset of the last batch.
+    /// Does the same. `known_end` is the expected end offset, which reveals a flipped bit in the offset of the last
+    /// batch.
     pub(crate) fn open_ending_at(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -69,7 +72,8 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Reads the headers after the last index entry, or all headers if that fails. The indexes may be damaged although the log is not.
+    /// Reads the headers after the last index entry, or all headers if that fails.
+    /// The indexes may be damaged although the log is not.
     fn read_with_any_index(&self, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
         let has_index = self.state.read().offsets.last().is_some();
         match self.read_all_headers(len, index_interval_bytes) {
@@ -154,8 +158,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Resets size and largest timestamp to their values before the batch of the last offset index entry, and returns the position of the
-    /// batch. Drops the indexes if they contradict the log.
+    /// Resets size and largest timestamp to their values before the batch of the last offset index entry, and returns
+    /// the position of the batch. Drops the indexes if they contradict the log.
     fn start_at_last_entry(&self, end_position: u64) -> Result<u64, SegmentError> {
         let (offset, time) = {
             let state = self.state.read();
@@ -177,7 +181,8 @@ impl Segment {
         let mut state = self.state.write();
         state.max_timestamp = max;
         state.bytes_since_index = 0;
-        (state.size, state.next_offset) = (start, self.base_offset);
+        state.size = start;
+        state.next_offset = self.base_offset;
         Ok(start)
     }
 }

@@ -1,4 +1,5 @@
-//! Checks the offsets of batches for readers. The CRC of a batch does not cover its offset, so a consumer cannot notice such damage.
+//! Checks the offsets of batches for readers. The CRC of a batch does not cover its offset, so a consumer cannot notice
+//! such damage.
 
 use protocol::records::{BatchError, BatchHeader};
 
@@ -7,7 +8,8 @@ use super::scan::Headers;
 use super::{Segment, SegmentError};
 use crate::files::offset_index::OffsetEntry;
 
-/// Iterates over the headers between two batch boundaries. Fails at a batch whose offsets or length contradict its neighbors.
+/// Iterates over the headers between two batch boundaries.
+/// Fails at a batch whose offsets or length contradict its neighbors.
 pub(super) struct Ordered<'a> {
     segment: &'a Segment,
     headers: Headers<'a>,

@@ -16,8 +16,8 @@ const FOLIO_BYTES_MAX: u64 = 2 << 20;
 /// A read of up to this size loads only its own pages.
 const LOOKUP_BYTES_MAX: u64 = 32 << 10;
 
-/// The log file of a segment, as its readers see it. Missing pages come from the disk in blocks, in turns with the flushes. The file stays
-/// readable after its deletion.
+/// The log file of a segment, as its readers see it. Missing pages come from the disk in blocks, in turns with the
+/// flushes. The file stays readable after its deletion.
 #[derive(Clone)]
 pub struct Pages {
     pub(crate) segment: Arc<Segment>,
@@ -56,7 +56,8 @@ impl Pages {
         self.segment.state.read().loaded.overlaps(positions)
     }
 
-    /// Loads the blocks of a range, unless it has been cached all along. Its ends prove nothing, because searches for headers read them.
+    /// Loads the blocks of a range, unless it has been cached all along.
+    /// Its ends prove nothing, because searches for headers read them.
     fn load_if_cold(&self, positions: &Range<u64>) {
         let is_cold = || self.is_loaded(positions) || !self.file.is_cached(positions.start.midpoint(positions.end));
         if positions.end - positions.start > LOOKUP_BYTES_MAX && is_cold() {
@@ -65,7 +66,8 @@ impl Pages {
     }
 
     fn load(&self, positions: Range<u64>) {
-        let (mut start, end) = (positions.start, positions.end.min(self.segment.size()));
+        let mut start = positions.start;
+        let end = positions.end.min(self.segment.size());
         while start < end {
             let turn_bytes = self.cold_reads.turn_bytes();
             let part = start..(start + 1).next_multiple_of(turn_bytes.unwrap_or(self.cold_reads.block_bytes)).min(end);
@@ -96,10 +98,12 @@ impl Pages {
         }
     }
 
-    /// Once it has begun, the kernel reads ahead until it finds cached pages at the start of its next read. So this loads those pages.
+    /// Once it has begun, the kernel reads ahead until it finds cached pages at the start of its next read.
+    /// So this loads those pages.
     fn end_streams(&self, turn_bytes: u64) {
         if std::mem::take(&mut *self.segment.streamed.lock()) {
-            let (loaded, block_bytes) = (self.segment.state.read().loaded.all().to_vec(), self.cold_reads.block_bytes);
+            let loaded = self.segment.state.read().loaded.all().to_vec();
+            let block_bytes = self.cold_reads.block_bytes;
             for range in loaded.into_iter().filter(|range| range.end - range.start >= turn_bytes) {
                 self.load(range.end.saturating_sub(block_bytes)..range.end + block_bytes);
             }
@@ -131,7 +135,8 @@ impl Pages {
         }
     }
 
-    /// Returns blocking work that loads the next block, if these bytes come from the disk. It is due in each block, and after a wait.
+    /// Returns blocking work that loads the next block, if these bytes come from the disk.
+    /// It is due in each block, and after a wait.
     pub fn read_ahead(&self, positions: &Range<u64>, has_waited: bool) -> Option<impl FnOnce() + Send + use<>> {
         let block_bytes = self.cold_reads.block_bytes;
         let is_due = has_waited || positions.start.next_multiple_of(block_bytes) < positions.end;
@@ -139,7 +144,8 @@ impl Pages {
             return None;
         }
         let queue = self.cold_reads.join_read_ahead()?;
-        let (pages, start) = (self.clone(), positions.end);
+        let pages = self.clone();
+        let start = positions.end;
         Some(move || {
             let _first = queue.lock();
             pages.load(start..start.next_multiple_of(block_bytes) + block_bytes);
@@ -154,12 +160,14 @@ impl Pages {
         disk_bytes as usize
     }
 
-    /// Returns how long the search for the batches took, which can have loaded them from the disk. Later calls return zero.
+    /// Returns how long the search for the batches took, which can have loaded them from the disk.
+    /// Later calls return zero.
     pub fn take_search_time(&mut self) -> Duration {
         std::mem::take(&mut self.search_time)
     }
 
-    /// Lets later reads verify these batches in advance, so that they end before a damaged one. Never waits for the disk.
+    /// Lets later reads verify these batches in advance, so that they end before a damaged one.
+    /// Never waits for the disk.
     pub fn doubt(&self, positions: Range<u64>) {
         let mut state = self.segment.state.write();
         state.unchecked.add(positions.clone());

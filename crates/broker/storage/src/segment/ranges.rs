@@ -68,9 +68,13 @@ mod tests {
     #[test]
     fn each_added_position_counts_once_and_stays_in_a_full_set() {
         let mut ranges = Ranges::default();
-        [10..20, 30..40, 15..35, 50..60].into_iter().for_each(|range| ranges.add(range));
+        for range in [10..20, 30..40, 15..35, 50..60] {
+            ranges.add(range);
+        }
         assert_eq!([0..100, 35..55].map(|range| ranges.count(&range)), [40, 10]);
-        (10..200).for_each(|number| ranges.add(number * 10..number * 10 + 1));
+        for number in 10..200 {
+            ranges.add(number * 10..number * 10 + 1);
+        }
         assert!((10..200).all(|number| ranges.overlaps(&(number * 10..number * 10 + 1))));
         assert!(ranges.0.len() <= RANGES_MAX);
     }

@@ -65,11 +65,12 @@ pub struct FoundTimestamp {
 }
 
 impl Segment {
-    /// Returns the first batch that ends at or after `offset`. It contains the offset unless compaction removed that record. Returns `None`
-    /// if there is no such batch before `end_position`.
+    /// Returns the first batch that ends at or after `offset`. It contains the offset unless compaction removed that
+    /// record. Returns `None` if there is no such batch before `end_position`.
     ///
     /// # Errors
-    /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header. A missing or wrong index only makes it slower.
+    /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header.
+    /// A missing or wrong index only makes it slower.
     pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
         self.search(offset, end_position, |segment, batch| {
             check_count(&batch.header).map_err(|fault| segment.corrupt(batch.position, fault))
@@ -83,7 +84,8 @@ impl Segment {
 
     /// Verifies the CRC of a batch that a search skips because of its header. No reader would verify it.
     fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
-        let (mut checksum, size) = (Checksum::new(&header), header.size_in_bytes());
+        let mut checksum = Checksum::new(&header);
+        let size = header.size_in_bytes();
         for start in (0..size).step_by(SKIPPED_READ_BYTES) {
             checksum.update(&self.read(position + start as u64, SKIPPED_READ_BYTES.min(size - start))?);
         }
@@ -118,7 +120,8 @@ impl Segment {
     }
 
     fn scan_end_below(&self, start: Option<OffsetEntry>, offset: i64) -> Result<i64, SegmentError> {
-        let (mut batches, mut end_offset) = (Ordered::at_entry(self, start, self.size())?, self.base_offset);
+        let mut batches = Ordered::at_entry(self, start, self.size())?;
+        let mut end_offset = self.base_offset;
         while end_offset < offset
             && let Some((_, header)) = batches.next()?.filter(|(_, header)| header.last_offset() < offset)
         {
@@ -140,7 +143,8 @@ impl Segment {
                 Some(range) => Ordered::at_batch(self, range.positions.end.min(end), range.offsets.end, end)?,
                 None => Ordered::at_entry(self, start, end)?,
             };
-        let (mut previous, mut found) = (None, None);
+        let mut previous = None;
+        let mut found = None;
         while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
                 found = Some(Located { position, header });
@@ -155,11 +159,12 @@ impl Segment {
         Ok(found)
     }
 
-    /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If `min_one` is set, the first
-    /// batch can be larger. Returns `None` if there is nothing to read. The range ends before a batch with damaged offsets, and a read of
-    /// that batch fails.
+    /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If
+    /// `min_one` is set, the first batch can be larger. Returns `None` if there is nothing to read. The range ends
+    /// before a batch with damaged offsets, and a read of that batch fails.
     ///
-    /// `limit` is the first offset that the reader cannot see, such as the high watermark. It is the start of a batch, or after all batches.
+    /// `limit` is the first offset that the reader cannot see, such as the high watermark.
+    /// It is the start of a batch, or after all batches.
     ///
     /// # Errors
     /// Those of [`locate`](Segment::locate), for the first batch and for the batch at `limit`.
@@ -217,7 +222,8 @@ impl Segment {
         Ok(located.map(|first| (first.position, first.header.base_offset)))
     }
 
-    /// Returns the end of the whole batches that fit into `max_bytes`. `position` is the start of the batch at `offset`.
+    /// Returns the end of the whole batches that fit into `max_bytes`.
+    /// `position` is the start of the batch at `offset`.
     fn whole_batches(
         &self,
         position: u64,
@@ -252,8 +258,8 @@ impl Segment {
     /// Returns the first record at or after `from_offset` with at least this timestamp.
     ///
     /// # Errors
-    /// Those of [`locate`](Segment::locate). Also `Corrupt` if the search passes a damaged batch, or cannot decode a matching one within
-    /// `decompressed_bytes_max`.
+    /// Those of [`locate`](Segment::locate). Also `Corrupt` if the search passes a damaged batch, or cannot decode a
+    /// matching one within `decompressed_bytes_max`.
     pub fn find_timestamp(
         &self,
         timestamp: i64,
@@ -280,7 +286,8 @@ impl Segment {
             }
             let wanted = |record: &Record| record.timestamp >= timestamp && record.offset >= from_offset;
             if let Some(record) = self.find_record(position, &header, decompressed_bytes_max, wanted)? {
-                let (timestamp, offset) = (record.timestamp, record.offset);
+                let timestamp = record.timestamp;
+                let offset = record.offset;
                 let leader_epoch = header.partition_leader_epoch;
                 return Ok(Some(FoundTimestamp { timestamp, offset, leader_epoch }));
             }
@@ -288,14 +295,16 @@ impl Segment {
         Ok(None)
     }
 
-    /// Returns a batch to start the search with. No earlier record at or after `from_offset` has at least this timestamp.
+    /// Returns a batch to start the search with. No earlier record at or after `from_offset` has at least this
+    /// timestamp.
     fn start_for_time(
         &self,
         timestamp: i64,
         from_offset: i64,
         end_position: u64,
     ) -> Result<Option<Located>, SegmentError> {
-        // An entry with a flipped offset can point at a later batch with the same timestamp. The earlier of two entries is safe.
+        // An entry with a flipped offset can point at a later batch with the same timestamp.
+        // The earlier of two entries is safe.
         if let Some(last) = self.time_floor(|entry| entry.timestamp < timestamp)?
             && let Some(below) = self.time_floor(|entry| entry.timestamp < last.timestamp)?
             && (from_offset + 1..=self.time_offset(&last)).contains(&self.time_offset(&below))
@@ -378,7 +387,8 @@ impl Segment {
         Ok(max)
     }
 
-    /// Returns whether a search from this offset on can skip the segment. Fails if damage can have lowered the largest timestamp.
+    /// Returns whether a search from this offset on can skip the segment.
+    /// Fails if damage can have lowered the largest timestamp.
     pub(crate) fn is_older_than(&self, timestamp: i64, from_offset: i64) -> Result<bool, SegmentError> {
         if self.max_timestamp()?.map_or(-1, |max| max.timestamp) >= timestamp {
             return Ok(false);
@@ -386,7 +396,8 @@ impl Segment {
         self.verify_times(from_offset).map(|()| true)
     }
 
-    /// Verifies the batches whose headers have determined the largest timestamp, once. Omits those below the log start offset.
+    /// Verifies the batches whose headers have determined the largest timestamp, once.
+    /// Omits those below the log start offset.
     pub(crate) fn verify_times(&self, from_offset: i64) -> Result<(), SegmentError> {
         let positions = self.state.read().unverified_times.clone();
         if positions.is_empty() {
@@ -410,8 +421,9 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the largest timestamp before `position`, given the last time index entry. Also reads the batches after that entry, because
-    /// the end of the index can be lost, and retention depends on the result. Returns `None` if the log contradicts the entry.
+    /// Returns the largest timestamp before `position`, given the last time index entry. Also reads the batches after
+    /// that entry, because the end of the index can be lost, and retention depends on the result. Returns `None` if the
+    /// log contradicts the entry.
     pub(super) fn max_behind(
         &self,
         last: &TimeEntry,
@@ -423,8 +435,8 @@ impl Segment {
         Ok(behind.filter(|behind| behind.timestamp > last.timestamp).or(Some(self.timestamp_of(last))))
     }
 
-    /// Returns the largest timestamp in milliseconds. Returns the modification time of the file if no record has a timestamp, like Kafka,
-    /// or if a batch is damaged.
+    /// Returns the largest timestamp in milliseconds. Returns the modification time of the file if no record has a
+    /// timestamp, like Kafka, or if a batch is damaged.
     pub(crate) fn largest_timestamp(&self) -> Result<i64, SegmentError> {
         match self.max_timestamp() {
             Ok(Some(max)) if max.timestamp >= 0 => Ok(max.timestamp),
@@ -524,7 +536,8 @@ impl Segment {
     }
 }
 
-/// Returns the end of the last batch that ends at or before `limit`. Stops before a damaged batch, and fails if that is the first one.
+/// Returns the end of the last batch that ends at or before `limit`.
+/// Stops before a damaged batch, and fails if that is the first one.
 fn last_end(mut batches: Ordered<'_>, limit: u64) -> Result<Stop, SegmentError> {
     let mut end_offset = None;
     loop {

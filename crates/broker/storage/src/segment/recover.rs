@@ -16,7 +16,8 @@ use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
 use crate::files::{evict_pages_from, load_whole, names};
 
-/// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not search it.
+/// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not
+/// search it.
 const RESERVED_BYTES_MIN: usize = 64 * 1024;
 
 /// How much of a segment can be trusted.
@@ -73,13 +74,14 @@ pub struct SegmentRecovery {
 }
 
 impl Segment {
-    /// Opens a segment after a crash. Verifies all batches that are not trusted, and rebuilds their index entries. Truncates the file
-    /// before the first invalid batch that may not have been flushed, and saves the valid batches after it. Keeps damaged batches that were
-    /// flushed, and the batches after them. Calls `verified` with each of the remaining batches, in order.
+    /// Opens a segment after a crash. Verifies all batches that are not trusted, and rebuilds their index entries.
+    /// Truncates the file before the first invalid batch that may not have been flushed, and saves the valid batches
+    /// after it. Keeps damaged batches that were flushed, and the batches after them. Calls `verified` with each of the
+    /// remaining batches, in order.
     ///
     /// # Errors
-    /// `NoSpaceToSave` if the disk is too full for the valid batches after the damage: the log file keeps them. `Io` or `Index` if a file
-    /// cannot be read or written. Another call repeats the recovery.
+    /// `NoSpaceToSave` if the disk is too full for the valid batches after the damage: the log file keeps them. `Io` or
+    /// `Index` if a file cannot be read or written. Another call repeats the recovery.
     pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
         base_offset: i64,
@@ -125,8 +127,8 @@ impl Segment {
         self.read_headers(end, index_interval_bytes)
     }
 
-    /// Fails if the trusted batches end at the wrong offset or position, so that recovery would misplace all later batches. Returns the
-    /// leader epoch of the last trusted batch, if bytes follow it.
+    /// Fails if the trusted batches end at the wrong offset or position, so that recovery would misplace all later
+    /// batches. Returns the leader epoch of the last trusted batch, if bytes follow it.
     fn check_trusted_end(&self, trusted_below: i64, len: u64) -> Result<Option<i32>, SegmentError> {
         let (size, end_offset) = self.extent();
         let next_offset = || Ok::<_, SegmentError>(Headers::new(self, size, len)?.peek()?.map(|next| next.base_offset));
@@ -146,7 +148,8 @@ impl Segment {
         Ok(Some(verified.map_err(|source| self.corrupt(last.position, source))?.partition_leader_epoch))
     }
 
-    /// Returns whether a later batch has the same end offset as the trusted ones. With a flipped offset, an earlier batch can end there.
+    /// Returns whether a later batch has the same end offset as the trusted ones.
+    /// With a flipped offset, an earlier batch can end there.
     fn has_second_end(&self, len: u64) -> Result<bool, SegmentError> {
         let (size, end_offset) = self.extent();
         let mut headers = Headers::new(self, size, len)?;
@@ -195,7 +198,8 @@ impl Segment {
         Ok(recovery)
     }
 
-    /// Repairs batches in a completely flushed file, whose records may be known to end at an offset. Returns whether the file has changed.
+    /// Repairs batches in a completely flushed file, whose records may be known to end at an offset.
+    /// Returns whether the file has changed.
     pub(super) fn repair(&self, len: u64, known_end: Option<i64>) -> Result<bool, SegmentError> {
         let mut batches = Verified::new(self, 0, len)?;
         // The state of this segment stays unchanged.
@@ -255,7 +259,8 @@ impl Segment {
                     let skipped = if is_flushed { batches.skip_damaged(flushed_below)? } else { None };
                     skipped.filter(|(header, _)| check_count(header).is_ok()).ok_or(fault)
                 }
-                // The file stays unchanged, and reads fail at this batch. Its lowest possible offset keeps the indexes in order.
+                // The file stays unchanged, and reads fail at this batch.
+                // Its lowest possible offset keeps the indexes in order.
                 Ok((header, bytes)) if !is_placed => {
                     Ok((BatchHeader { base_offset: self.next_offset(), ..header }, bytes))
                 }
@@ -288,12 +293,12 @@ impl Segment {
         check_within(batch, self.next_offset()..self.base_offset.saturating_add(1 << 31))
     }
 
-    /// Removes all batches from the one that contains `offset` on, and returns their size. All batches must be in the file, and no other
-    /// thread may append.
+    /// Removes all batches from the one that contains `offset` on, and returns their size. All batches must be in the
+    /// file, and no other thread may append.
     ///
     /// # Errors
-    /// `Corrupt` if a header near the offset is damaged, and `Io` or `Index` if a file cannot be read or written. The indexes can then be
-    /// truncated although the log file still has the batches.
+    /// `Corrupt` if a header near the offset is damaged, and `Io` or `Index` if a file cannot be read or written. The
+    /// indexes can then be truncated although the log file still has the batches.
     pub fn truncate(&self, offset: i64, index_interval_bytes: u32) -> Result<u64, SegmentError> {
         let _guard = self.flushing.lock();
         let extent @ (before, _) = self.extent();
@@ -310,7 +315,8 @@ impl Segment {
         Ok(before - located.position)
     }
 
-    /// Flushes the truncated indexes. Otherwise, removed entries could return after a power failure, and a later recovery would trust them.
+    /// Flushes the truncated indexes. Otherwise, removed entries could return after a power failure, and a later
+    /// recovery would trust them.
     pub(crate) fn finish_index_truncation(&self) -> Result<(), SegmentError> {
         self.resume.forget();
         for suffix in [names::OFFSET_INDEX, names::TIME_INDEX] {
@@ -330,13 +336,14 @@ impl Segment {
         truncated.map_err(|source| self.io_error(names::LOG, source))
     }
 
-    /// Removes offset and time index entries at or above an offset, and those beyond the end of the log. Also removes entries that do not
-    /// ascend.
+    /// Removes offset and time index entries at or above an offset, and those beyond the end of the log. Also removes
+    /// entries that do not ascend.
     fn truncate_indexes(&self, offset: i64, len: u64) -> Result<(), SegmentError> {
         let end = u32::try_from(offset.saturating_sub(self.base_offset).max(0)).unwrap_or(u32::MAX);
         let within = |entry: &OffsetEntry| entry.relative_offset < end && u64::from(entry.position) < len;
         let offsets = self.truncate_index(names::OFFSET_INDEX, offset_index::decode_prefix, within)?;
-        // The time index must not extend beyond the offset index. Reading the later headers restores the missing entries.
+        // The time index must not extend beyond the offset index.
+        // Reading the later headers restores the missing entries.
         let indexed = offsets.last().map_or(0, |entry| entry.relative_offset + 1);
         let times = self.truncate_index(names::TIME_INDEX, time_index::decode_prefix, |entry: &TimeEntry| {
             entry.relative_offset < indexed.min(end)
@@ -345,14 +352,16 @@ impl Segment {
         if self.last_offset_holds(len)? && self.last_time_holds(len)? { Ok(()) } else { self.empty_indexes() }
     }
 
-    /// Returns whether the log confirms the last offset index entry. Recovery would skip the batches before an entry whose offset is too low.
+    /// Returns whether the log confirms the last offset index entry.
+    /// Recovery would skip the batches before an entry whose offset is too low.
     fn last_offset_holds(&self, len: u64) -> Result<bool, SegmentError> {
         let Some(last) = self.state.read().offsets.last() else { return Ok(true) };
         let indexed = Headers::new(self, u64::from(last.position), len)?.peek()?;
         Ok(indexed.is_some_and(|header| (self.base_offset..=self.offset_of(&last)).contains(&header.last_offset())))
     }
 
-    /// Returns whether the log confirms the last time index entry. After a power failure, a torn entry can look valid by chance.
+    /// Returns whether the log confirms the last time index entry.
+    /// After a power failure, a torn entry can look valid by chance.
     fn last_time_holds(&self, len: u64) -> Result<bool, SegmentError> {
         let Some(last) = self.state.read().times.last() else { return Ok(true) };
         let located = self.locate(self.base_offset + i64::from(last.relative_offset), len)?;

@@ -49,8 +49,8 @@ impl Flip {
 }
 
 impl Verified<'_> {
-    /// Repairs the damaged batch that [`next`](Verified::next) returned in the file, and returns whether it succeeded. Batches from
-    /// `flushed_below` on can be torn writes, whose checksum can suggest a flipped bit by chance.
+    /// Repairs the damaged batch that [`next`](Verified::next) returned in the file, and returns whether it succeeded.
+    /// Batches from `flushed_below` on can be torn writes, whose checksum can suggest a flipped bit by chance.
     pub(super) fn repair(&mut self, flushed_below: i64) -> Result<bool, SegmentError> {
         let mut header = self.bytes(HEADER_BYTES)?.to_vec();
         let Some(flip) = self.find_flip(&header)? else { return Ok(false) };
@@ -65,14 +65,15 @@ impl Verified<'_> {
 
     /// Returns whether all of the next batch has reached the disk: it lacks no sector, and a valid batch follows.
     fn is_whole(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
-        let (position, size) = (self.position(), header.size_in_bytes());
+        let position = self.position();
+        let size = header.size_in_bytes();
         let unaligned = (position.next_multiple_of(SECTOR_BYTES as u64) - position) as usize;
         let (sectors, _) = self.bytes(size)?.get(unaligned..).unwrap_or_default().as_chunks::<SECTOR_BYTES>();
         Ok(!sectors.contains(&[0; SECTOR_BYTES]) && self.valid_at(position + size as u64)? != [None])
     }
 
-    /// Corrects the base offset and the leader epoch of the next batch in the file, if the batch is otherwise valid. Returns `false` if
-    /// the offset is damaged beyond repair.
+    /// Corrects the base offset and the leader epoch of the next batch in the file, if the batch is otherwise valid.
+    /// Returns `false` if the offset is damaged beyond repair.
     pub(super) fn repair_place(&mut self, neighbors: Neighbors) -> Result<bool, SegmentError> {
         let continues = |next: BatchHeader| {
             next.base_offset == neighbors.previous_end && Some(next.partition_leader_epoch) == neighbors.previous_epoch
@@ -107,7 +108,8 @@ impl Verified<'_> {
         Ok(self.batch_of(header)?.and_then(|batch| Flip::of_covered(&batch)))
     }
 
-    /// Returns the bytes of the batch, if this is a possible header: the next batch or the end of the records must follow.
+    /// Returns the bytes of the batch, if this is a possible header: the next batch or the end of the records must
+    /// follow.
     fn batch_of(&mut self, header: &[u8]) -> Result<Option<Vec<u8>>, SegmentError> {
         let Some(header) = BatchHeader::parse(header).ok().filter(|header| !header.is_legacy()) else {
             return Ok(None);

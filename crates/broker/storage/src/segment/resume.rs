@@ -59,7 +59,9 @@ mod tests {
     fn only_the_newest_positions_since_the_last_truncation_are_known() {
         let positions = ResumePositions::default();
         let truncations = positions.truncations();
-        (0..6).for_each(|at| positions.note(truncations, at, at as u64 * 100));
+        for at in 0..6 {
+            positions.note(truncations, at, at as u64 * 100);
+        }
         assert_eq!([0, 1, 2, 5].map(|at| positions.get(at)), [None, None, Some(200), Some(500)]);
         positions.forget();
         positions.note(truncations, 7, 700);

@@ -56,8 +56,8 @@ pub enum RollReason {
     OffsetRange,
 }
 
-/// Returns why the segment must be rolled before this batch is appended, or `None`. The age of a segment depends on the timestamps of its
-/// records, if they have any.
+/// Returns why the segment must be rolled before this batch is appended, or `None`. The age of a segment depends on the
+/// timestamps of its records, if they have any.
 pub fn must_roll(segment: &SegmentFacts, rules: &RollRules, incoming: &Incoming, now_ms: i64) -> Option<RollReason> {
     if segment.size.saturating_add(incoming.size_in_bytes) > rules.segment_bytes {
         // Never roll an empty segment, because the next one would be empty too.

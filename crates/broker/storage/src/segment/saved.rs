@@ -1,6 +1,7 @@
 //! Saves valid batches that recovery cannot keep in the log.
 //!
-//! They first go to a [`.saved`](names::SAVED) file in the partition's directory. The log directory then moves that file to a stray directory.
+//! They first go to a [`.saved`](names::SAVED) file in the partition's directory. The log directory then moves that
+//! file to a stray directory.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,12 +16,13 @@ use crate::files::{is_full, names, remove_if_there};
 
 /// Bytes per write.
 const COPY_BYTES: u64 = 1024 * 1024;
-/// A search gives up after this many headers of damaged batches, because record values can imitate headers. It then saves all bytes.
+/// A search gives up after this many headers of damaged batches, because record values can imitate headers.
+/// It then saves all bytes.
 const DAMAGED_HEADERS_MAX: usize = 64;
 
 impl Segment {
-    /// Copies the bytes from `start` on, if they contain a valid batch that the journal lacks. The copy is on disk when this returns. Returns
-    /// its size.
+    /// Copies the bytes from `start` on, if they contain a valid batch that the journal lacks. The copy is on disk when
+    /// this returns. Returns its size.
     pub(super) fn save_rest(
         &self,
         start: u64,
@@ -28,7 +30,8 @@ impl Segment {
         journalled: &[(BatchHeader, Bytes)],
     ) -> Result<u64, SegmentError> {
         let Some(end) = self.end_of_unique_batches(start, len, journalled)? else { return Ok(0) };
-        let (path, bytes) = (self.unused_saved_path(self.next_offset()), end - start);
+        let path = self.unused_saved_path(self.next_offset());
+        let bytes = end - start;
         match self.copy_to(&path, start..end) {
             Err(SegmentError::Io { source, .. }) if is_full(source.kind()) => {
                 remove_if_there(&*self.partition_dir.disk, &path)?;
@@ -38,7 +41,8 @@ impl Segment {
         }
     }
 
-    /// Returns a name with this offset or the next free one. A full disk can have kept the files of an earlier recovery here.
+    /// Returns a name with this offset or the next free one.
+    /// A full disk can have kept the files of an earlier recovery here.
     fn unused_saved_path(&self, mut offset: i64) -> PathBuf {
         while self.partition_dir.disk.exists(&self.partition_dir.file(offset, names::SAVED)) {
             offset += 1;
@@ -48,7 +52,8 @@ impl Segment {
 
     /// Copies a range of the log file to a new file, and flushes that file and its name.
     pub(crate) fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
-        let (disk, dir) = (&self.partition_dir.disk, path.parent().unwrap_or(path));
+        let disk = &self.partition_dir.disk;
+        let dir = path.parent().unwrap_or(path);
         let io_error = |source| SegmentError::Io { path: path.to_owned(), source };
         let file = disk.open(path, OpenMode::ReadWrite).map_err(io_error)?;
         for position in (start..end).step_by(COPY_BYTES as usize) {
@@ -58,10 +63,11 @@ impl Segment {
         file.sync_data().and_then(|()| disk.sync_dir(dir)).map_err(io_error)
     }
 
-    /// Removes the log file. Renames it instead if it contains a valid batch that the journal lacks, and returns its size. The caller must
-    /// flush the directory.
+    /// Removes the log file. Renames it instead if it contains a valid batch that the journal lacks, and returns its
+    /// size. The caller must flush the directory.
     pub(crate) fn save_or_remove(&self, journalled: &[(BatchHeader, Bytes)]) -> Result<u64, SegmentError> {
-        let (disk, path) = (&*self.partition_dir.disk, self.path(names::LOG));
+        let disk = &*self.partition_dir.disk;
+        let path = self.path(names::LOG);
         if self.end_of_unique_batches(0, self.size(), journalled)?.is_none() {
             remove_if_there(disk, &path)?;
             return Ok(0);
@@ -81,7 +87,9 @@ impl Segment {
             let found = journalled.binary_search_by_key(&batch.base_offset, |(header, _)| header.base_offset);
             found.is_ok_and(|index| journalled[index].0.crc == batch.crc)
         };
-        let (mut batches, mut end, mut damaged_headers) = (Verified::new(self, start, len)?, None, 0);
+        let mut batches = Verified::new(self, start, len)?;
+        let mut end = None;
+        let mut damaged_headers = 0;
         while let Some(batch) = batches.next()? {
             match batch.map(|(header, _)| header) {
                 Ok(header) if is_journalled(&header) => {}

@@ -14,7 +14,8 @@ use crate::files::names;
 
 /// Bytes per read when only headers are needed.
 const HEADERS_BYTES: usize = 4 * 1024;
-/// Bytes per read when the headers of many small batches are needed. A larger read would delay the writes of the journal.
+/// Bytes per read when the headers of many small batches are needed.
+/// A larger read would delay the writes of the journal.
 const READ_AHEAD_BYTES: usize = 128 * 1024;
 /// Bytes per read when whole batches are needed.
 const BATCHES_BYTES: usize = 1024 * 1024;
@@ -136,7 +137,8 @@ impl<'a> Verified<'a> {
         Ok(Verified { window, position, has_repaired: false })
     }
 
-    /// Like [`next`](Verified::next), but reads a large batch only if another one follows. A damaged length then costs no memory.
+    /// Like [`next`](Verified::next), but reads a large batch only if another one follows.
+    /// A damaged length then costs no memory.
     #[expect(clippy::type_complexity, reason = "either the disk fails, or the batch does")]
     pub(super) fn next_bounded(&mut self) -> Result<Option<Result<(BatchHeader, &[u8]), BatchError>>, SegmentError> {
         if let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?)
@@ -175,7 +177,8 @@ impl<'a> Verified<'a> {
 
     /// Returns the headers of the valid batches that follow each other from a position on. Does not advance.
     pub(super) fn valid_at<const N: usize>(&mut self, position: u64) -> Result<[Option<BatchHeader>; N], SegmentError> {
-        let (current, mut headers) = (std::mem::replace(&mut self.position, position), [None; N]);
+        let current = std::mem::replace(&mut self.position, position);
+        let mut headers = [None; N];
         for header in &mut headers {
             let Some(Ok((valid, _))) = self.next()? else { break };
             *header = Some(valid);
@@ -223,7 +226,8 @@ impl<'a> Verified<'a> {
         written.and_then(|()| file.sync_data()).map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
         self.has_repaired = true;
-        let (path, position) = (segment.path(names::LOG), self.position);
+        let path = segment.path(names::LOG);
+        let position = self.position;
         tracing::warn!(path = %path.display(), position, "repaired a damaged batch: check the disk");
         Ok(())
     }
@@ -233,8 +237,8 @@ impl<'a> Verified<'a> {
         self.has_repaired
     }
 
-    /// Repairs the header of the next batch if it differs from a correct copy in one bit, or only in the fields that the CRC omits.
-    /// Returns whether the header now equals the copy.
+    /// Repairs the header of the next batch if it differs from a correct copy in one bit, or only in the fields that
+    /// the CRC omits. Returns whether the header now equals the copy.
     pub(super) fn repair_header(&mut self, copy: &[u8]) -> Result<bool, SegmentError> {
         let header = &copy[..HEADER_BYTES.min(copy.len())];
         match self.bytes(header.len())? {
@@ -253,7 +257,8 @@ impl<'a> Verified<'a> {
         self.overwrite(0, copy).map(|()| true)
     }
 
-    /// Repairs the start of the next batch if it differs from a correct copy in exactly one bit. Returns whether it did.
+    /// Repairs the start of the next batch if it differs from a correct copy in exactly one bit.
+    /// Returns whether it did.
     pub(super) fn repair_from(&mut self, copy: &[u8]) -> Result<bool, SegmentError> {
         let masks = self.bytes(copy.len())?.iter().zip(copy).map(|(stored, correct)| stored ^ correct);
         let mut differences = masks.enumerate().filter(|(_, mask)| *mask != 0);
@@ -263,7 +268,8 @@ impl<'a> Verified<'a> {
         }
     }
 
-    /// Skips the damaged batch that [`next`](Verified::next) returned, if it ends below an offset and the next batch can still be found.
+    /// Skips the damaged batch that [`next`](Verified::next) returned, if it ends below an offset and the next batch
+    /// can still be found.
     pub(super) fn skip_damaged(&mut self, below: i64) -> Result<Option<(BatchHeader, &[u8])>, SegmentError> {
         let Ok(header) = BatchHeader::parse(self.bytes(HEADER_BYTES)?) else { return Ok(None) };
         let is_last = header.next_offset() == below && self.precedes_zeros(&header)?;
@@ -306,8 +312,9 @@ impl<'a> Verified<'a> {
 }
 
 impl Segment {
-    /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches. If damage
-    /// hides later batches, reads the batches between the corrupt ranges, and takes the epochs within such a range from `former`.
+    /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of
+    /// other batches. If damage hides later batches, reads the batches between the corrupt ranges, and takes the epochs
+    /// within such a range from `former`.
     pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs, former: &[EpochStart]) -> Result<(), SegmentError> {
         let (size, end_offset) = self.extent();
         // A damaged length can lead to bytes that only resemble a header.

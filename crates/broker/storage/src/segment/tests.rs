@@ -55,7 +55,9 @@ impl Bench {
 fn batches(base_offset: i64, count: i64, bytes: usize) -> Vec<Bytes> {
     let batch = |n: i64| {
         let mut builder = BatchBuilder::new(base_offset + n * 3, Compression::None).leader_epoch(4);
-        (0..3).for_each(|r| builder.push(1_000 + n * 10 + r, None, Some(&vec![7; bytes / 3]), &[]));
+        for r in 0..3 {
+            builder.push(1_000 + n * 10 + r, None, Some(&vec![7; bytes / 3]), &[]);
+        }
         builder.build()
     };
     (0..count).map(batch).collect()
@@ -144,7 +146,8 @@ fn a_range_contains_whole_batches_within_its_limits() {
 #[test]
 fn a_range_reports_the_end_of_its_own_batches_while_the_segment_grows() {
     sim::Schedule::run(1, 2, || {
-        let (bench, all) = (Bench::new(), batches(0, 100, 30));
+        let bench = Bench::new();
+        let all = batches(0, 100, 30);
         let segment = Arc::new(Segment::create(bench.partition_dir.clone(), 0, 0).unwrap());
         segment.log_file().unwrap().write_all_at(&all.concat(), 0).unwrap();
         let growing = segment.clone();
@@ -239,7 +242,8 @@ fn a_damaged_batch_that_was_flushed_is_kept_with_all_later_batches() {
     for (bad, byte, good) in [(5, 100, 30), (19, 100, 30), (20, 100, 20), (29, 100, 29), (5, 8, 5), (5, 16, 5)] {
         let bench = Bench::new();
         let mut bytes = all.concat();
-        // Byte 8 is part of the batch length, and byte 16 is the format. If they are damaged, the next batch cannot be found.
+        // Byte 8 is part of the batch length, and byte 16 is the format.
+        // If they are damaged, the next batch cannot be found.
         bytes[bad * size + byte] ^= 1;
         // Flip a second bit, because a single one would be repaired.
         bytes[bad * size + 200] ^= 1;
@@ -328,7 +332,8 @@ fn invalid_indexes_are_rebuilt() {
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
     segment.seal().unwrap();
-    let (good_offsets, good_times) = (bench.bytes(0, names::OFFSET_INDEX), bench.bytes(0, names::TIME_INDEX));
+    let good_offsets = bench.bytes(0, names::OFFSET_INDEX);
+    let good_times = bench.bytes(0, names::TIME_INDEX);
     let mut garbage = vec![0xa5; good_offsets.len()];
     garbage.push(1);
     for (offsets, times) in [
@@ -360,7 +365,8 @@ fn invalid_indexes_are_rebuilt() {
 
 #[test]
 fn a_reopened_segment_continues_with_the_same_indexes() {
-    let (straight, stopped) = (Bench::new(), Bench::new());
+    let straight = Bench::new();
+    let stopped = Bench::new();
     let all = batches(0, 50, 1_500);
     let segment = Segment::create(straight.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
@@ -410,7 +416,8 @@ fn truncation_removes_batches_and_their_index_entries() {
 
 #[test]
 fn a_truncation_that_meets_a_damaged_header_keeps_the_end_of_the_segment() {
-    let (bench, batches) = (Bench::new(), batches(0, 9, 1_500));
+    let bench = Bench::new();
+    let batches = batches(0, 9, 1_500);
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &batches);
     let extent = segment.extent();
@@ -443,7 +450,9 @@ fn aborted_transactions_survive_flushes_and_are_truncated_with_the_log() {
     assert_eq!(bench.recover(0, 4).0.aborted().unwrap(), None, "a truncation removes the checksum");
     segment.flush_indexes(true).unwrap();
     let (recovered, _) = bench.recover(0, 4);
-    (1..3).for_each(|n| recovered.append_aborted(entry(n)));
+    for n in 1..3 {
+        recovered.append_aborted(entry(n));
+    }
     assert_eq!(recovered.aborted().unwrap(), Some((0..3).map(entry).collect()));
 }
 
@@ -495,7 +504,8 @@ fn the_timestamp_of_a_batch_without_records_is_ignored() {
 #[test]
 fn a_flipped_bit_in_a_flushed_batch_is_repaired() {
     let all = batches(0, 12, 300);
-    let (size, whole) = (all[0].len(), all.concat());
+    let size = all[0].len();
+    let whole = all.concat();
     // Length, format, checksum, last offset delta, and records.
     for (byte, bit) in [(8, 0), (9, 6), (10, 7), (11, 1), (16, 0), (16, 1), (17, 5), (20, 0), (26, 3), (100, 2)] {
         for bad in [0, 5, 11] {
@@ -513,7 +523,8 @@ fn a_flipped_bit_in_a_flushed_batch_is_repaired() {
 #[test]
 fn opening_a_segment_repairs_a_flipped_bit_in_a_batch_length() {
     let all = batches(0, 12, 300);
-    let (size, whole) = (all[0].len(), all.concat());
+    let size = all[0].len();
+    let whole = all.concat();
     for (bad, byte, bit) in [(11, 10, 2), (11, 11, 0), (11, 16, 0), (3, 10, 0), (0, 11, 3)] {
         let bench = Bench::new();
         let mut bytes = whole.clone();
@@ -531,7 +542,8 @@ fn a_flipped_bit_in_an_offset_index_hides_no_record() {
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
     segment.seal().unwrap();
-    let (size, whole) = (segment.size(), bench.bytes(0, names::OFFSET_INDEX));
+    let size = segment.size();
+    let whole = bench.bytes(0, names::OFFSET_INDEX);
     for bit in 0..whole.len() * 8 {
         let mut index = whole.clone();
         index[bit / 8] ^= 1 << (bit % 8);
@@ -548,7 +560,8 @@ fn a_flipped_bit_in_an_offset_index_hides_no_record() {
 
 #[test]
 fn a_search_by_time_does_not_skip_a_batch_with_a_lowered_timestamp() {
-    let (bench, all) = (Bench::new(), batches(0, 20, 900));
+    let bench = Bench::new();
+    let all = batches(0, 20, 900);
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
     segment.seal().unwrap();
@@ -562,7 +575,8 @@ fn a_search_by_time_does_not_skip_a_batch_with_a_lowered_timestamp() {
 
 #[test]
 fn a_search_by_time_does_not_skip_a_segment_whose_largest_timestamp_was_lowered_before_a_start() {
-    let (bench, all) = (Bench::new(), batches(0, 20, 900));
+    let bench = Bench::new();
+    let all = batches(0, 20, 900);
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
     segment.seal().unwrap();

@@ -1,4 +1,5 @@
-//! Schema resolution: whether a reader's schema can read all data of a writer's schema. As in Java, logical types do not count.
+//! Schema resolution: whether a reader's schema can read all data of a writer's schema.
+//! As in Java, logical types do not count.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -73,7 +74,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn compare(&mut self, reader: Id, writer: Id, depth: usize) -> Reasons<'a> {
-        let (read, written) = (&self.reader.nodes[reader], &self.writer.nodes[writer]);
+        let read = &self.reader.nodes[reader];
+        let written = &self.writer.nodes[writer];
         let reason = |problem| Reason { problem, reader, writer, path: Vec::new() };
         let is_same_kind = discriminant(&read.kind) == discriminant(&written.kind);
         let mut reasons = Vec::from_iter((is_same_kind && !has_name_of(read, written)).then(|| reason(Problem::Name)));
@@ -94,7 +96,9 @@ impl<'a> Comparison<'a> {
                         Some(source) => self.pair(field.id, source, depth)?,
                         None => Vec::from_iter(field.notes.default.is_none().then(|| reason(Problem::Default))),
                     };
-                    found.iter_mut().for_each(|it| it.path.push(&field.name));
+                    for it in found.iter_mut() {
+                        it.path.push(&field.name);
+                    }
                     reasons.extend(found);
                 }
             }
@@ -112,7 +116,8 @@ impl<'a> Comparison<'a> {
 
     /// If no branch reads the value, the branch with its name has the most useful reasons.
     fn any_branch(&mut self, branches: &[Branch], missing: Reason<'a>, depth: usize) -> Reasons<'a> {
-        let (written, mut closest) = (&self.writer.nodes[missing.writer], None);
+        let written = &self.writer.nodes[missing.writer];
+        let mut closest = None;
         for branch in branches {
             let has_name = has_name_of(&self.reader.nodes[branch.id], written);
             if has_name || !written.is_named() || branches.len() <= BRANCHES_MAX {
@@ -127,8 +132,10 @@ impl<'a> Comparison<'a> {
 
     /// Each text has the code of Java's library, for which users search.
     fn explain(&self, reason: &Reason, new: Role) -> String {
-        let (read, written) = (&self.reader.nodes[reason.reader], &self.writer.nodes[reason.writer]);
-        let (reads, writes) = (self.reader.describe(reason.reader), self.writer.describe(reason.writer));
+        let read = &self.reader.nodes[reason.reader];
+        let written = &self.writer.nodes[reason.writer];
+        let reads = self.reader.describe(reason.reader);
+        let writes = self.writer.describe(reason.writer);
         let (old, now) = if new == Role::Reader { (&writes, &reads) } else { (&reads, &writes) };
         let symbols = listed(missing_symbols(read, written));
         let text = match (reason.problem, new) {

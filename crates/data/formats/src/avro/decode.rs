@@ -22,7 +22,8 @@ struct Input<'a> {
 }
 
 pub fn value(schema: &Avro, bytes: &[u8], out: &mut Payload) -> Decoded {
-    let (mut input, root) = (Input::new(schema, bytes), &schema.nodes[schema.root]);
+    let mut input = Input::new(schema, bytes);
+    let root = &schema.nodes[schema.root];
     // Confluent's serializers omit the length if the whole schema is `bytes`, also with a logical type.
     if let Kind::Bytes = root.kind {
         return binary(bytes, root.meaning, out);
@@ -51,12 +52,15 @@ impl<'a> Input<'a> {
 
     #[inline(always)]
     fn long(&mut self) -> Decoded<i64> {
-        let (mut zigzag, mut shift) = (0_u64, 0);
+        let mut zigzag = 0_u64;
+        let mut shift = 0;
         while let [byte, rest @ ..] = self.rest {
             if shift == 63 && *byte > 1 {
                 return Err(BAD_NUMBER);
             }
-            (self.rest, zigzag, shift) = (rest, zigzag | u64::from(byte & 0x7f) << shift, shift + 7);
+            self.rest = rest;
+            zigzag |= u64::from(byte & 0x7f) << shift;
+            shift += 7;
             if *byte < 0x80 {
                 return Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
             }
@@ -102,7 +106,8 @@ impl<'a> Input<'a> {
     }
 
     fn value(&mut self, id: Id, out: &mut Payload) -> Decoded {
-        let (nodes, mut node) = (self.nodes, &self.nodes[id]);
+        let nodes = self.nodes;
+        let mut node = &self.nodes[id];
         // Most fields are optional, so a second call would be costly. A branch is never a union.
         if let Kind::Union(branches) = &node.kind {
             match *self.choice(branches)? {
@@ -254,7 +259,8 @@ impl Example<'_> {
 
     /// Writes a member or an element for each branch, so that the column holds all of them from the start.
     fn each(&mut self, name: Option<&str>, id: Id, out: &mut Payload) -> Decoded {
-        let (nodes, only) = (self.nodes, [Branch::plain(id)]);
+        let nodes = self.nodes;
+        let only = [Branch::plain(id)];
         for branch in if let Kind::Union(branches) = &nodes[id].kind { &branches[..] } else { &only } {
             if out.is_example_full() {
                 break;

@@ -68,7 +68,8 @@ struct Encoder<'a> {
 }
 
 pub fn value(schema: &Avro, json: &str) -> Result<Vec<u8>, String> {
-    let (mut tokens, root) = (Vec::new(), &schema.nodes[schema.root]);
+    let mut tokens = Vec::new();
+    let root = &schema.nodes[schema.root];
     let document = Document::parse_value(json.as_bytes(), &mut tokens)?;
     let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: 0 };
     let value = Value { document, index: 0, depth: 0, origin: Origin::User };
@@ -207,7 +208,8 @@ impl Encoder<'_> {
     /// A user can also omit a field that has no default but accepts null.
     fn default(&mut self, field: &Field, depth: usize, origin: Origin) -> Result<(), Misfit> {
         let (absent, origin) = if origin == Origin::User { ("null", Origin::Default) } else { ("", origin) };
-        let (json, mut tokens) = (field.notes.default.as_deref().unwrap_or(absent), Vec::new());
+        let json = field.notes.default.as_deref().unwrap_or(absent);
+        let mut tokens = Vec::new();
         self.steps += json.len() / 4;
         let document = Document::parse_value(json.as_bytes(), &mut tokens).ok();
         let written =
@@ -217,18 +219,21 @@ impl Encoder<'_> {
 
     /// Takes the first branch that fits.
     fn union(&mut self, id: Id, branches: &[Branch], value: Value) -> Result<(), Misfit> {
-        let (nodes, document) = (self.nodes, value.document);
+        let nodes = self.nodes;
+        let document = value.document;
         let members = if value.kind() == Json::Object { document.members(value.index).collect() } else { Vec::new() };
         let mut attempts = Vec::from_iter((0..branches.len()).map(|position| (position, value.index)));
         attempts.sort_by_key(|(position, _)| rank(&nodes[branches[*position].id], value, members.len()));
         if let ([only], Origin::User) = (&members[..], value.origin) {
-            let (label, names) = (document.text(only - 1), || branches.iter().map(|it| &*nodes[it.id].name));
+            let label = document.text(only - 1);
+            let names = || branches.iter().map(|it| &*nodes[it.id].name);
             let position =
                 names().position(|it| it == label).or_else(|| names().position(|it| split_name(it).1 == label));
             attempts.extend(position.map(|position| (position, *only)));
         }
         self.steps += members.len();
-        let (start, mut deepest) = (self.out.len(), Misfit::of(Problem::Type(id)));
+        let start = self.out.len();
+        let mut deepest = Misfit::of(Problem::Type(id));
         for (position, index) in attempts {
             self.long(position as i64);
             match self.value(branches[position].id, value.at(index)) {
@@ -242,7 +247,8 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, node: &Node, value: Value) -> Option<()> {
-        let (text, is_string) = (value.document.text(value.index), value.document.is_string(value.index));
+        let text = value.document.text(value.index);
+        let is_string = value.document.is_string(value.index);
         let meaning = if value.origin == Origin::User { node.meaning } else { Meaning::Plain };
         let is_special = matches!(&*text, "NaN" | "Infinity" | "-Infinity");
         let is_float = !is_string || is_special || value.origin != Origin::User;
@@ -348,8 +354,10 @@ pub fn decimal(text: &str, scale: Option<i32>, precision: usize) -> Option<(Vec<
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let own = i32::try_from(fraction.len()).ok()?.checked_sub(exponent.parse().ok()?)?;
-    let (all, scale) = ([whole, fraction].concat(), scale.unwrap_or(own));
-    let (digits, trailing) = (all.trim_matches('0'), all.len() - all.trim_end_matches('0').len());
+    let all = [whole, fraction].concat();
+    let scale = scale.unwrap_or(own);
+    let digits = all.trim_matches('0');
+    let trailing = all.len() - all.trim_end_matches('0').len();
     let zeros = if digits.is_empty() {
         0
     } else {
@@ -368,7 +376,8 @@ fn twos_complement(digits: &str, is_negative: bool) -> Vec<u8> {
         let mut carry = i32::from(digit - b'0') * if is_negative { -1 } else { 1 };
         for byte in bytes.iter_mut().rev() {
             carry += i32::from(*byte) * 10;
-            (*byte, carry) = (carry as u8, carry >> 8);
+            *byte = carry as u8;
+            carry >>= 8;
         }
     }
     let padding = bytes.windows(2).take_while(|pair| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff])).count();

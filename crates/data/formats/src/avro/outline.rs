@@ -18,7 +18,8 @@ struct Builder<'a> {
 
 pub fn describe(schema: &Avro, bytes: &[u8], outline: &mut Outline) -> Result<(), String> {
     let ids = Vec::from_iter((0..schema.nodes.len()).filter(|id| schema.nodes[*id].is_struct()));
-    let (positions, records) = (ids.iter().copied().zip(0..).collect(), named_records(schema, &ids, outline.owner));
+    let positions = ids.iter().copied().zip(0..).collect();
+    let records = named_records(schema, &ids, outline.owner);
     let mut builder = Builder { schema, positions, records, default_steps: 0, default_bytes: 0 };
     for (position, id) in ids.into_iter().enumerate() {
         builder.records[position].members = schema.nodes[id].fields().iter().map(|it| builder.member(it)).collect();
@@ -42,7 +43,9 @@ pub fn describe(schema: &Avro, bytes: &[u8], outline: &mut Outline) -> Result<()
 fn named_records(schema: &Avro, ids: &[Id], owner: Owner) -> Vec<Record> {
     let nodes = ids.iter().map(|id| &schema.nodes[*id]);
     let mut counts = HashMap::new();
-    nodes.clone().for_each(|node| *counts.entry(split_name(&node.name).1).or_insert(0) += 1);
+    for node in nodes.clone() {
+        *counts.entry(split_name(&node.name).1).or_insert(0) += 1;
+    }
     let records = nodes.map(|node| {
         let short =
             Some(split_name(&node.name).1).filter(|it| owner == Owner::Topic && counts[it] == 1 && *it != node.name);

@@ -112,10 +112,16 @@ impl Avro {
         for node in &mut self.nodes {
             let Kind::Union(branches) = &mut node.kind else { continue };
             let mut sizes = HashMap::new();
-            branches.iter().for_each(|it| *sizes.entry(groups[it.id]).or_insert(0) += 1);
-            branches.iter_mut().for_each(|it| it.is_labeled = sizes[&groups[it.id]] > 1);
+            for it in branches.iter() {
+                *sizes.entry(groups[it.id]).or_insert(0) += 1;
+            }
+            for it in branches.iter_mut() {
+                it.is_labeled = sizes[&groups[it.id]] > 1;
+            }
             let objects = branches.iter().filter(|it| structs[it.id] || maps[it.id]).count();
-            branches.iter_mut().for_each(|it| it.is_named = it.is_labeled || (structs[it.id] && objects > 1));
+            for it in branches.iter_mut() {
+                it.is_named = it.is_labeled || (structs[it.id] && objects > 1);
+            }
         }
     }
 }
@@ -124,7 +130,8 @@ impl Parser {
     fn text(&mut self, text: &str) -> Result<Id, String> {
         let text = &*crate::without_comments(text);
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|why| format!("the schema is not JSON: {why}"))?;
-        let (mut tokens, first) = (Vec::new(), self.schema.nodes.len());
+        let mut tokens = Vec::new();
+        let first = self.schema.nodes.len();
         // A record in a union needs four levels of JSON.
         let document = Document::parse_nested(text, 4 * LEVELS_MAX + 10, &mut tokens).map_err(|_| too_deep())?;
         let root = self.node(Part(document, 0), "", 0)?;
@@ -216,14 +223,16 @@ impl Parser {
     }
 
     fn definition(&mut self, part: Part, keyword: &str, name: &str, depth: usize) -> Result<Node, String> {
-        let (space, owner) = (split_name(name).0, format!("the {keyword} `{name}`"));
+        let space = split_name(name).0;
+        let owner = format!("the {keyword} `{name}`");
         let mut node = Node { name: name.to_owned(), notes: self.notes(part, TYPE_KEYS, space)?, ..Node::default() };
         node.kind = match keyword {
             "fixed" => {
                 Kind::Fixed(part.count("size").ok_or_else(|| format!("{owner} lacks a number of bytes in `size`"))?)
             }
             "enum" => {
-                let (symbols, default) = (part.strings("symbols")?, part.text("default"));
+                let symbols = part.strings("symbols")?;
+                let default = part.text("default");
                 node.positions = positions(symbols.iter(), &owner)?;
                 if default.as_ref().is_some_and(|default| !symbols.contains(default)) {
                     return Err(format!("the default of {owner} is none of its symbols"));

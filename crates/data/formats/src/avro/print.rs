@@ -54,7 +54,8 @@ impl Printer<'_> {
     }
 
     fn definition(&mut self, node: &Node, outer: &str, depth: usize) -> Result<String, String> {
-        let ((space, name), mut parts) = (split_name(&node.name), Vec::new());
+        let (space, name) = split_name(&node.name);
+        let mut parts = Vec::new();
         let (keyword, content) = match &node.kind {
             Kind::Union(branches) => {
                 for branch in branches {

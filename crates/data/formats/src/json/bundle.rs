@@ -1,7 +1,8 @@
 //! Rewrites a schema and its references as one flat document of draft 2020-12, for the validator.
 //!
-//! `jsonschema` refuses many addresses and annotations that registries accept, and has no limit for its work. So the bundle has only
-//! the keywords that check something, its references are resolved, and each subschema starts with the keyword [`BUDGET`].
+//! `jsonschema` refuses many addresses and annotations that registries accept, and has no limit for its work.
+//! So the bundle has only the keywords that check something, its references are resolved, and each subschema starts
+//! with the keyword [`BUDGET`].
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ pub const TOO_COMPLEX: &str = "the schema is too complex to check this value";
 const SUBSCHEMAS_MAX: usize = 30_000;
 /// Dynamic references need a copy of a subschema for each scope.
 const BYTES_MAX: usize = 8 << 20;
-/// The longest chain of subschemas that apply to the same value. The library compiles it with up to 30 KB of stack for each.
+/// The longest chain of subschemas that apply to the same value.
+/// The library compiles it with up to 30 KB of stack for each.
 const CHAIN_MAX: usize = 40;
 const IN_PLACE: [&str; 12] = [
     "$ref",
@@ -59,7 +61,9 @@ impl Bundle<'_> {
             patterns: BTreeSet::new(),
         };
         let is_dynamic = ["$dynamicRef", "$recursiveRef"].iter().any(|keyword| json.source(0).contains(keyword));
-        let (mut all, mut successors, mut total_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut successors = Vec::new();
+        let mut total_bytes = 0;
         while let Some((at, mut scope)) = bundle.subschemas.get_index(all.len()).cloned() {
             let entered = bundle.files.root(at).filter(|root| is_dynamic && !scope.contains(root));
             scope.extend(entered);
@@ -110,7 +114,8 @@ impl Bundle<'_> {
     /// Returns a keyword of the subschema `at` as draft 2020-12 writes it. `None` if it checks nothing.
     #[rustfmt::skip]
     fn keyword(&mut self, at: usize, name: &str, value: usize) -> Result<Option<(String, Value)>, String> {
-        let (json, is_modern) = (self.json, self.files.is_modern(at));
+        let json = self.json;
+let is_modern = self.files.is_modern(at);
         let is = |keyword: &str, kind: Kind| self.files.member(at, keyword).is_some_and(|at| json.token(at).kind == kind);
         let copy = || serde_json::from_str::<Value>(json.source(value)).map_err(|error| format!("`{name}`: {error}"));
         let (name, value) = match name {
@@ -180,7 +185,8 @@ impl Bundle<'_> {
     }
 }
 
-/// In Java and JavaScript, the hyphen of `[\w-.]` and the bracket of `\<` are literal. The library reads a range and a word boundary.
+/// In Java and JavaScript, the hyphen of `[\w-.]` and the bracket of `\<` are literal.
+/// The library reads a range and a word boundary.
 fn portable(pattern: &str) -> String {
     const SPELLINGS: [(&str, &str); 5] =
         [(r"\w-", r"\w\-"), (r"\d-", r"\d\-"), (r"\s-", r"\s\-"), (r"\<", "<"), (r"\>", ">")];

@@ -1,4 +1,5 @@
-//! Whether a reader's schema permits each value that a writer's schema permits. It compares keywords, as Confluent's registry does.
+//! Whether a reader's schema permits each value that a writer's schema permits.
+//! It compares keywords, as Confluent's registry does.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +88,8 @@ impl<'a> Comparison<'a> {
 
     fn reject_type(&mut self, reader: Id, writer: Id) {
         if self.fail() {
-            let (read, written) = (describe(self.reader, reader, true), describe(self.writer, writer, true));
+            let read = describe(self.reader, reader, true);
+            let written = describe(self.writer, writer, true);
             self.reject([
                 &format!("changes from {written} to {read}. Keep the old type, or add a field with another name"),
                 &format!("changes from {read} to {written}. Keep the old type, or add a field with another name"),
@@ -107,7 +109,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn reads(&mut self, reader: Id, writer: Id) -> bool {
-        let (failures, was_trial) = (self.progress.failures, std::mem::replace(&mut self.progress.is_trial, true));
+        let failures = self.progress.failures;
+        let was_trial = std::mem::replace(&mut self.progress.is_trial, true);
         self.compare(reader, writer);
         self.progress.is_trial = was_trial;
         std::mem::replace(&mut self.progress.failures, failures) == failures
@@ -115,7 +118,8 @@ impl<'a> Comparison<'a> {
 
     fn compare(&mut self, reader: Id, writer: Id) {
         let pair = (self.reader.resolve(reader), self.writer.resolve(writer), self.progress.is_swapped);
-        let (failures, assumed) = (self.progress.failures, self.progress.assumed.len());
+        let failures = self.progress.failures;
+        let assumed = self.progress.assumed.len();
         if !self.spend(1) || self.progress.failed.contains(&(pair, self.progress.is_trial)) {
             self.progress.failures += 1;
         } else if self.progress.assumed.insert(pair) {
@@ -240,7 +244,8 @@ impl<'a> Comparison<'a> {
             if !self.spend((1 + reader.patterns.len() + writer.patterns.len()) * (1 + name.len() / 64)) {
                 return;
             }
-            let (read, written) = (property(self.reader, reader, name), property(self.writer, writer, name));
+            let read = property(self.reader, reader, name);
+            let written = property(self.writer, writer, name);
             let is_needed = reader.required.contains(name) && reader.properties.contains_key(name);
             self.inside(name, |it| {
                 let is_open = written == ANY && read != ANY && !writer.properties.contains_key(name);

@@ -35,12 +35,15 @@ const TYPES: [Type; 7] = [
 type Compiled<T> = Result<T, String>;
 
 pub fn compile(source: &Source) -> Compiled<Vec<Node>> {
-    let (text, mut tokens) = (all_files(source)?, Vec::new());
+    let text = all_files(source)?;
+    let mut tokens = Vec::new();
     let json = Document::parse(text.as_bytes(), &mut tokens).map_err(|why| why.replace("the value", "the schema"))?;
     let files = Files::new(json)?;
     let nodes = vec![Node::Any, Node::Never];
     let mut compiler = Compiler { json, files, nodes, ids: BTreeMap::new(), pending: Vec::new(), patterns: 0 };
-    json.members(0).take(1).for_each(|root| _ = compiler.id(root));
+    for root in json.members(0).take(1) {
+        _ = compiler.id(root);
+    }
     while let Some((at, id)) = compiler.pending.pop() {
         compiler.nodes[id] = compiler.node(at).map_err(|why| format!("at {:.500}: {why}", pointer(&json, at)))?;
         if compiler.nodes.len() > NODES_MAX {
@@ -67,7 +70,8 @@ pub fn all_files(source: &Source) -> Compiled<String> {
 
 /// Returns the file and the JSON pointer of a token.
 fn pointer(json: &Document, target: usize) -> String {
-    let (mut at, mut path) = (0, String::new());
+    let mut at = 0;
+    let mut path = String::new();
     while at != target {
         let is_object = json.token(at).kind == Kind::Object;
         let children = if is_object { json.members(at) } else { json.elements(at) };
@@ -162,7 +166,8 @@ impl Compiler<'_> {
     }
 
     fn untyped(&mut self, at: usize) -> Compiled<Vec<Node>> {
-        let (json, mut parts) = (self.json, Vec::new());
+        let json = self.json;
+        let mut parts = Vec::new();
         for keyword in ["enum", "const", "allOf", "anyOf", "oneOf", "not", "if"] {
             let Some(value) = self.files.member(at, keyword) else { continue };
             let elements = self.children(at, keyword, Kind::Array).map(Vec::into_iter);

@@ -6,7 +6,8 @@ use indexmap::IndexSet;
 
 use super::{Id, JsonSchema, Node, Typed};
 
-/// With more subschemas for one value, the value alone gives the type. GitHub's webhooks have about 300 types of events.
+/// With more subschemas for one value, the value alone gives the type.
+/// GitHub's webhooks have about 300 types of events.
 const ALTERNATIVES_MAX: usize = 1000;
 /// The types of events often share their parts. In a shorter list, the search for duplicates costs more than it saves.
 const DUPLICATES_MIN: usize = 8;
@@ -16,7 +17,8 @@ type Written = Result<(), &'static str>;
 impl JsonSchema {
     /// Returns the nodes that can describe a value, without asking which branch it matches.
     pub(super) fn alternatives(&self, ids: impl IntoIterator<Item = Id>) -> Vec<Id> {
-        let (mut all, mut next) = (Vec::from_iter(ids.into_iter().take(ALTERNATIVES_MAX + 1)), 0);
+        let mut all = Vec::from_iter(ids.into_iter().take(ALTERNATIVES_MAX + 1));
+        let mut next = 0;
         while next < all.len() {
             all[next] = self.resolve(all[next]);
             if let Node::Combined(_, parts) = self.node(all[next]) {
@@ -101,7 +103,9 @@ impl JsonSchema {
             (Kind::Array, _) => {
                 let items = self.items(ids);
                 out.begin_array()?;
-                json.elements(at).try_for_each(|at| self.write(&items, json, at, out))?;
+                for at in json.elements(at) {
+                    self.write(&items, json, at, out)?;
+                }
                 out.end();
             }
             (Kind::Text | Kind::EscapedText, Some(kind)) => out.time_text(kind, &json.text(at)),
@@ -134,7 +138,8 @@ impl JsonSchema {
             connect.write_example(out);
             return Ok(());
         }
-        let (outer_count, is_root) = (outer.len(), outer.is_empty());
+        let outer_count = outer.len();
+        let is_root = outer.is_empty();
         let is_end = out.is_example_full() || ids.iter().any(|id| outer.contains(id));
         outer.extend(ids.iter().filter(|id| matches!(self.node(**id), Node::Typed(it) if it.name != "null")));
         match (self.single_type(&ids).filter(|_| !is_end), self.time(&ids)) {

@@ -10,10 +10,12 @@ use crate::avro::{decimal, time_count};
 impl JsonSchema {
     /// Keeps all other text. It fails for a value beyond the limits of the readers.
     pub(super) fn with_connect_forms(&self, text: &str) -> Result<String, &'static str> {
-        let (mut tokens, mut forms) = (Vec::new(), Vec::new());
+        let mut tokens = Vec::new();
+        let mut forms = Vec::new();
         let json = Document::parse_value(text.as_bytes(), &mut tokens)?;
         self.find_forms(&self.alternatives([ROOT]), &json, 0, &mut forms);
-        let (mut out, mut copied) = (String::new(), 0);
+        let mut out = String::new();
+        let mut copied = 0;
         for (at, form) in forms {
             let token = json.token(at);
             out.push_str(&text[copied..token.start]);
@@ -33,7 +35,9 @@ impl JsonSchema {
             }
             Kind::Array => {
                 let items = self.items(ids);
-                json.elements(at).for_each(|at| self.find_forms(&items, json, at, forms));
+                for at in json.elements(at) {
+                    self.find_forms(&items, json, at, forms);
+                }
             }
             _ => forms.extend(self.form(ids, &json.text(at)).map(|form| (at, form))),
         }

@@ -39,7 +39,8 @@ pub struct JsonSchema {
     validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
 
-/// A schema with several kinds of keywords is an `allOf`, and a list of types is an `anyOf`, as in Confluent's verdicts.
+/// A schema with several kinds of keywords is an `allOf`, and a list of types is an `anyOf`, as in Confluent's
+/// verdicts.
 enum Node {
     Any,
     Never,
@@ -120,7 +121,9 @@ impl JsonSchema {
 
 impl Language for JsonSchema {
     fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
-        let (mut text, mut identity, mut nodes) = (String::new(), String::new(), Vec::new());
+        let mut text = String::new();
+        let mut identity = String::new();
+        let mut nodes = Vec::new();
         let document = Document::parse_value(self.source.text.as_bytes(), &mut nodes)?;
         compact(&document, 0, normalize, &mut text);
         // Karapace sorts the keys of a schema before it stores it.

@@ -1,4 +1,5 @@
-//! The title and the defaults of a schema. Only some consumers apply a default, so it causes a warning and changes no value.
+//! The title and the defaults of a schema. Only some consumers apply a default, so it causes a warning and changes no
+//! value.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;

@@ -69,7 +69,8 @@ impl<'a> Files<'a> {
         let (address, anchor) = id.split_once('#').unwrap_or((&id, ""));
         let outer = Rc::clone(&scope.address);
         if !address.is_empty() && anchor.is_empty() {
-            (scope.address, scope.root) = (join(&scope.address, address).into(), at);
+            scope.address = join(&scope.address, address).into();
+            scope.root = at;
             self.addresses.entry(scope.address.to_string()).or_insert(at);
         }
         scope.base = if scope.is_modern || at == scope.file { Rc::clone(&scope.address) } else { outer };

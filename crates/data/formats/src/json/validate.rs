@@ -22,7 +22,8 @@ const PATTERN_BYTES_MAX: usize = 64 << 10;
 const AUTOMATA_BYTES_MAX: usize = 64 << 20;
 
 pub fn build(source: &Source) -> Result<Validator, String> {
-    let (text, mut tokens) = (super::compile::all_files(source)?, Vec::new());
+    let text = super::compile::all_files(source)?;
+    let mut tokens = Vec::new();
     let (schema, patterns) = Bundle::of(Document::parse(text.as_bytes(), &mut tokens)?)?;
     if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX {
         return Err(TOO_COMPLEX.to_owned());
@@ -47,7 +48,8 @@ pub fn build(source: &Source) -> Result<Validator, String> {
 
 /// Whether a column of this type can hold the text.
 fn is_time(kind: Primitive, text: &str) -> bool {
-    let (quoted, mut tokens) = (Value::from(text).to_string(), Vec::new());
+    let quoted = Value::from(text).to_string();
+    let mut tokens = Vec::new();
     let json = Document::parse_value(quoted.as_bytes(), &mut tokens);
     json.is_ok_and(|json| Scalar::new(kind, Form::Quoted).convert(&json, 0).is_some())
 }

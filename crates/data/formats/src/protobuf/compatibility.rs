@@ -61,7 +61,8 @@ impl Comparison {
     }
 
     fn message(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
-        let (added, removed) = ("is new and required. Make it optional", "is required, but removed. Keep the field");
+        let added = "is new and required. Make it optional";
+        let removed = "is required, but removed. Keep the field";
         for field in reader.fields() {
             match writer.get_field(field.number()) {
                 Some(written) => self.field(&field, &written),
@@ -72,9 +73,13 @@ impl Comparison {
         for field in writer.fields().filter(|it| it.is_required() && reader.get_field(it.number()).is_none()) {
             self.reject(&subject(&field), [removed, added]);
         }
-        reader.oneofs().for_each(|oneof| self.joined_fields(&oneof, writer));
+        for oneof in reader.oneofs() {
+            self.joined_fields(&oneof, writer);
+        }
         let names = BTreeSet::from_iter(reader.descriptor_proto().oneof_decl.iter().map(|oneof| oneof.name()));
-        writer.oneofs().for_each(|oneof| self.lost_choices(&oneof, reader, names.contains(oneof.name())));
+        for oneof in writer.oneofs() {
+            self.lost_choices(&oneof, reader, names.contains(oneof.name()));
+        }
         self.declared(reader.child_messages(), writer.child_messages());
     }
 
@@ -104,13 +109,16 @@ impl Comparison {
             "is removed from its oneof, so old records would seem to have no choice. Keep it, and mark it as deprecated",
             "is new in its oneof, so old readers would see no choice. Add it outside the oneof",
         ];
-        oneof.fields().filter(is_lost).for_each(|field| self.reject(&subject(&field), ends));
+        for field in oneof.fields().filter(is_lost) {
+            self.reject(&subject(&field), ends);
+        }
     }
 
     fn field(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
         if !self.has_same_encoding(reader, writer) {
             let [old, new] = self.old_and_new(reader, writer);
-            let (from, to) = (declaration(old), declaration(new));
+            let from = declaration(old);
+            let to = declaration(new);
             let end = format!("changes from {from} to {to}. Keep {from}, and add a field with a new number");
             self.reject(&subject(new), [&end; 2]);
         }

@@ -139,7 +139,8 @@ impl Linker<'_> {
         })
     }
 
-    /// Confluent's registry ignores an import without a reference, such as `validate/validate.proto`. Returns the first of them.
+    /// Confluent's registry ignores an import without a reference, such as `validate/validate.proto`.
+    /// Returns the first of them.
     fn drop_unknown_imports(&self, file: &mut FileDescriptorProto) -> Option<String> {
         let is_unknown = |name: &str| {
             name.ends_with(".proto")

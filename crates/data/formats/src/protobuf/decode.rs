@@ -73,7 +73,9 @@ pub fn value(field: &FieldDescriptor, item: &Value, out: &mut Payload) -> Writte
         Value::Message(it) => known(field, it, out).map_or_else(|| message(it, out), Ok)?,
         Value::List(items) => {
             out.begin_array()?;
-            items.iter().try_for_each(|item| value(field, item, out))?;
+            for item in items.iter() {
+                value(field, item, out)?;
+            }
             out.end();
         }
         Value::Map(_) => map(field, item, out)?,

@@ -31,7 +31,8 @@ pub fn check_single_type(file: &FileDescriptor, json: &Document) -> Result<(), S
     Ok(())
 }
 
-/// Returns the top-level messages that the object can mean, with their indexes. A wrong value must not select another one, so only names count.
+/// Returns the top-level messages that the object can mean, with their indexes. A wrong value must not select another
+/// one, so only names count.
 fn closest(file: &FileDescriptor, json: &Document) -> Result<Vec<(MessageDescriptor, u64)>, String> {
     if json.token(0).kind != Json::Object {
         return Err("a Protobuf message must be a JSON object".to_owned());
@@ -160,7 +161,9 @@ fn known(field: &FieldDescriptor, kind: MessageDescriptor, json: &Document, at: 
         Known::Wrapper => vec![scalar(&kind.get_field(1)?.kind(), json, at)?],
     };
     let mut message = DynamicMessage::new(kind);
-    values.into_iter().zip(1..).try_for_each(|(value, number)| message.try_set_field_by_number(number, value).ok())?;
+    for (value, number) in values.into_iter().zip(1..) {
+        message.try_set_field_by_number(number, value).ok()?;
+    }
     Some(message)
 }
 

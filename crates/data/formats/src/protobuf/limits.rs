@@ -124,7 +124,10 @@ fn is_broken_map_entry(message: &DescriptorProto) -> bool {
 
 /// Returns the nesting of an option's value.
 fn levels(value: &str) -> usize {
-    let (mut level, mut deepest, mut is_quoted, mut bytes) = (0_usize, 0, false, value.bytes());
+    let mut level = 0_usize;
+    let mut deepest = 0;
+    let mut is_quoted = false;
+    let mut bytes = value.bytes();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,

@@ -1,6 +1,7 @@
 //! The names that Confluent's registry accepts, and the libraries reject.
 //!
-//! - The parser reads only ASCII identifiers. It gets `shop-db` in an [`escaped`] form, and the descriptor gets the name back.
+//! - The parser reads only ASCII identifiers. It gets `shop-db` in an [`escaped`] form, and the descriptor gets the
+//!   name back.
 //! - The linker rejects `_id` beside `id`, and a value in two enums of one scope. Such a name keeps a suffix in the
 //!   descriptor, such as `_id#1`. So the name of each field and enum value must pass [`declared`].
 
@@ -23,7 +24,8 @@ pub fn declared(name: &str) -> &str {
 
 /// Makes each name in `.proto` text an identifier.
 pub fn escaped(text: &str) -> String {
-    let (mut out, mut last_word) = (String::new(), "");
+    let mut out = String::new();
+    let mut last_word = "";
     for token in tokens(text) {
         let is_word = token.starts_with(is_in_word);
         let is_reserved = last_word == "reserved" && token.starts_with(['"', '\'']);
@@ -67,7 +69,9 @@ pub fn unescaped(text: &str) -> String {
 pub fn edited(file: &[u8], edit: fn(&mut DynamicMessage)) -> Result<Vec<u8>, String> {
     fn visit(element: &mut DynamicMessage, edit: fn(&mut DynamicMessage)) {
         edit(element);
-        values(element, |_| true).filter_map(Value::as_message_mut).for_each(|child| visit(child, edit));
+        for child in values(element, |_| true).filter_map(Value::as_message_mut) {
+            visit(child, edit);
+        }
     }
     let kind = FileDescriptorProto::default().descriptor();
     let mut file = DynamicMessage::decode(kind, file).map_err(|error| error.to_string())?;
@@ -76,7 +80,9 @@ pub fn edited(file: &[u8], edit: fn(&mut DynamicMessage)) -> Result<Vec<u8>, Str
 }
 
 pub fn unescape(element: &mut DynamicMessage) {
-    values(element, |_| true).filter_map(Value::as_string_mut).for_each(|text| *text = unescaped(text));
+    for text in values(element, |_| true).filter_map(Value::as_string_mut) {
+        *text = unescaped(text);
+    }
 }
 
 /// Two equal names in one message or enum remain an error.
@@ -95,19 +101,25 @@ pub fn add_suffixes(scope: &mut DynamicMessage) {
     for (index, item) in children(scope, "enum_type").enumerate() {
         let own = Vec::from_iter(children(item, "value").map(|value| name_of(value)));
         let repeated = children(item, "value").filter(|value| taken.contains(&name_of(value)));
-        repeated.for_each(|value| add_suffix(value, index));
+        for value in repeated {
+            add_suffix(value, index);
+        }
         taken.extend(own);
     }
 }
 
 fn add_suffix(element: &mut DynamicMessage, index: usize) {
-    names(element).for_each(|name| *name += &format!("{SUFFIX}{index}"));
+    for name in names(element) {
+        *name += &format!("{SUFFIX}{index}");
+    }
 }
 
 pub fn remove_suffix(element: &mut DynamicMessage) {
     let name = name_of(element);
     let suffix = &name[declared(&name).len()..];
-    names(element).for_each(|name| *name = name.strip_suffix(suffix).unwrap_or(name).to_owned());
+    for name in names(element) {
+        *name = name.strip_suffix(suffix).unwrap_or(name).to_owned();
+    }
 }
 
 fn name_of(element: &DynamicMessage) -> String {

@@ -17,7 +17,8 @@ pub fn describe(file: &FileDescriptor, root: &MessageDescriptor, outline: &mut O
         position(&message, &mut types);
     }
     while let Some((name, kind)) = types.get_index(outline.records.len()) {
-        let (name, kind) = (name.clone(), kind.clone());
+        let name = name.clone();
+        let kind = kind.clone();
         let members = match &kind {
             Kind::Message(message) => fields(message, &mut types),
             _ => kind.as_enum().map(symbols).unwrap_or_default(),

@@ -26,7 +26,8 @@ pub fn identity(file: &FileDescriptor, normalize: bool) -> String {
 }
 
 fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
-    let (proto, is_proto3) = (file.file_descriptor_proto(), file.syntax() == Syntax::Proto3);
+    let proto = file.file_descriptor_proto();
+    let is_proto3 = file.syntax() == Syntax::Proto3;
     let mut printer = Printer { text: String::new(), level: 0, is_proto3, normalize, is_identity };
     printer.line(format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
     if !proto.package().is_empty() {
@@ -41,7 +42,9 @@ fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
     printer.options(&file.options());
     printer.gap();
     printer.types(&mut file.messages().collect(), file.enums(), file.extensions());
-    printer.by_name(file.services(), ServiceDescriptor::name).iter().for_each(|service| printer.service(service));
+    for service in printer.by_name(file.services(), ServiceDescriptor::name).iter() {
+        printer.service(service);
+    }
     printer.text
 }
 
@@ -89,7 +92,9 @@ impl Printer {
             lines.sort();
             lines.dedup();
         }
-        lines.into_iter().for_each(|line| self.line(line));
+        for line in lines {
+            self.line(line);
+        }
     }
 
     fn by_name<T>(&self, items: impl Iterator<Item = T>, name: fn(&T) -> &str) -> Vec<T> {
@@ -110,7 +115,9 @@ impl Printer {
     }
 
     fn options(&mut self, options: &DynamicMessage) {
-        assignments(options, false).iter().for_each(|option| self.line(format!("option {option};")));
+        for option in assignments(options, false).iter() {
+            self.line(format!("option {option};"));
+        }
     }
 
     fn types(
@@ -124,15 +131,21 @@ impl Printer {
             self.messages_before(proto, &extension.kind(), pending);
             self.block(format!("extend {}", proto.extendee()), |it| it.field(proto, &extension.options(), pending));
         }
-        pending.drain(..).for_each(|message| self.message(&message));
-        self.by_name(enums, EnumDescriptor::name).iter().for_each(|item| self.enumeration(item));
+        for message in pending.drain(..) {
+            self.message(&message);
+        }
+        for item in self.by_name(enums, EnumDescriptor::name).iter() {
+            self.enumeration(item);
+        }
     }
 
     /// The field of a map or group also declares its message, so all earlier messages must precede the field.
     fn messages_before(&mut self, field: &FieldDescriptorProto, kind: &Kind, pending: &mut Pending) {
         let own = kind.as_message().filter(|message| declares(field, message));
         let count = own.and_then(|own| pending.iter().position(|message| message == own)).unwrap_or(0);
-        pending.drain(..count).for_each(|message| self.message(&message));
+        for message in pending.drain(..count) {
+            self.message(&message);
+        }
     }
 
     fn message(&mut self, message: &MessageDescriptor) {
@@ -144,7 +157,8 @@ impl Printer {
         self.options(&message.options());
         self.reserved(message.reserved_ranges().map(inclusive), message.reserved_names());
         self.unordered(message.extension_ranges().map(|it| format!("extensions {};", range(inclusive(it)))));
-        let (mut pending, mut oneofs) = (Pending::from_iter(message.child_messages()), BTreeMap::<_, Vec<_>>::new());
+        let mut pending = Pending::from_iter(message.child_messages());
+        let mut oneofs = BTreeMap::<_, Vec<_>>::new();
         let mut fields = self.field_order(message);
         if self.is_identity && !has_group(message) {
             fields.sort_by_key(|field| declared_oneof(field).is_some());
@@ -156,7 +170,9 @@ impl Printer {
             pending.retain(|child| !entries.contains(&*format!(".{}", child.full_name())));
         }
         let oneof_of = |field: &FieldDescriptor| field.field_descriptor_proto().oneof_index;
-        fields.iter().for_each(|field| oneofs.entry(oneof_of(field)).or_default().push(field));
+        for field in fields.iter() {
+            oneofs.entry(oneof_of(field)).or_default().push(field);
+        }
         for field in &fields {
             if let Some(kind) = map_type(field).filter(|_| self.is_identity) {
                 let options = bracketed(field_options(field.field_descriptor_proto(), &field.options()));
@@ -174,7 +190,9 @@ impl Printer {
             }
             self.block(format!("oneof {}", oneof.name()), |printer| {
                 printer.options(&oneof.options());
-                members.iter().for_each(|it| printer.field(it.field_descriptor_proto(), &it.options(), &mut pending));
+                for it in members.iter() {
+                    printer.field(it.field_descriptor_proto(), &it.options(), &mut pending);
+                }
             });
         }
         self.types(&mut pending, message.child_enums(), message.child_extensions());

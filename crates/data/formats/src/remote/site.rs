@@ -12,8 +12,8 @@ const USER_INFO: &str = "basic.auth.user.info";
 
 type Settings<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Whether a client setting configures the registry. The names are those of Confluent's serializers: `schema.registry.url`,
-/// `schema.registry.ssl.*`, `schema.registry.proxy.*` and `basic.auth.user.info`.
+/// Whether a client setting configures the registry. The names are those of Confluent's serializers:
+/// `schema.registry.url`, `schema.registry.ssl.*`, `schema.registry.proxy.*` and `basic.auth.user.info`.
 pub fn is_setting(name: &str) -> bool {
     let own = name.strip_prefix(PREFIX);
     own.is_some_and(|name| name == "url" || name.starts_with("ssl.") || config::is_http_setting(name))
@@ -60,7 +60,8 @@ impl Site {
 
     pub fn hide_password(&self, message: String) -> String {
         let Some(login) = &self.login else { return message };
-        let (text, encoded) = (String::from_utf8_lossy(login.expose()), BASE64.encode(login.expose()));
+        let text = String::from_utf8_lossy(login.expose());
+        let encoded = BASE64.encode(login.expose());
         let secrets = [&encoded, text.split_once(':').unwrap_or_default().1];
         secrets.iter().filter(|it| !it.is_empty()).fold(message, |message, it| message.replace(it, "***"))
     }

@@ -24,7 +24,8 @@ fn record(name: &str, fields: &[(&str, &str)]) -> String {
 }
 
 fn layout(schema: &Schema, values: &[&[u8]]) -> String {
-    let (mut reader, mut profile) = (Reader::default(), Profile::default());
+    let mut reader = Reader::default();
+    let mut profile = Profile::default();
     for value in values {
         reader.typed_value(schema, value, &mut profile, &mut |_, _| {}).expect("the value is valid");
     }
@@ -71,7 +72,8 @@ const TYPES: &[(&str, &[u8], &str, &str)] = &[
 fn each_type_has_its_json_and_its_column_even_while_it_is_null() {
     for (kind, bytes, text, column) in TYPES {
         let schema = schema(&record("R", &[("a", &format!("[{kind},'null']"))]));
-        let (bytes, text) = ([&[0], *bytes].concat(), json(&format!("{{'a':{text}}}")));
+        let bytes = [&[0], *bytes].concat();
+        let text = json(&format!("{{'a':{text}}}"));
         assert_eq!(schema.to_json(&bytes), Ok(text.clone()));
         assert_eq!(schema.encode(&text), Ok(bytes.clone()), "{kind}");
         assert_eq!(layout(&schema, &[&bytes]), format!("a: {column}"));
@@ -86,7 +88,8 @@ fn each_type_has_its_json_and_its_column_even_while_it_is_null() {
 #[test]
 fn a_damaged_value_is_an_error_or_valid_json() {
     for (kind, bytes, ..) in TYPES {
-        let (schema, bytes) = (schema(&format!("[{kind}]")), [&[0], *bytes].concat());
+        let schema = schema(&format!("[{kind}]"));
+        let bytes = [&[0], *bytes].concat();
         assert!(schema.to_json(&[&bytes[..], &[0]].concat()).is_err());
         for at in 0..bytes.len() {
             assert!(schema.to_json(&bytes[..at]).is_err());
@@ -200,7 +203,8 @@ fn the_names_and_comments_of_java_are_accepted() {
 #[test]
 fn a_reason_names_the_nested_field_and_the_remedy_in_the_new_schema() {
     let with = |fields| schema(&record("R", &[("user", &format!("['null',{}]", record("U", fields)))]));
-    let (short, long) = (with(&[("id", "'int'")]), with(&[("id", "'long'"), ("mail", "'string'")]));
+    let short = with(&[("id", "'int'")]);
+    let long = with(&[("id", "'long'"), ("mail", "'string'")]);
     for (reader, writer, new, words) in [
         (&long, &short, Role::Reader, ["`user.mail`", "Add a `default`"]),
         (&long, &short, Role::Writer, ["`user.mail`", "Keep the field"]),

@@ -105,7 +105,8 @@ fn text_and_descriptor_have_one_identity_and_lose_nothing() {
         extend A { optional E e = 100 [default = Y]; }
         service S { rpc Get (A) returns (A); rpc Call (stream A) returns (A) { option deprecated = true; } }"#;
     for text in [ORDER, old, LENIENT] {
-        let (first, second) = (schema(text), schema(&schema(text).serialized().unwrap()));
+        let first = schema(text);
+        let second = schema(&schema(text).serialized().unwrap());
         assert!(second.parsed(false).unwrap().text.starts_with("syntax = "));
         for normalize in [false, true] {
             let parsed = second.parsed(normalize).unwrap();
@@ -125,7 +126,9 @@ fn identity_ignores_spelling_but_not_options_or_the_order_of_messages() {
     assert_eq!(plain, identity(&format!("message A {{ repeated MEntry m = 1; /* n */ int32 n = 2; {entry} }}"), false));
     assert_eq!(plain, identity("message A { int32 n = 2; map<string, A> m = 1; }", true));
     assert_ne!(plain, identity("message A { map<string, A> m = 1; int32 n = 2 [(undefined) = 1]; }", false));
-    let (nested, oneof, map) = ("message N {}", "oneof o { int32 x = 1; }", "map<string, N> m = 2;");
+    let nested = "message N {}";
+    let oneof = "oneof o { int32 x = 1; }";
+    let map = "map<string, N> m = 2;";
     let reprinted = identity(&format!("message A {{ {map} {oneof} {nested} }}"), false);
     assert_eq!(reprinted, identity(&format!("message A {{ {nested} {oneof} {map} }}"), false));
     assert_ne!(identity("message A {} message B {}", true), identity("message B {} message A {}", true));

@@ -35,7 +35,8 @@ async fn known_names(workers: &Workers) -> Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// Returns a table with properties that say whether it is complete. The table of a topic hides an error table of the same name.
+/// Returns a table with properties that say whether it is complete.
+/// The table of a topic hides an error table of the same name.
 pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
     let asked = Instant::now();
     if workers.get(name).is_none() {
@@ -52,7 +53,8 @@ pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
     }
 }
 
-/// Returns the last commit of a table that this process fills, without causing a commit. It gives a reason only for a lasting delay.
+/// Returns the last commit of a table that this process fills, without causing a commit.
+/// It gives a reason only for a lasting delay.
 pub fn peek(topic: &str, workers: &Workers) -> Option<Version> {
     let status = workers.get(topic)?.status.borrow().clone();
     let mut table = status.records.as_deref()?.clone().with_status(Some(&status), Instant::now());
@@ -75,7 +77,8 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
     if !is_topic_name(topic) {
         return Ok(None);
     }
-    let (status, store) = (wait_for_commit(topic, asked, workers).await, &workers.shared.store);
+    let status = wait_for_commit(topic, asked, workers).await;
+    let store = &workers.shared.store;
     if let Some(problem) = status.as_ref().and_then(|status| status.problem.as_ref()).filter(|it| it.is_foreign) {
         return Err(io::Error::other(problem.text.clone()).into());
     }
@@ -168,7 +171,8 @@ impl Version {
         }
     }
 
-    /// ClickHouse refuses a location without a scheme. Stored paths get none, because the writer compares them to find unused files.
+    /// ClickHouse refuses a location without a scheme.
+    /// Stored paths get none, because the writer compares them to find unused files.
     pub fn add_file_scheme(&mut self) {
         let location = &mut self.metadata.location;
         // In a URL, these characters would end the path. Engines do not decode `%23`.
@@ -179,6 +183,8 @@ impl Version {
 
     pub fn rename_partition_column(&mut self) {
         let fields = self.metadata.schemas.iter_mut().flat_map(|schema| &mut Arc::make_mut(schema).fields);
-        fields.filter(|field| field.id == id::PARTITION).for_each(|field| field.name = PARTITION_ALIAS.to_owned());
+        for field in fields.filter(|field| field.id == id::PARTITION) {
+            field.name = PARTITION_ALIAS.to_owned();
+        }
     }
 }

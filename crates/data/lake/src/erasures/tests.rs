@@ -19,8 +19,10 @@ struct Responses {
 
 impl Responses {
     fn answer(&self, id: usize, mut request: Reader) -> Vec<u8> {
-        let (header, mut writer) = (decode_request_header(&mut request).unwrap(), Writer::new());
-        let (key, version) = (ApiKey(header.request_api_key), header.request_api_version);
+        let header = decode_request_header(&mut request).unwrap();
+        let mut writer = Writer::new();
+        let key = ApiKey(header.request_api_key);
+        let version = header.request_api_version;
         encode_response_header(header.correlation_id, &mut writer, key, version).unwrap();
         let encoded = match key {
             ApiKey::API_VERSIONS => versions().encode(&mut writer, version),
@@ -53,7 +55,8 @@ async fn serve(mut stream: TcpStream, id: usize, responses: Arc<Mutex<Responses>
 async fn start_broker(id: usize, responses: Arc<Mutex<Responses>>) -> Cluster {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (host, port) = (address.ip().to_string(), i32::from(address.port()));
+    let host = address.ip().to_string();
+    let port = i32::from(address.port());
     let broker = MetadataResponseBroker { node_id: id as i32, host, port, ..Default::default() };
     responses.lock().metadata.brokers.push(broker);
     tokio::spawn(async move {

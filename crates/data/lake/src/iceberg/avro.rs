@@ -48,7 +48,9 @@ impl Encoder {
         let count = items.clone().count();
         if count > 0 {
             self.count(count);
-            items.for_each(|item| encode(self, item));
+            for item in items {
+                encode(self, item);
+            }
         }
         self.long(0);
     }
@@ -117,7 +119,8 @@ pub fn read_file<T>(file: &[u8], mut decode: impl FnMut(&mut Decoder) -> Option<
     if file.0.is_empty() {
         return Some(Vec::new());
     }
-    let (count, mut block) = (file.long()?, Vec::new());
+    let count = file.long()?;
+    let mut block = Vec::new();
     DeflateDecoder::new(file.bytes()?).take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut block).ok()?;
     let mut block = Decoder(&block);
     let records = (0..count).map(|_| decode(&mut block)).collect::<Option<_>>()?;

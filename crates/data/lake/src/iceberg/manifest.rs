@@ -130,15 +130,25 @@ fn encode_file(out: &mut Encoder, file: &DataFile) {
 
 fn decode_entry(input: &mut Decoder) -> Option<(i64, DataFile)> {
     let status = input.long()?;
-    let (snapshot_id, sequence_number) = (input.present()?.long()?, input.present()?.long()?);
-    let (_file_sequence_number, _content) = (input.present()?.long()?, input.long()?);
-    let (path, _format, rows, bytes) = (input.string()?, input.bytes()?, input.long()?, input.long()?);
+    let snapshot_id = input.present()?.long()?;
+    let sequence_number = input.present()?.long()?;
+    let _file_sequence_number = input.present()?.long()?;
+    let _content = input.long()?;
+    let path = input.string()?;
+    let _format = input.bytes()?;
+    let rows = input.long()?;
+    let bytes = input.long()?;
     let mut counts = || input.present()?.array(|input| Some((input.long()?, input.long()?)));
-    let (sizes, _values, nulls) = (counts()?, counts()?, BTreeMap::from_iter(counts()?));
+    let sizes = counts()?;
+    let _values = counts()?;
+    let nulls = BTreeMap::from_iter(counts()?);
     let mut bounds = || input.present()?.array(|input| Some((input.long()?, input.bytes()?.to_vec())));
-    let (mut lower, mut upper) = (BTreeMap::from_iter(bounds()?), BTreeMap::from_iter(bounds()?));
+    let mut lower = BTreeMap::from_iter(bounds()?);
+    let mut upper = BTreeMap::from_iter(bounds()?);
     let column = |(id, bytes): (i64, i64)| {
-        let (nulls, lower, upper) = (nulls.get(&id).copied(), lower.remove(&id), upper.remove(&id));
+        let nulls = nulls.get(&id).copied();
+        let lower = lower.remove(&id);
+        let upper = upper.remove(&id);
         Some(ColumnStatistics { id: id.try_into().ok()?, bytes, nulls, lower, upper })
     };
     let columns = sizes.into_iter().map(column).collect::<Option<_>>()?;
@@ -177,10 +187,17 @@ pub fn encode_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
 /// Returns the manifests of a manifest list, without their entries.
 pub fn decode_list(file: &[u8]) -> Option<Vec<Manifest>> {
     read_file(file, |input| {
-        let (path, bytes, _spec, content) = (input.string()?, input.long()?, input.long()?, input.long()?);
-        let (sequence_number, _oldest, snapshot_id) = (input.long()?, input.long()?, input.long()?);
+        let path = input.string()?;
+        let bytes = input.long()?;
+        let _spec = input.long()?;
+        let content = input.long()?;
+        let sequence_number = input.long()?;
+        let _oldest = input.long()?;
+        let snapshot_id = input.long()?;
         // The six counts follow from the entries.
-        (0..6).try_for_each(|_| input.long().map(drop))?;
+        for _ in 0..6 {
+            input.long().map(drop)?;
+        }
         input.present()?.long()?;
         Some(Manifest { path, bytes, snapshot_id, sequence_number, lists_deletes: content == 1, ..Manifest::default() })
     })

@@ -61,7 +61,9 @@ impl Metadata {
             ("default-sort-order-id", json!(0)),
         ];
         let mut file = json!(self);
-        derived.into_iter().for_each(|(key, value)| file[key] = value);
+        for (key, value) in derived {
+            file[key] = value;
+        }
         file
     }
 }
@@ -151,7 +153,8 @@ impl Progress {
     }
 }
 
-/// The next offset to read, and the leader epoch of the record before it. Positions increase even if the broker truncates the log.
+/// The next offset to read, and the leader epoch of the record before it.
+/// Positions increase even if the broker truncates the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// -1 if it is unknown.

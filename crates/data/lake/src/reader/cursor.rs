@@ -91,7 +91,8 @@ impl Cursor {
         read.checked_add(1)
     }
 
-    /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1. Returns the first offset that is certainly unread.
+    /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1. Returns the first offset
+    /// that is certainly unread.
     pub fn first_unread(&self, partition: i32, offset: i64) -> i64 {
         let position = self.position(partition).offset;
         if (0..position).contains(&offset) { offset } else { position }
@@ -158,7 +159,8 @@ impl Cursor {
     }
 
     pub fn take_rows(&mut self) -> Vec<Row> {
-        (self.bytes, self.resolved) = (0, 0);
+        self.bytes = 0;
+        self.resolved = 0;
         self.fingerprints.trim();
         std::mem::take(&mut self.rows)
     }
@@ -193,7 +195,8 @@ impl Cursor {
                 batch => batch?,
             };
             verify(batch)?;
-            let (epoch, from) = (header.partition_leader_epoch, self.position(partition).offset);
+            let epoch = header.partition_leader_epoch;
+            let from = self.position(partition).offset;
             let mut next = header.next_offset();
             let first_row = self.rows.len();
             if aborted.hides(&header, batch)? {
@@ -223,7 +226,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Adds the records from an offset. Returns the next offset if a very large batch did not fit. An error adds nothing.
+    /// Adds the records from an offset. Returns the next offset if a very large batch did not fit.
+    /// An error adds nothing.
     fn add_records(
         &mut self,
         partition: i32,
@@ -356,8 +360,8 @@ mod tests {
     fn only_a_marked_empty_batch_is_an_accepted_loss() {
         let header = BatchHeader::parse(&BatchBuilder::new(100, Compression::None).build()).unwrap();
         for (base_sequence, end) in [(-1, None), (i32::from_be_bytes(*b"LOST"), Some(101))] {
-            let (mut cursor, records) =
-                (at(100), Records::Bytes(empty_batch(&BatchHeader { base_sequence, ..header })));
+            let mut cursor = at(100);
+            let records = Records::Bytes(empty_batch(&BatchHeader { base_sequence, ..header }));
             cursor.add(PartitionData { records, ..PartitionData::default() }).unwrap();
             assert_eq!(cursor.loss_ends.get(&0).copied(), end);
         }
@@ -387,7 +391,8 @@ mod tests {
         let mut builder = BatchBuilder::new(100, Compression::Lz4);
         builder.push(0, None, None, &[]);
         let (header, _) = Batches::new(&builder.build()).next().unwrap().unwrap();
-        let (mut cursor, records) = (at(100), Records::Bytes(empty_batch(&header)));
+        let mut cursor = at(100);
+        let records = Records::Bytes(empty_batch(&header));
         cursor.add(PartitionData { records, last_stable_offset: 101, ..PartitionData::default() }).unwrap();
         assert_eq!((cursor.lag(), cursor.progress.skipped_offsets, cursor.take_rows().len()), (0, 0, 0));
     }
@@ -397,7 +402,8 @@ mod tests {
         for (offset, is_emptied, gaps) in [(100, false, 0), (101, false, 1), (100, true, 1)] {
             let mut builder = BatchBuilder::new(offset, Compression::None);
             builder.push(0, None, None, &[]);
-            let (batch, mut cursor) = (builder.build(), at(100));
+            let batch = builder.build();
+            let mut cursor = at(100);
             let emptied = empty_batch(&BatchHeader::parse(&batch).unwrap());
             let records = Records::Bytes(if is_emptied { emptied } else { batch });
             cursor.add(PartitionData { records, ..PartitionData::default() }).unwrap();
@@ -410,7 +416,8 @@ mod tests {
         let mut builder = BatchBuilder::new(100, Compression::None).producer(7, 0, 0).transactional();
         builder.push(0, None, Some(&[0; 100]), &[]);
         let aborted_transactions = Some(vec![AbortedTransaction { producer_id: 7, first_offset: 100 }]);
-        let (mut cursor, records) = (at(100), Records::Bytes(builder.build()));
+        let mut cursor = at(100);
+        let records = Records::Bytes(builder.build());
         cursor.add(PartitionData { records, aborted_transactions, ..PartitionData::default() }).unwrap();
         assert!(cursor.is_full() && cursor.take_rows().is_empty());
     }

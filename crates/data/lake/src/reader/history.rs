@@ -14,7 +14,8 @@ use crate::rows::Row;
 
 /// The partitions of a topic share this many fingerprints. Each version of the table's metadata repeats them.
 const FINGERPRINTS_MAX: usize = 1024;
-/// Each partition keeps at least this many. A comparison starts with them, because a producer can repeat a single batch exactly.
+/// Each partition keeps at least this many. A comparison starts with them, because a producer can repeat a single batch
+/// exactly.
 const RECENT: usize = 4;
 
 /// Identifies a batch, also after compaction or an erasure has removed some of its records.
@@ -54,7 +55,8 @@ fn checksum(header: &BatchHeader) -> Option<u16> {
     is_original.then_some(header.crc as u16)
 }
 
-/// A repair makes up markers and empty batches. Compaction changes the bounds of messages in old formats, which have no epoch.
+/// A repair makes up markers and empty batches. Compaction changes the bounds of messages in old formats, which have no
+/// epoch.
 fn is_comparable(header: &BatchHeader) -> bool {
     header.records_count > 0 && !header.is_control() && header.partition_leader_epoch >= 0
 }
@@ -96,7 +98,9 @@ impl Fingerprints {
 
     /// A checksum could confirm a guess of an erased value.
     pub fn forget_checksums(&mut self) {
-        self.0.values_mut().flatten().for_each(|it| it.checksum = None);
+        for it in self.0.values_mut().flatten() {
+            it.checksum = None;
+        }
     }
 
     pub fn to_json(&self) -> String {
@@ -145,7 +149,10 @@ impl Comparison {
                 continue;
             }
             match read.matches(self.partition, &header) {
-                Some(true) => (self.confirmed, self.has_unknown) = (header.next_offset(), false),
+                Some(true) => {
+                    self.confirmed = header.next_offset();
+                    self.has_unknown = false;
+                }
                 Some(false) => self.end = header.base_offset,
                 None => self.has_unknown = true,
             }

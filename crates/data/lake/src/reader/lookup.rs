@@ -44,7 +44,9 @@ impl Lookup {
 
     /// Gives the cursor's new rows their schemas. After an error, the cursor has only the rows that have theirs.
     pub async fn complete(&mut self, cursor: &mut Cursor) -> Result<()> {
-        self.decoders.iter_mut().for_each(Decoder::next_poll);
+        for decoder in self.decoders.iter_mut() {
+            decoder.next_poll();
+        }
         while let Some(row) = cursor.unresolved() {
             if let Err(why) = self.attach(row).await {
                 self.stuck = Some(row.record.clone());

@@ -1,4 +1,5 @@
-//! Finds the earlier values of a newly declared field that had exceeded the limits for names. Only `_rest` has these values.
+//! Finds the earlier values of a newly declared field that had exceeded the limits for names.
+//! Only `_rest` has these values.
 
 use std::collections::HashSet;
 

@@ -84,7 +84,9 @@ pub fn leaves<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Vec<Leaf> {
             Type::Primitive(kind) => found.push(Leaf { id, kind: *kind, levels, structs: structs.to_vec() }),
             Type::Nested(Nested::Struct { fields }) => {
                 let structs = [structs, &[(id, levels)]].concat();
-                fields.iter().for_each(|field| visit(field.id, &field.kind, levels.field(), &structs, found));
+                for field in fields.iter() {
+                    visit(field.id, &field.kind, levels.field(), &structs, found);
+                }
             }
             Type::Nested(Nested::Map { key_id, key, value_id, value, .. }) => {
                 visit(*key_id, key, levels.key(), structs, found);
@@ -96,7 +98,9 @@ pub fn leaves<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Vec<Leaf> {
         }
     }
     let mut found = Vec::new();
-    fields.into_iter().for_each(|field| visit(field.id, &field.kind, Levels::default().field(), &[], &mut found));
+    for field in fields {
+        visit(field.id, &field.kind, Levels::default().field(), &[], &mut found);
+    }
     found
 }
 
@@ -244,7 +248,10 @@ impl Column {
 
     /// Removes the rows for which `kept` is false.
     pub fn retain_rows(&mut self, leaf: &Leaf, kept: &[bool]) {
-        let (mut rows, mut stays, mut cells, mut values) = (kept.iter(), true, Vec::new(), Vec::new());
+        let mut rows = kept.iter();
+        let mut stays = true;
+        let mut cells = Vec::new();
+        let mut values = Vec::new();
         for (index, definition) in self.definitions.iter().enumerate() {
             if self.repetitions.get(index).is_none_or(|repetition| *repetition == 0) {
                 stays = rows.next() == Some(&true);
@@ -264,7 +271,9 @@ impl Column {
 
     /// Returns a column for each row. They share no memory with Parquet's pages.
     pub fn split_rows(self, leaf: &Leaf) -> Vec<Column> {
-        let (mut rows, mut cursor, mut block) = (Vec::new(), self.cursor(), BytesMut::new());
+        let mut rows = Vec::new();
+        let mut cursor = self.cursor();
+        let mut block = BytesMut::new();
         while let Some(definition) = cursor.definition() {
             let repetition = cursor.repetition();
             let mut row = Column { block, ..rows.pop_if(|_| repetition > 0).unwrap_or_else(|| Column::new(leaf)) };
@@ -304,8 +313,8 @@ impl Column {
 
     /// Fills an empty column with a column chunk of this many rows.
     pub fn read(&mut self, reader: ColumnReader, rows: usize) -> Result<()> {
-        let (definitions, repetitions) =
-            (Some(&mut self.definitions), self.is_repeated.then_some(&mut self.repetitions));
+        let definitions = Some(&mut self.definitions);
+        let repetitions = self.is_repeated.then_some(&mut self.repetitions);
         let (read, _, _) = match reader {
             ColumnReader::BoolColumnReader(mut r) => r.read_records(rows, definitions, repetitions, &mut self.booleans),
             ColumnReader::Int32ColumnReader(mut r) => r.read_records(rows, definitions, repetitions, &mut self.ints),
@@ -325,14 +334,17 @@ impl Column {
     }
 
     pub fn write(&self, writer: &mut ColumnWriter) -> Result<usize> {
-        let (definitions, repetitions) = (Some(&*self.definitions), self.is_repeated.then_some(&*self.repetitions));
+        let definitions = Some(&*self.definitions);
+        let repetitions = self.is_repeated.then_some(&*self.repetitions);
         match writer {
             ColumnWriter::BoolColumnWriter(writer) => writer.write_batch(&self.booleans, definitions, repetitions),
             ColumnWriter::Int32ColumnWriter(writer) => writer.write_batch(&self.ints, definitions, repetitions),
             ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&self.longs, definitions, repetitions),
-            // Parquet's bounds ignore NaN, but engines sort it above all numbers. With finite bounds, a filter would skip it.
+            // Parquet's bounds ignore NaN, but engines sort it above all numbers.
+            // With finite bounds, a filter would skip it.
             ColumnWriter::DoubleColumnWriter(writer) if self.doubles.iter().any(|it| it.is_nan()) => {
-                let (lower, upper) = (Some(&f64::NEG_INFINITY), Some(&f64::INFINITY));
+                let lower = Some(&f64::NEG_INFINITY);
+                let upper = Some(&f64::INFINITY);
                 writer.write_batch_with_statistics(&self.doubles, definitions, repetitions, lower, upper, None)
             }
             ColumnWriter::DoubleColumnWriter(writer) => writer.write_batch(&self.doubles, definitions, repetitions),
@@ -384,7 +396,8 @@ impl<'a> Cursor<'a> {
 
     /// Passes a value. `None` at the end.
     pub fn take(&mut self) -> Option<Cell<'a>> {
-        (self.levels, self.values) = (self.levels + 1, self.values + 1);
+        self.levels += 1;
+        self.values += 1;
         self.column.cell(self.values - 1)
     }
 
@@ -420,13 +433,17 @@ impl RowGroup {
 
     /// Removes the rows for which `kept` is false.
     pub fn retain_rows(&mut self, fields: &[Field], kept: &[bool]) {
-        self.columns.iter_mut().zip(leaves(fields)).for_each(|(column, leaf)| column.retain_rows(&leaf, kept));
+        for (column, leaf) in self.columns.iter_mut().zip(leaves(fields)) {
+            column.retain_rows(&leaf, kept);
+        }
         self.rows = kept.iter().filter(|stays| **stays).count();
     }
 
     pub fn append(&mut self, other: RowGroup) {
         self.rows += other.rows;
-        self.columns.iter_mut().zip(other.columns).for_each(|(column, other)| column.append(other));
+        for (column, other) in self.columns.iter_mut().zip(other.columns) {
+            column.append(other);
+        }
     }
 }
 
@@ -439,7 +456,9 @@ mod tests {
         let sizes = [0, 1, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 1].into_iter().cycle();
         let strings = Vec::from_iter((0..=u8::MAX).zip(sizes).map(|(byte, size)| Bytes::from(vec![byte; size])));
         let mut column = Column::default();
-        strings.iter().for_each(|string| column.push_bytes(Some(string.clone()), 1, 0));
+        for string in strings.iter() {
+            column.push_bytes(Some(string.clone()), 1, 0);
+        }
         assert!(column.bytes.iter().map(ByteArray::data).eq(strings.iter().map(|string| &string[..])));
     }
 }

@@ -42,7 +42,8 @@ impl<'a> Field<'a> {
         let mut tokens = Vec::new();
         // If `_rest` has the field, its column has only a part.
         let mut inputs = Vec::from_iter(source.rest()?.into_iter().zip(&origins).map(|(rest, origin)| {
-            let (rest, origin) = (rest?, (*origin)?);
+            let rest = rest?;
+            let origin = (*origin)?;
             let rest = Document::parse(rest.as_bytes(), &mut tokens).ok()?;
             rest.excerpt(&[rest.member(0, origin)?])
         }));
@@ -59,7 +60,8 @@ impl<'a> Field<'a> {
         Ok(Field { name, completions, inputs, payload: Payload::default(), tokens })
     }
 
-    /// Returns an object with only the completed field, and removes the field from `_rest`. `None` if the stored value stays.
+    /// Returns an object with only the completed field, and removes the field from `_rest`.
+    /// `None` if the stored value stays.
     pub fn take(&mut self, row: usize, rest: &mut Option<String>) -> Option<Document<'_>> {
         let completion = self.completions[row]?;
         let input = Document::parse(self.inputs[row].as_deref().unwrap_or("{}").as_bytes(), &mut self.tokens).ok()?;

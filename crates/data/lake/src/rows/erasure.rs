@@ -68,7 +68,8 @@ struct History {
 }
 
 impl History {
-    /// Returns the rows of an entry's key that are older than the entry. Those that the log has lost can have higher offsets.
+    /// Returns the rows of an entry's key that are older than the entry.
+    /// Those that the log has lost can have higher offsets.
     fn before(entry: &ErasureEntry, request: &ErasureRecord, progress: &Progress) -> Vec<History> {
         let is_whole_key = entry.timestamp == UNSEEN;
         if progress.topic_id != request.topic_id.to_string() {
@@ -89,14 +90,16 @@ impl History {
         histories
     }
 
-    /// Returns the rows of a key that are older than its erasure, for a table whose offsets nobody has compared with the log.
+    /// Returns the rows of a key that are older than its erasure, for a table whose offsets nobody has compared with
+    /// the log.
     fn by_time(request: &ErasureRecord, updated_ms: i64) -> History {
         let timestamp_max = if updated_ms <= request.time_ms { i64::MAX } else { request.time_ms };
         History { offset_max: i64::MAX, timestamp_max }
     }
 }
 
-/// Repeats the keys of partition 0 in the table's further partitions, which the topic can have lost. These entries name no offset.
+/// Repeats the keys of partition 0 in the table's further partitions, which the topic can have lost.
+/// These entries name no offset.
 fn in_further_partitions(request: &ErasureRecord, progress: &Progress) -> Vec<ErasureEntry> {
     let last = request.entries.iter().map(|entry| entry.partition).max();
     let further = progress.partitions.keys().chain(progress.losses.partitions()).filter(|it| Some(**it) > last);
@@ -122,7 +125,8 @@ pub struct ErasedRows {
 }
 
 impl ErasedRows {
-    /// Adds an erasure for a table that has this progress and profile. `idle_ms` is the time of its last snapshot, if it has no reader.
+    /// Adds an erasure for a table that has this progress and profile.
+    /// `idle_ms` is the time of its last snapshot, if it has no reader.
     pub fn add(&mut self, request: &ErasureRecord, progress: &Progress, profile: &Profile, idle_ms: Option<i64>) {
         let further = in_further_partitions(request, progress);
         for entry in request.entries.iter().chain(&further).filter(|entry| entry.key_hash != ALL_KEYS) {
@@ -152,7 +156,8 @@ impl ErasedRows {
 
     /// Returns for each row of a file whether it stays.
     pub fn kept(&self, file: &Bytes) -> Result<Vec<bool>> {
-        let (reader, mut kept) = (SerializedFileReader::new(file.clone())?, Vec::new());
+        let reader = SerializedFileReader::new(file.clone())?;
+        let mut kept = Vec::new();
         let mut keys = Reader::default();
         for index in 0..reader.num_row_groups() {
             let source = Source::new(reader.get_row_group(index)?)?;

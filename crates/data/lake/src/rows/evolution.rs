@@ -215,7 +215,9 @@ impl Columns {
             let stored = self.successor(earlier.remove(&column.field), column.clone(), cause);
             self.current.push(stored);
         }
-        layout.warnings().for_each(|warning| self.warn_once(warning));
+        for warning in layout.warnings() {
+            self.warn_once(warning);
+        }
         self.in_rest = layout.untyped;
     }
 
@@ -287,7 +289,8 @@ impl Columns {
         published
     }
 
-    /// Counts the misfits of a new or rewritten file. A column that was replaced meanwhile counts again in its own rewrite.
+    /// Counts the misfits of a new or rewritten file.
+    /// A column that was replaced meanwhile counts again in its own rewrite.
     pub fn count(&mut self, misfits: Misfits) {
         for ((id, path), misfit) in misfits {
             let Some(stored) = self.current.iter_mut().find(|stored| stored.field.id == id) else { continue };

@@ -24,7 +24,8 @@ use super::rewrite::{Source, malformed};
 use crate::iceberg::manifest::{ColumnStatistics, DataFile};
 use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type};
 
-/// A merge combines smaller row groups up to these limits. It copies row groups of at least half this size without decoding them.
+/// A merge combines smaller row groups up to these limits.
+/// It copies row groups of at least half this size without decoding them.
 pub const GROUP_ROWS: usize = 128 << 10;
 const GROUP_BYTES: i64 = 32 << 20;
 /// Bounds of strings are truncated to this length.
@@ -50,7 +51,8 @@ impl FileWriter {
         FileWriter::with_root(Arc::new(root), leaves(&schema.fields))
     }
 
-    /// Copies the rows of a file for which `kept` is true. The copy has the file's own schema, so a widening treats both alike.
+    /// Copies the rows of a file for which `kept` is true.
+    /// The copy has the file's own schema, so a widening treats both alike.
     pub fn filtered(file: &Bytes, mut kept: &[bool]) -> Result<FileWriter> {
         let reader = SerializedFileReader::new(file.clone())?;
         let schema = reader.metadata().file_metadata().schema_descr();
@@ -82,7 +84,9 @@ impl FileWriter {
     /// Adds a row group with the writer's schema.
     pub fn write(&mut self, group: &RowGroup) -> Result<()> {
         let mut writer = self.writer.next_row_group()?;
-        group.columns.iter().try_for_each(|column| encode(column, &mut writer))?;
+        for column in group.columns.iter() {
+            encode(column, &mut writer)?;
+        }
         writer.close().map(drop)
     }
 
@@ -91,8 +95,8 @@ impl FileWriter {
         self.writer.bytes_written()
     }
 
-    /// Adds all rows of a file with the writer's schema or an older schema. Counts the misfits of the columns that it widens.
-    /// With `kept`, it adds only these rows, and keeps their order.
+    /// Adds all rows of a file with the writer's schema or an older schema. Counts the misfits of the columns that it
+    /// widens. With `kept`, it adds only these rows, and keeps their order.
     pub fn merge(
         &mut self,
         file: &Bytes,

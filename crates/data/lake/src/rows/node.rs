@@ -69,7 +69,9 @@ impl<'a> Node<'a> {
     }
 
     fn add_levels(&self, definition: i16, repetition: i16, columns: &mut [Column]) {
-        columns[self.columns.clone()].iter_mut().for_each(|column| column.push_levels(definition, repetition));
+        for column in columns[self.columns.clone()].iter_mut() {
+            column.push_levels(definition, repetition);
+        }
     }
 
     pub fn add_null(&self, repetition: i16, columns: &mut [Column]) {
@@ -78,7 +80,8 @@ impl<'a> Node<'a> {
 
     /// Adds a JSON value, with nulls for the parts that do not fit. Returns whether [`Node::restore`] can give it back.
     pub fn add(&mut self, input: &Input, index: usize, repetition: i16, columns: &mut [Column]) -> bool {
-        let (document, kind) = (&input.document, input.document.token(index).kind);
+        let document = &input.document;
+        let kind = input.document.token(index).kind;
         match (&mut self.shape, kind) {
             (_, Kind::Null) => {}
             (Shape::Leaf(scalar, definition), _) => {
@@ -112,7 +115,8 @@ impl<'a> Node<'a> {
         mut repetition: i16,
         columns: &mut [Column],
     ) -> bool {
-        let (mut entries, mut is_whole) = (entries.peekable(), true);
+        let mut entries = entries.peekable();
+        let mut is_whole = true;
         if entries.peek().is_none() {
             self.add_levels(self.levels.definition, repetition, columns);
         } else if let Shape::List(inner) | Shape::Map(inner) = &mut self.shape {
@@ -142,7 +146,11 @@ impl<'a> Node<'a> {
 
     fn skip(&self, text: &str, cursors: &mut [Cursor], out: &mut String) -> Option<()> {
         out.push_str(text);
-        cursors.get_mut(self.columns.clone()).map(|cursors| cursors.iter_mut().for_each(Cursor::skip))
+        cursors.get_mut(self.columns.clone()).map(|cursors| {
+            for cursor in cursors.iter_mut() {
+                cursor.skip();
+            }
+        })
     }
 
     fn restore_entries(&self, inner: &Node, cursors: &mut [Cursor], out: &mut String) -> Option<()> {

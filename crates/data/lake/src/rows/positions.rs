@@ -31,7 +31,8 @@ fn leaves() -> [Leaf; 2] {
 pub fn write_deletes(entries: &BTreeMap<&str, &[Slot]>, path: String) -> Result<(Bytes, DataFile)> {
     let fields = COLUMNS.iter().map(|(id, name, kind)| parquet_leaf(*id, name, *kind, Repetition::REQUIRED));
     let root = Type::group_type_builder("table").with_fields(fields.collect::<Result<_>>()?).build()?;
-    let (mut writer, mut group) = (FileWriter::with_root(Arc::new(root), leaves().into())?, RowGroup::new(&leaves()));
+    let mut writer = FileWriter::with_root(Arc::new(root), leaves().into())?;
+    let mut group = RowGroup::new(&leaves());
     for (data_file, slots) in entries {
         let data_file = Bytes::from(data_file.to_string());
         for slot in *slots {
@@ -52,11 +53,14 @@ pub fn write_deletes(entries: &BTreeMap<&str, &[Slot]>, path: String) -> Result<
 
 /// Fails if an entry names no row of the table.
 pub fn read_deletes(file: Bytes, deletes: &Deletes) -> Result<Vec<Slot>> {
-    let (reader, mut slots) = (SerializedFileReader::new(file)?, Vec::new());
+    let reader = SerializedFileReader::new(file)?;
+    let mut slots = Vec::new();
     for index in 0..reader.num_row_groups() {
         let source = Source::new(reader.get_row_group(index)?)?;
-        let (paths, rows) = (source.read(&leaves()[0], &[])?, source.read(&leaves()[1], &[])?);
-        let (mut paths, mut rows) = (paths.cursor(), rows.cursor());
+        let paths = source.read(&leaves()[0], &[])?;
+        let rows = source.read(&leaves()[1], &[])?;
+        let mut paths = paths.cursor();
+        let mut rows = rows.cursor();
         while let (Some(Cell::Text(path)), Some(Cell::Integer(row))) = (paths.take(), rows.take()) {
             slots.push(deletes.slot(&path, row.try_into()?).ok_or_else(malformed)?);
         }
@@ -66,7 +70,8 @@ pub fn read_deletes(file: Bytes, deletes: &Deletes) -> Result<Vec<Slot>> {
 
 /// Calls `visit` with each row of a data file and its position.
 pub fn read_keys(file: Bytes, mut visit: impl FnMut(Keyed, u32)) -> Result<()> {
-    let (reader, mut positions) = (SerializedFileReader::new(file)?, 0..);
+    let reader = SerializedFileReader::new(file)?;
+    let mut positions = 0..;
     for index in 0..reader.num_row_groups() {
         let source = Source::new(reader.get_row_group(index)?)?;
         for ((key, row), position) in source.texts(id::KEY)?.into_iter().zip(source.row_ids()?).zip(&mut positions) {

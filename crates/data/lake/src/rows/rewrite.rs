@@ -51,11 +51,16 @@ impl<'a> Source<'a> {
         if let Some(chunk) = self.chunks.get(&leaf.id) {
             return column.read(self.reader.get_column_reader(*chunk)?, self.rows).map(|()| column);
         }
-        // The nearest stored relative shows where the structs around the new field are null, and how long the lists are.
+        // The nearest stored relative shows where the structs around the new field are null, and how long the lists
+        // are.
         let shared = |other: &Leaf| leaf.structs.iter().zip(&other.structs).take_while(|(a, b)| a == b).count();
         match all.iter().filter(|it| shared(it) > 0 && self.chunks.contains_key(&it.id)).max_by_key(|it| shared(it)) {
             Some(sibling) => column.push_nulls_like(&self.read(sibling, all)?, leaf.structs[shared(sibling) - 1].1),
-            None => (0..self.rows).for_each(|_| column.push_levels(0, 0)),
+            None => {
+                for _ in 0..self.rows {
+                    column.push_levels(0, 0);
+                }
+            }
         }
         Ok(column)
     }
@@ -100,7 +105,8 @@ impl<'a> Source<'a> {
 
     /// Calls `visit` for each row, with an object whose only member is the field of a column.
     pub fn restore(&self, stored: &Stored, mut visit: impl FnMut(usize, Document) -> Result<()>) -> Result<()> {
-        let (mut kind, mut leaves) = (stored.column.kind.clone(), leaves([&stored.field]));
+        let mut kind = stored.column.kind.clone();
+        let mut leaves = leaves([&stored.field]);
         // Each field that is newer than the file would need a null for each element of the lists around it.
         if let Some(present) = kind.with_leaves(&mut leaves.iter().map(|leaf| self.chunks.contains_key(&leaf.id))) {
             kind = present;
@@ -112,7 +118,8 @@ impl<'a> Source<'a> {
         let node = Node::top_level(&kind);
         let columns = leaves.iter().map(|leaf| self.read(leaf, &leaves)).collect::<Result<Vec<Column>>>()?;
         let mut cursors: Vec<Cursor> = columns.iter().map(Column::cursor).collect();
-        let (mut text, mut tokens) = (format!("{{{}:", serde_json::json!(stored.column.field)), Vec::new());
+        let mut text = format!("{{{}:", serde_json::json!(stored.column.field));
+        let mut tokens = Vec::new();
         let start = text.len();
         (0..self.rows).try_for_each(|row| {
             text.truncate(start);
@@ -121,7 +128,8 @@ impl<'a> Source<'a> {
             if let Ok(document) = Document::parse(text.as_bytes(), &mut tokens) {
                 return visit(row, document);
             }
-            // Strings that contain JSON have exceeded a limit of the parser. One such record must not hide a column for ever.
+            // Strings that contain JSON have exceeded a limit of the parser.
+            // One such record must not hide a column for ever.
             let value = text.split_off(start);
             quote(&value[..value.len() - 1], &mut text);
             text.push('}');
@@ -132,14 +140,17 @@ impl<'a> Source<'a> {
     /// Returns the leaves of the hidden columns that the row group lacks, and the new `_rest`, by their field ids.
     /// `added` counts the bytes that the rows get from other versions of their schemas.
     pub fn widen(&self, columns: &Columns, misfits: &mut Misfits, added: &mut usize) -> Result<HashMap<i32, Column>> {
-        let (lacking, mut filled) = (Vec::from_iter(columns.hidden().filter(|it| !self.has(it))), HashMap::new());
+        let lacking = Vec::from_iter(columns.hidden().filter(|it| !self.has(it)));
+        let mut filled = HashMap::new();
         if lacking.is_empty() {
             return Ok(filled);
         }
-        let (mut rest, records) = (self.rest()?, self.records()?);
+        let mut rest = self.rest()?;
+        let records = self.records()?;
         let completions = completing::completions(self, columns)?;
         for new in lacking {
-            let (leaves, name) = (leaves([&new.field]), &new.column.field);
+            let leaves = leaves([&new.field]);
+            let name = &new.column.field;
             let old = columns.retired.iter().find(|old| old.column.field == *name && self.has(old));
             let mut target = Target {
                 name,
@@ -161,7 +172,9 @@ impl<'a> Source<'a> {
             filled.extend(leaves.iter().map(|leaf| leaf.id).zip(target.columns));
         }
         let column = filled.entry(id::REST).or_insert(Column::new(&Leaf::top_level(id::REST, Primitive::String)));
-        rest.into_iter().for_each(|rest| column.push_bytes(rest.map(Into::into), 1, 0));
+        for rest in rest {
+            column.push_bytes(rest.map(Into::into), 1, 0);
+        }
         Ok(filled)
     }
 }
@@ -184,7 +197,8 @@ impl Target<'_> {
         )))
     }
 
-    /// Adds the value from `_rest`, or else the restored value. Afterwards, `_rest` has it only if the column cannot give it back.
+    /// Adds the value from `_rest`, or else the restored value.
+    /// Afterwards, `_rest` has it only if the column cannot give it back.
     fn add(&mut self, restored: Document, rest: &mut Option<String>, record: RecordId) -> Option<()> {
         let mut tokens = Vec::new();
         let parsed = rest.as_ref().map(|rest| Document::parse(rest.as_bytes(), &mut tokens)).transpose().ok()?;
@@ -195,7 +209,8 @@ impl Target<'_> {
             *rest =
                 document.excerpt(&Vec::from_iter(document.members(0).filter(|it| document.text(it - 1) != self.name)));
         } else if !is_whole && original.is_none() {
-            let (added, open) = (restored.source(0), rest.as_ref().and_then(|rest| rest.strip_suffix('}')));
+            let added = restored.source(0);
+            let open = rest.as_ref().and_then(|rest| rest.strip_suffix('}'));
             *rest = Some(open.map_or(added.to_owned(), |open| format!("{open},{}", &added[1..])));
         }
         Some(())

@@ -67,7 +67,9 @@ impl<'a> Shredder<'a> {
                 && row.error.is_some()
                 && let Ok(Some(key)) = self.key(row, profile)
             {
-                self.root.nodes.iter().for_each(|node| node.add_null(0, &mut self.group.columns));
+                for node in self.root.nodes.iter() {
+                    node.add_null(0, &mut self.group.columns);
+                }
                 self.add_others(row, Effect::Delete, Some(key), None, None, None);
             }
             if !changes.0.is_empty() || self.group.cells() >= CELLS_MAX || self.decoded_bytes >= DECODED_BYTES_MAX {
@@ -79,7 +81,9 @@ impl<'a> Shredder<'a> {
 
     pub fn finish(self, schema: &Schema) -> (RowGroup, Vec<(Keyed, Effect)>, Misfits) {
         let mut misfits = Misfits::new();
-        self.root.nodes.iter().zip(&schema.fields).for_each(|(node, it)| node.collect_misfits(it.id, "", &mut misfits));
+        for (node, it) in self.root.nodes.iter().zip(&schema.fields) {
+            node.collect_misfits(it.id, "", &mut misfits);
+        }
         (self.group, self.effects, misfits)
     }
 
@@ -100,7 +104,8 @@ impl<'a> Shredder<'a> {
             Ok(key) => key,
             Err(why) => return row.error = Some(why),
         };
-        let (record, value) = (row.id(), row.value());
+        let record = row.id();
+        let value = row.value();
         let follows_debezium = self.is_upsert && !profile.keeps_envelopes;
         // Without schemas, Connect writes a flattened delete event in this way.
         let is_null = follows_debezium && value.is_some_and(|value| &value[..] == b"null");
@@ -123,7 +128,9 @@ impl<'a> Shredder<'a> {
             }
             Some(Err(why)) if !self.has_raw_value || row.has_schema(Part::Value) => return row.error = Some(why),
             _ => {
-                self.root.nodes.iter().for_each(|node| node.add_null(0, &mut self.group.columns));
+                for node in self.root.nodes.iter() {
+                    node.add_null(0, &mut self.group.columns);
+                }
                 (None, row.value(), None)
             }
         };
@@ -184,10 +191,13 @@ fn label_cell(column_id: i32, label: &Label) -> Option<Cell<'_>> {
 fn add_headers(headers: &[Header], columns: &mut [Column]) {
     let list = Levels::default().field();
     if headers.is_empty() {
-        columns[..2].iter_mut().for_each(|column| column.push_levels(list.definition, 0));
+        for column in columns[..2].iter_mut() {
+            column.push_levels(list.definition, 0);
+        }
     }
     for (index, header) in headers.iter().enumerate() {
-        let (definition, repetition) = (list.element().field().definition, i16::from(index > 0));
+        let definition = list.element().field().definition;
+        let repetition = i16::from(index > 0);
         columns[0].push_bytes(Some(text(&header.key)), definition, repetition);
         columns[1].push_bytes(header.value.as_ref().map(text), definition, repetition);
     }

@@ -26,7 +26,9 @@ impl Files {
             errors: vec![],
             columns: Columns { last_id: id::RESERVED_MAX, ..Columns::default() },
         };
-        settings.iter().for_each(|(key, value)| table.settings.set(key, value).unwrap());
+        for (key, value) in settings.iter() {
+            table.settings.set(key, value).unwrap();
+        }
         table
     }
 
@@ -52,15 +54,20 @@ impl Files {
     fn declare(mut self, declarations: &str) -> Files {
         self.settings.set("yeoul.table.columns", declarations).unwrap();
         if let Some(admission) = admission::Admission::begin(&mut self.columns, declarations) {
-            self.files.iter().for_each(|file| admission.scan(&mut self.columns, file.clone()).unwrap());
+            for file in &self.files {
+                admission.scan(&mut self.columns, file.clone()).unwrap();
+            }
         }
         self.columns.declare(declarations);
         Files { schema: self.columns.schema(&self.schema), ..self }
     }
 
     fn merged(&self) -> (Bytes, DataFile, Misfits) {
-        let (mut merged, mut misfits) = (FileWriter::new(&self.schema).unwrap(), Misfits::new());
-        self.files.iter().for_each(|file| merged.merge(file, None, &self.columns, &mut misfits).unwrap());
+        let mut merged = FileWriter::new(&self.schema).unwrap();
+        let mut misfits = Misfits::new();
+        for file in &self.files {
+            merged.merge(file, None, &self.columns, &mut misfits).unwrap();
+        }
         merged.finish(String::new()).map(|(bytes, file)| (bytes, file, misfits)).unwrap()
     }
 
@@ -183,7 +190,8 @@ fn fields_beyond_the_limit_go_to_rest_with_a_warning_until_they_are_declared() {
 fn a_declaration_finds_nested_fields_and_other_spellings_beyond_the_limit() {
     let members: String = (0..500).map(|number| format!(r#""f{number}":null,"#)).collect();
     let value = format!(r#"{{{members}"Price":1,"l":[{{"p":2,"q":3}}]}}"#);
-    let (new, declarations) = (|| Files::new(&[]), "price:double,l.p:double");
+    let new = || Files::new(&[]);
+    let declarations = "price:double,l.p:double";
     for table in [new().add(&[&value]).declare(declarations), new().declare(declarations).add(&[&value])] {
         assert_eq!(table.rewrite().rows(), ["Price=1.0 l=[{p: 2.0, q: 3}]"]);
     }
@@ -290,7 +298,9 @@ fn timestamps_have_the_usual_forms_of_iso_8601() {
 fn the_checksum_covers_each_byte_of_a_file_that_is_written_in_parts() {
     let table = Files::new(&[]).add(&[r#"{"crc32=00000000":"crc32=00000000"}"#]).add(&vec![""; 64 << 10]);
     let mut writer = FileWriter::new(&table.schema).unwrap();
-    table.files.iter().for_each(|file| writer.merge(file, None, &table.columns, &mut Misfits::new()).unwrap());
+    for file in &table.files {
+        writer.merge(file, None, &table.columns, &mut Misfits::new()).unwrap();
+    }
     let start = writer.take_bytes();
     let mut file = [start, writer.finish(String::new()).unwrap().0].concat();
     assert!(is_intact(&file) && table.files.iter().all(|file| is_intact(file)));

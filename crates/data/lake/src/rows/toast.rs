@@ -40,7 +40,8 @@ pub struct Incomplete {
     leaf: Leaf,
     index: usize,
     rows: Vec<Column>,
-    /// The rows with a placeholder, by the row that they replace. The new file has the highest number, so its rows are last.
+    /// The rows with a placeholder, by the row that they replace.
+    /// The new file has the highest number, so its rows are last.
     wanted: BTreeMap<Slot, usize>,
     copied_bytes: usize,
 }
@@ -48,7 +49,8 @@ pub struct Incomplete {
 impl Incomplete {
     /// Takes these columns out of the group. It omits structs and maps, whose leaves must change together.
     pub fn take(schema: &Schema, group: &mut RowGroup, applied: &Applied) -> Vec<Incomplete> {
-        let (mut found, mut index) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut index = 0;
         for mut leaves in schema.fields.iter().filter(|field| field.is_from_value()).map(|field| leaves([field])) {
             let count = leaves.len();
             if let Some(leaf) = leaves.pop().filter(|_| count == 1 && has_placeholder(&group.columns[index])) {
@@ -69,17 +71,21 @@ impl Incomplete {
 
     /// Copies the values that an earlier file has.
     pub fn read(&mut self, file: u32, content: &Bytes) -> Result<()> {
-        let (reader, mut start) = (SerializedFileReader::new(content.clone())?, 0);
+        let reader = SerializedFileReader::new(content.clone())?;
+        let mut start = 0;
         for index in 0..reader.num_row_groups() {
             let source = Source::new(reader.get_row_group(index)?)?;
             let end = start + u32::try_from(source.rows)?;
             let wanted = Vec::from_iter(self.wanted.range(Slot { file, row: start }..Slot { file, row: end }));
             if !wanted.is_empty() && source.chunks.contains_key(&self.leaf.id) && self.copied_bytes < COPIED_BYTES_MAX {
-                let (mut column, mut kept) = (source.read(&self.leaf, &[])?, vec![false; source.rows]);
+                let mut column = source.read(&self.leaf, &[])?;
+                let mut kept = vec![false; source.rows];
                 wanted.iter().for_each(|(slot, _)| kept[(slot.row - start) as usize] = true);
                 column.retain_rows(&self.leaf, &kept);
                 self.copied_bytes += column.byte_values().map(<[u8]>::len).sum::<usize>() + 8 * column.cells();
-                wanted.iter().zip(column.split_rows(&self.leaf)).for_each(|((_, row), value)| self.rows[**row] = value);
+                for ((_, row), value) in wanted.iter().zip(column.split_rows(&self.leaf)) {
+                    self.rows[**row] = value;
+                }
             }
             start = end;
         }
@@ -93,6 +99,8 @@ impl Incomplete {
             null.push_levels(0, 0);
             self.rows[row] = std::mem::replace(&mut self.rows[replaced.row as usize], null);
         }
-        self.rows.into_iter().for_each(|row| group.columns[self.index].append(row));
+        for row in self.rows {
+            group.columns[self.index].append(row);
+        }
     }
 }

@@ -11,7 +11,8 @@ use super::Store;
 use crate::error::{LakeError, Result};
 
 impl Store {
-    /// Returns the size in bytes of each file below a folder, by its path. Unlike [`Store::files`], it includes temporary files.
+    /// Returns the size in bytes of each file below a folder, by its path.
+    /// Unlike [`Store::files`], it includes temporary files.
     pub async fn all_files(&self, folder: &str) -> Result<BTreeMap<String, u64>> {
         if self.is_bucket() {
             let listed = self.objects.list(Some(&self.key(folder)?));

@@ -11,7 +11,8 @@ const SNAPSHOTS_MAX: usize = 120;
 
 /// Keeps the current snapshot, and the newest snapshots of the last hour.
 ///
-/// Only the oldest snapshots expire. With a gap, time travel would return a wrong state, and incremental reads would miss rows.
+/// Only the oldest snapshots expire. With a gap, time travel would return a wrong state, and incremental reads would
+/// miss rows.
 pub fn expire(snapshots: &mut Vec<Arc<Snapshot>>, now_ms: i64) {
     let old = snapshots.partition_point(|snapshot| now_ms - snapshot.timestamp_ms >= GRACE_MS);
     let count = snapshots.len();

@@ -12,7 +12,8 @@ struct Loss {
     timestamp_max: i64,
 }
 
-/// The bounds of the lost records of each partition. They can include other records, because rows have no leader epochs.
+/// The bounds of the lost records of each partition.
+/// They can include other records, because rows have no leader epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Losses(BTreeMap<i32, Loss>);
 

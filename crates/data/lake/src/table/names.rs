@@ -55,7 +55,8 @@ impl Names {
         format!("{}/{folder}/{:010}-{:016x}-{}.{extension}", self.location, self.version + 1, self.writer, self.files)
     }
 
-    /// Whether a file was written for the last commit or an earlier commit. False for names that the lake does not create.
+    /// Whether a file was written for the last commit or an earlier commit.
+    /// False for names that the lake does not create.
     pub fn is_older(&self, path: &str) -> bool {
         written_for(path).is_some_and(|version| version <= self.version)
     }

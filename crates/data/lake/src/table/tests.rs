@@ -51,7 +51,8 @@ impl Simulation {
 #[test]
 fn a_day_with_a_commit_each_second_leaves_fewer_than_60_data_files() {
     let mut day = Simulation::new();
-    let (mut files_max, mut snapshots_max) = (0, 0);
+    let mut files_max = 0;
+    let mut snapshots_max = 0;
     for second in 0..86_400 {
         day.commit(2_000 + second * 7919 % 100_000);
         files_max = files_max.max(day.table.metadata.snapshot().unwrap().summary.total_data_files);
@@ -66,8 +67,11 @@ fn a_day_with_a_commit_each_second_leaves_fewer_than_60_data_files() {
 #[test]
 fn a_query_keeps_its_files_for_an_hour_and_then_they_are_deleted() {
     let mut table = Simulation::new();
-    (0..95).for_each(|_| drop(table.commit(5_000)));
-    let (began_ms, mut query) = (table.now_ms, table.used());
+    for _ in 0..95 {
+        drop(table.commit(5_000));
+    }
+    let began_ms = table.now_ms;
+    let mut query = table.used();
     while table.now_ms < began_ms + 2 * GRACE_MS {
         let deleted = table.commit(5_000);
         assert!(!deleted.iter().any(|path| query.remove(path) && table.now_ms < began_ms + GRACE_MS));
@@ -79,7 +83,9 @@ fn a_query_keeps_its_files_for_an_hour_and_then_they_are_deleted() {
 #[test]
 fn an_idle_table_releases_all_old_files_with_one_commit() {
     let mut table = Simulation::new();
-    (0..200).for_each(|_| drop(table.commit(5_000)));
+    for _ in 0..200 {
+        drop(table.commit(5_000));
+    }
     let later_ms = table.now_ms + GRACE_MS + 10;
     assert!(!expiry::is_due(&table.table.metadata.snapshots, later_ms - 5_000));
     assert!(expiry::is_due(&table.table.metadata.snapshots, later_ms));
@@ -92,7 +98,9 @@ fn an_idle_table_releases_all_old_files_with_one_commit() {
 #[test]
 fn a_commit_to_a_large_table_rewrites_only_a_small_manifest() {
     let mut table = Simulation::new();
-    (0..1050).for_each(|_| drop(table.commit(300 * MIB)));
+    for _ in 0..1050 {
+        drop(table.commit(300 * MIB));
+    }
     let current = table.table.metadata.snapshot().unwrap().snapshot_id;
     let written = table.table.manifests.iter().filter(|manifest| manifest.snapshot_id == current);
     assert_eq!(Vec::from_iter(written.map(|manifest| manifest.files.len())), [50]);
@@ -121,7 +129,8 @@ fn a_new_writer_deletes_only_unused_files_of_earlier_writers() {
     let mut table = Simulation::new();
     let orphan = table.table.names.data_file();
     table.commit(100);
-    let (of_successor, foreign) = (Names::new("/t".into(), 8, 1).data_file(), "/t/data/00000-0-other.parquet".into());
+    let of_successor = Names::new("/t".into(), 8, 1).data_file();
+    let foreign = "/t/data/00000-0-other.parquet".into();
     table.table.adopt_garbage(table.used().into_iter().chain([orphan.clone(), of_successor, foreign]).collect());
     assert!(table.table.take_garbage(table.now_ms, usize::MAX).is_empty());
     assert_eq!(table.table.take_garbage(table.now_ms + GRACE_MS, usize::MAX), [orphan]);

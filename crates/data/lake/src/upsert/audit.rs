@@ -1,7 +1,7 @@
 //! Finds the rows whose tombstones compaction removed before the lake read them.
 //!
-//! Compaction removes a record only if its key has a newer record. So if the topic lacks the record of a row, and the row is still
-//! current after the lake has read to the end again, that newer record was a tombstone.
+//! Compaction removes a record only if its key has a newer record. So if the topic lacks the record of a row, and the
+//! row is still current after the lake has read to the end again, that newer record was a tombstone.
 //!
 //! This does not hold for a record that the broker has lost. Its row is the last copy, and stays until its key changes.
 
@@ -11,7 +11,8 @@ use crate::reader::Offsets;
 
 /// A comparison of a table's rows with the offsets that the topic still has.
 pub struct Audit {
-    /// The partition and the offset of each row in ascending order, whether the topic lacks that record so far, and its timestamp.
+    /// The partition and the offset of each row in ascending order, whether the topic lacks that record so far, and its
+    /// timestamp.
     rows: Vec<(i32, i64, bool, i64)>,
     /// The table's progress at the start. The audit covers its gaps.
     pub progress: Progress,

@@ -76,7 +76,9 @@ impl Deletes {
 
     /// Adds a delete file of an earlier writer. Any of its rows can be a tombstone.
     pub fn resume(&mut self, path: String, mut slots: Vec<Slot>) {
-        slots.iter().for_each(|slot| self.delete(*slot, State::Tombstone));
+        for slot in slots.iter() {
+            self.delete(*slot, State::Tombstone);
+        }
         slots.sort_unstable();
         self.pending.clear();
         self.store(path, slots);
@@ -85,7 +87,9 @@ impl Deletes {
     /// Lets merges drop the tombstones. Call it when the table has the records of all partitions.
     pub fn release_tombstones(&mut self) {
         for file in self.files.values_mut().filter(|file| file.has_tombstones) {
-            file.rows.iter_mut().filter(|state| **state == State::Tombstone).for_each(|state| *state = State::Dead);
+            for state in file.rows.iter_mut().filter(|state| **state == State::Tombstone) {
+                *state = State::Dead;
+            }
             file.dead = file.rows.iter().filter(|state| **state == State::Dead).count();
             file.has_tombstones = false;
         }
@@ -101,9 +105,11 @@ impl Deletes {
         self.files[&self.numbers[path]].rows.iter().map(|state| *state != State::Dead).collect()
     }
 
-    /// Replaces files with a file that has their kept rows in the same order. Rows that were deleted meanwhile stay deleted.
+    /// Replaces files with a file that has their kept rows in the same order.
+    /// Rows that were deleted meanwhile stay deleted.
     pub fn replace<'a>(&mut self, inputs: impl IntoIterator<Item = (&'a str, &'a [bool])>, path: &str) -> Moves {
-        let (mut states, mut moved) = (Vec::new(), Vec::new());
+        let mut states = Vec::new();
+        let mut moved = Vec::new();
         for (input, kept) in inputs {
             let removed = self.numbers.remove(input).and_then(|number| self.files.remove_entry(&number));
             let (number, file) = removed.expect("only a single rewrite reads a file at a time");
@@ -129,21 +135,26 @@ impl Deletes {
     /// [`Deletes::store`]. No entry outlives its data file, because some engines subtract the entries to count rows.
     pub fn plan(&mut self) -> (Vec<String>, Vec<Vec<Slot>>) {
         let mut counts = BTreeMap::from([(None, usize::from(self.has_pending()))]);
-        self.stored.values().for_each(|slots| *counts.entry(owner(slots)).or_default() += 1);
+        for slots in self.stored.values() {
+            *counts.entry(owner(slots)).or_default() += 1;
+        }
         let is_current = |slot: &Slot| self.files.contains_key(&slot.file);
         let is_outdated = |slots: &[Slot]| match owner(slots) {
             owner if counts[&owner] >= FILES_MAX => true,
             Some(_) => !is_current(&slots[0]),
             None => !by_file(slots).all(|run| is_current(&run[0])),
         };
-        let (mut removed, mut slots) = (Vec::new(), std::mem::take(&mut self.pending));
+        let mut removed = Vec::new();
+        let mut slots = std::mem::take(&mut self.pending);
         for (path, listed) in self.stored.extract_if(.., |_, slots| is_outdated(slots)) {
             removed.push(path);
             slots.extend(listed.into_iter().filter(is_current));
         }
         slots.sort_unstable();
         let mut added = BTreeMap::<_, Vec<Slot>>::new();
-        by_file(&slots).for_each(|run| added.entry(owner(run)).or_default().extend(run));
+        for run in by_file(&slots) {
+            added.entry(owner(run)).or_default().extend(run);
+        }
         (removed, added.into_values().collect())
     }
 

@@ -143,7 +143,9 @@ impl Keys {
 
     pub fn delete_if(&mut self, is_gone: impl Fn(Origin) -> bool, deletes: &mut Deletes) {
         let gone = self.live.extract_if(.., |_, (origin, _)| is_gone(*origin));
-        gone.for_each(|(_, (_, slot))| deletes.delete(slot, State::Dead));
+        for (_, (_, slot)) in gone {
+            deletes.delete(slot, State::Dead);
+        }
     }
 
     /// Follows rewritten files. Only an erasure drops a live row.

@@ -46,10 +46,9 @@ impl Worker {
             }
             let before = cursor.progress.clone();
             self.reader.fetch(&mut cursor).await?;
-            cursor
-                .take_rows()
-                .iter()
-                .for_each(|row| audit.add_record(row.partition, row.record.offset, row.record.timestamp));
+            for row in cursor.take_rows().iter() {
+                audit.add_record(row.partition, row.record.offset, row.record.timestamp);
+            }
             self.erase(session, settings).await?;
             session.tables.keep_ownership().await?;
             if cursor.progress == before {

@@ -47,7 +47,9 @@ pub struct Merges {
 impl Drop for Merges {
     fn drop(&mut self) {
         self.is_cancelled.send_replace(true);
-        std::mem::take(&mut self.running).into_values().for_each(|thread| drop(thread.join()));
+        for thread in std::mem::take(&mut self.running).into_values() {
+            drop(thread.join());
+        }
     }
 }
 
@@ -117,7 +119,9 @@ fn spawn(
     shared: Arc<Shared>,
     mut is_cancelled: watch::Receiver<bool>,
 ) -> Result<JoinHandle<Result<Merged>>> {
-    let (schema, path, runtime) = (table.metadata.schema().clone(), table.names.data_file(), Handle::current());
+    let schema = table.metadata.schema().clone();
+    let path = table.names.data_file();
+    let runtime = Handle::current();
     let columns = columns.clone();
     let run = async move {
         if merge.is_large() {

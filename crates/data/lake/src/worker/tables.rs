@@ -65,7 +65,8 @@ struct Maintained {
     ignores_mode: bool,
     /// Whether the declarations or the state of upserts have changed since the last commit.
     has_new_properties: bool,
-    /// The converted rows of the next commit: complete files, and a file with the current schema that can take more rows.
+    /// The converted rows of the next commit: complete files, and a file with the current schema that can take more
+    /// rows.
     staged: Vec<DataFile>,
     open: Option<FileWriter>,
 }
@@ -135,7 +136,8 @@ impl Maintained {
     }
 
     fn needs_upkeep(&self, settings: &Settings) -> bool {
-        let (table, now_ms) = (&self.writer.table, now_ms());
+        let table = &self.writer.table;
+        let now_ms = now_ms();
         self.merges.has_finished()
             || self.has_new_properties
             || expiry::is_due(&table.metadata.snapshots, now_ms)
@@ -146,7 +148,8 @@ impl Maintained {
     async fn commit(&mut self, progress: Progress, settings: &Settings) -> Result<()> {
         self.close_file()?;
         self.upsert(&progress, now_ms())?;
-        let (files, now_ms) = (std::mem::take(&mut self.staged), now_ms());
+        let files = std::mem::take(&mut self.staged);
+        let now_ms = now_ms();
         for merged in self.merges.take_finished() {
             if let Some(upserts) = &mut self.upserts {
                 upserts.replace(std::slice::from_ref(&merged), &mut self.writer)?;
@@ -181,9 +184,13 @@ impl Maintained {
             self.writer.table.expire_history();
         }
         self.has_new_properties = false;
-        self.columns.warnings.drain(..).for_each(|warning| warn!("{warning}"));
+        for warning in self.columns.warnings.drain(..) {
+            warn!("{warning}");
+        }
         self.writer.commit(now_ms).await?;
-        published.iter().for_each(|name| info!("the column `{name}` is rewritten, and queries can use it"));
+        for name in published.iter() {
+            info!("the column `{name}` is rewritten, and queries can use it");
+        }
         Ok(())
     }
 
@@ -261,7 +268,8 @@ pub struct Tables {
 impl Tables {
     /// Takes over the tables of a topic.
     pub async fn open(shared: Arc<Shared>, source: &Topic) -> Result<Tables> {
-        let (store, topic) = (&shared.store, &source.name);
+        let store = &shared.store;
+        let topic = &source.name;
         // The first check leaves the other cluster's writer undisturbed. The second check sees a commit in between.
         if let Some(stored) = newest_version(store, &Kind::Records.location(store, topic)).await? {
             check_cluster(&stored.metadata, &source.cluster_id)?;
@@ -359,14 +367,17 @@ impl Tables {
 
     /// Lets the process end without waiting for the merges.
     pub fn detach_merges(&mut self) {
-        self.errors.iter_mut().chain([&mut self.records]).for_each(|table| table.merges.detach());
+        for table in self.errors.iter_mut().chain([&mut self.records]) {
+            table.merges.detach();
+        }
     }
 
     pub fn is_merging(&self) -> bool {
         self.each().any(|table| table.merges.is_running())
     }
 
-    /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
+    /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no
+    /// error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         self.admit(&settings.declarations).await?;
         let count = rows.len();

@@ -64,7 +64,8 @@ async fn a_moved_table_and_a_damaged_manifest_are_refused() {
 #[tokio::test]
 async fn a_failed_write_is_a_conflict_only_for_a_writer_with_a_successor() {
     let directory = Directory::new();
-    let (mut old, mut new) = (directory.open("t").await.unwrap(), directory.open("t").await.unwrap());
+    let mut old = directory.open("t").await.unwrap();
+    let mut new = directory.open("t").await.unwrap();
     // A file in the place of the folder makes each write fail.
     std::fs::write(directory.folder.path().join("t").join(names::DATA), "").unwrap();
     for (writer, has_successor) in [(&mut old, true), (&mut new, false)] {

@@ -54,8 +54,8 @@ pub(super) fn check_broker(
     if level == Level::Node {
         check_node_id(config.node.id, name)?;
     }
-    let (cluster, node) =
-        (of(image, &ConfigResource::all_brokers()), of(image, &ConfigResource::broker(config.node.id)));
+    let cluster = of(image, &ConfigResource::all_brokers());
+    let node = of(image, &ConfigResource::broker(config.node.id));
     let now = config.with_dynamic(&cluster, &node);
     let mut proposed = match level {
         _ if requested.replaces => Overrides::new(),

@@ -17,13 +17,16 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 /// A message quotes this much of an owner.
 const OWNER_CHARS_MAX: usize = 255;
 
-/// Checks the settings that a resource would have after these records. Returns a further record if they switch tiering on or off.
+/// Checks the settings that a resource would have after these records.
+/// Returns a further record if they switch tiering on or off.
 pub(super) fn check(
     context: &mut Context<'_>,
     resource: &ConfigResource,
     records: &[ConfigRecord],
 ) -> Result<Option<MetadataRecord>, Refusal> {
-    records.iter().try_for_each(|record| check_record(context, resource, record))?;
+    for record in records.iter() {
+        check_record(context, resource, record)?;
+    }
     let stored = context.image.configs.of(resource).filter(|(name, _)| !is_obsolete(resource, name));
     let mut settings: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     for record in records {
@@ -40,7 +43,8 @@ pub(super) fn check(
     Ok(switch.map(|is_tiered| tiers::switch_record(context, topic.id, is_tiered)))
 }
 
-/// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9. It must not prevent other changes.
+/// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9.
+/// It must not prevent other changes.
 fn is_obsolete(resource: &ConfigResource, name: &str) -> bool {
     let scope = match resource.resource_type {
         ResourceType::TOPIC => Scope::Topic,
@@ -148,7 +152,8 @@ fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
 /// Two teams can reserve a name at the same time. The second must fail.
 fn check_reservation(context: &Context<'_>, group_id: &str, settings: &Overrides) -> Result<(), String> {
     let text = |name| settings.get(name).map_or("", |text| text.trim());
-    let (old, new) = (context.image.configs.of_group(group_id).text(YEOUL_GROUP_OWNER), text(YEOUL_GROUP_OWNER.name));
+    let old = context.image.configs.of_group(group_id).text(YEOUL_GROUP_OWNER);
+    let new = text(YEOUL_GROUP_OWNER.name);
     if let Some(old) = old.filter(|old| !old.is_empty() && !new.is_empty() && *old != new) {
         let old: String = old.chars().take(OWNER_CHARS_MAX).collect();
         return Err(format!(
@@ -164,7 +169,8 @@ fn check_reservation(context: &Context<'_>, group_id: &str, settings: &Overrides
     Ok(())
 }
 
-/// The broker checks the other rules for the topic when it writes a letter, because they depend on settings that can change.
+/// The broker checks the other rules for the topic when it writes a letter, because they depend on settings that can
+/// change.
 fn check_dead_letter_topic(settings: &Overrides) -> Result<(), String> {
     match settings.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name) {
         Some(topic) if topic.trim().starts_with("__") => {

@@ -10,7 +10,8 @@ use crate::Decision;
 
 /// Decides a ConfirmErasure with `dropped_topic`, which includes deleted topics of that name.
 ///
-/// Of the dropped erasures, `unconfirmed_count` wait for the table. `kept_count` erasures stay, because they still hide records.
+/// Of the dropped erasures, `unconfirmed_count` wait for the table.
+/// `kept_count` erasures stay, because they still hide records.
 pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision<ConfirmErasureResponse> {
     let topic = &request.dropped_topic;
     let of_topic = image.erasures.iter().filter(|erasure| erasure.request.topic_name == *topic);

@@ -1,6 +1,7 @@
 //! Divides the room for erasures and registered tables, which each node keeps in memory.
 //!
-//! A tenth of each limit is a reserve for administrators. Any other principal may use half of what the others leave of the rest.
+//! A tenth of each limit is a reserve for administrators.
+//! Any other principal may use half of what the others leave of the rest.
 
 use metadata::{Erasure, Image, ResourceType};
 use protocol::ErrorCode;
@@ -44,7 +45,8 @@ impl<'a> Requester<'a> {
     /// Returns how much this requester may add. `used` has the principal and the amount of each stored item.
     pub(super) fn room<'b>(self, limit: usize, used: impl Iterator<Item = (&'b str, usize)>) -> usize {
         let stored_name = cut(self.principal);
-        let (mut own, mut others) = (0, 0);
+        let mut own = 0;
+        let mut others = 0;
         for (principal, amount) in used {
             if principal == stored_name { own += amount } else { others += amount }
         }

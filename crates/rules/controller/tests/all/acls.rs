@@ -63,7 +63,8 @@ fn a_range_needs_a_metadata_version_in_which_all_nodes_understand_it() {
 
 #[test]
 fn codes_of_filters_are_invalid_in_an_acl_and_unknown_codes_in_a_filter() {
-    let (mut cluster, valid) = (TestCluster::new(1, &[]), creation("a", "*"));
+    let mut cluster = TestCluster::new(1, &[]);
+    let valid = creation("a", "*");
     let invalid = vec![
         AclCreation { resource_type: ResourceType::Any.code(), ..valid.clone() },
         AclCreation { resource_pattern_type: PatternType::Match.code(), ..valid.clone() },

@@ -1,4 +1,5 @@
-//! Compares AlterConfigs and IncrementalAlterConfigs with responses recorded from Apache Kafka 4.3.1, with one broker with id 1.
+//! Compares AlterConfigs and IncrementalAlterConfigs with responses recorded from Apache Kafka 4.3.1, with one broker
+//! with id 1.
 
 use controller::{alter_configs, create_topics, incremental_alter_configs};
 use metadata::{ConfigResource, ResourceType};
@@ -377,7 +378,9 @@ fn a_request_with_too_many_records_changes_nothing() {
 fn a_stored_setting_that_no_longer_exists_does_not_prevent_other_changes() {
     const REMOVED: &str = "message.format.version";
     let mut cluster = kafka();
-    let (resource_name, name, stored) = ("t1".to_owned(), REMOVED.to_owned(), Some("2.8".to_owned()));
+    let resource_name = "t1".to_owned();
+    let name = REMOVED.to_owned();
+    let stored = Some("2.8".to_owned());
     cluster.apply(&[ConfigRecord { resource_type: TOPIC, resource_name, name, value: stored }.into()]);
     assert_eq!(alter_one(&mut cluster, (TOPIC, "t1"), &[("retention.ms", SET, Some("5"))]).0, 0);
     let (error, _) = alter_one(&mut cluster, (TOPIC, "t1"), &[(REMOVED, SET, Some("3.0"))]);

@@ -47,7 +47,9 @@ fn topics_are_deleted_by_name_or_id_and_by_old_clients_too() {
 #[test]
 fn invalid_deletions_are_rejected_with_kafkas_messages() {
     let mut cluster = with_topics(&[], &["a"]);
-    let (zero, one, two) = (Uuid::ZERO, Uuid([1; 16]), Uuid([2; 16]));
+    let zero = Uuid::ZERO;
+    let one = Uuid([1; 16]);
+    let two = Uuid([2; 16]);
     let id = cluster.image().topics.by_name("a").unwrap().id;
     for (topics, error, message) in [
         (&[(Some("nope"), zero)][..], 3, "This server does not host this topic-partition."),
@@ -184,7 +186,9 @@ fn a_new_cluster_starts_with_one_transaction() {
     assert!(matches!(&records[records.len() - 2], MetadataRecord::Config(config)
         if config.value.as_deref() == Some("2") && config.resource_type == 4));
     let mut loader = metadata::Loader::default();
-    records.iter().for_each(|record| loader.apply(record).unwrap());
+    for record in records.iter() {
+        loader.apply(record).unwrap();
+    }
     assert_eq!(loader.image().features.metadata_version().0, 33);
     assert_ne!(*loader.image(), Image::default());
 }

@@ -143,7 +143,8 @@ fn steps_before(cluster: &TestCluster, partition: i32) -> Vec<(i32, i64)> {
 }
 
 fn set(cluster: &mut TestCluster, name: &str, value: &str) {
-    let (name, value) = (name.to_owned(), Some(value.to_owned()));
+    let name = name.to_owned();
+    let value = Some(value.to_owned());
     cluster.apply(&[ConfigRecord { resource_type: 2, resource_name: "t".to_owned(), name, value }.into()]);
 }
 

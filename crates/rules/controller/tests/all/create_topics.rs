@@ -1,4 +1,5 @@
-//! Compares CreateTopics with Apache Kafka 4.3.1 with one broker, `num.partitions=4` and `default.replication.factor=1`.
+//! Compares CreateTopics with Apache Kafka 4.3.1 with one broker, `num.partitions=4` and
+//! `default.replication.factor=1`.
 
 use controller::create_topics;
 use protocol::messages::create_topics_request::{

@@ -109,10 +109,14 @@ fn report(cluster: &mut TestCluster, request: &ConfirmErasureRequest) -> usize {
 
 /// Returns whether the erasure is complete afterwards. Also checks that a snapshot keeps the state.
 fn confirm(cluster: &mut TestCluster, nodes: &[i32]) -> bool {
-    nodes.iter().for_each(|id| assert_eq!(report(cluster, &confirmation(*id, "")), 1));
+    for id in nodes.iter() {
+        assert_eq!(report(cluster, &confirmation(*id, "")), 1);
+    }
     assert!(is_kept_at(cluster, 0));
     let mut loader = Loader::default();
-    cluster.image().records().for_each(|record| loader.apply(&record).expect("a valid snapshot"));
+    for record in cluster.image().records() {
+        loader.apply(&record).expect("a valid snapshot");
+    }
     assert_eq!(loader.image().erasures, cluster.image().erasures);
     receipt(cluster).completed_ms >= 0
 }
@@ -169,7 +173,8 @@ fn repetitions_and_stale_confirmations_change_nothing() {
 #[test]
 fn a_refused_or_validating_request_changes_nothing() {
     let check = |error: ErrorCode, spoil: fn(&mut EraseRecordsRequest)| {
-        let (mut changed, mut request) = (cluster(), request());
+        let mut changed = cluster();
+        let mut request = request();
         spoil(&mut request);
         assert_eq!(ErrorCode::from(erase(&mut changed, &request).error_code), error);
         assert_eq!(changed.image(), cluster().image());
@@ -192,7 +197,8 @@ fn the_image_limits_its_erasures_and_their_entries() {
     for (erasures, entries) in [(9_999_u128, 1), (1, 999_999)] {
         let cluster = &mut cluster();
         for id in 1..=erasures {
-            let (erasure_id, entries) = (Uuid(id.to_be_bytes()), vec![ErasureEntry::default(); entries]);
+            let erasure_id = Uuid(id.to_be_bytes());
+            let entries = vec![ErasureEntry::default(); entries];
             cluster.apply(&[ErasureRecord { erasure_id, entries, ..Default::default() }.into()]);
         }
         let codes =
@@ -229,7 +235,9 @@ fn an_unregistered_replica_is_not_checked_keeps_the_erasure_and_must_confirm_whe
 #[test]
 fn an_enabled_table_must_confirm_unless_an_operator_skips_it() {
     let cluster = &mut cluster();
-    let (resource_name, name, value) = ("t".into(), "yeoul.table.enable".into(), Some("true".into()));
+    let resource_name = "t".into();
+    let name = "yeoul.table.enable".into();
+    let value = Some("true".into());
     cluster.apply(&[ConfigRecord { resource_type: ResourceType::TOPIC.0, resource_name, name, value }.into()]);
     assert!(erase(cluster, &request()).has_table && !confirm(cluster, &[1, 2, WITNESS]));
     report(cluster, &ConfirmErasureRequest { skips_table: true, ..at("") });
@@ -327,7 +335,9 @@ fn register_at(cluster: &mut TestCluster, location: &str) {
 /// Returns a cluster whose erasure waits only for these locations.
 fn waiting_for(locations: &[&str]) -> TestCluster {
     let mut cluster = cluster();
-    locations.iter().for_each(|location| register_at(&mut cluster, location));
+    for location in locations.iter() {
+        register_at(&mut cluster, location);
+    }
     erase(&mut cluster, &request());
     assert!(!confirm(&mut cluster, &[1, 2, WITNESS]));
     cluster
@@ -372,7 +382,8 @@ fn a_skipped_table_stays_unchecked_until_each_location_has_confirmed() {
 
 #[test]
 fn other_erasures_do_not_wait_for_a_forgotten_location() {
-    let (cluster, other) = (&mut waiting_for(&["/lake", "/stray"]), Uuid([3; 16]));
+    let cluster = &mut waiting_for(&["/lake", "/stray"]);
+    let other = Uuid([3; 16]);
     erase(cluster, &EraseRecordsRequest { erasure_id: other, ..request() });
     assert!(!confirm(cluster, &[TABLE]) && receipt(cluster).places[0].is_confirmed_at("/lake"));
     let forget = |location| ConfirmErasureRequest { erasure_ids: vec![other], skips_table: true, ..at(location) };
@@ -384,7 +395,9 @@ fn other_erasures_do_not_wait_for_a_forgotten_location() {
 fn locations_beyond_the_limits_keep_the_erasure_pending() {
     for locations in [(0..20).map(|it| format!("/{it}")).collect(), vec!["/".repeat(501)], vec!["/\x1b".to_owned()]] {
         let cluster = &mut waiting_for(&Vec::from_iter(locations.iter().map(String::as_str)));
-        locations.iter().for_each(|it| assert_eq!(report(cluster, &at(it)), 1));
+        for it in locations.iter() {
+            assert_eq!(report(cluster, &at(it)), 1);
+        }
         let place = &receipt(cluster).places[0];
         assert!(place.obstacle.contains("`further-locations`") && place.confirmed_locations.len() <= 16);
     }
@@ -408,7 +421,8 @@ fn set_tiered(cluster: &mut TestCluster, is_tiered: bool) {
 
 #[test]
 fn the_tier_confirms_only_after_all_brokers_and_all_its_partitions() {
-    let (cluster, last) = (&mut cluster(), confirmation(ErasurePlace::TIER, ""));
+    let cluster = &mut cluster();
+    let last = confirmation(ErasurePlace::TIER, "");
     let rewritten = |number| ConfirmErasureRequest { tier_partitions: vec![number], ..last.clone() };
     set_tiered(cluster, true);
     erase(cluster, &request());
@@ -427,9 +441,13 @@ fn the_tier_confirms_only_after_all_brokers_and_all_its_partitions() {
 fn an_erasure_waits_for_a_former_folder_but_not_for_a_later_one() {
     for (before, after) in [(&[true, false][..], None), (&[true], Some(false)), (&[], Some(true))] {
         let cluster = &mut cluster();
-        before.iter().for_each(|is_tiered| set_tiered(cluster, *is_tiered));
+        for is_tiered in before.iter() {
+            set_tiered(cluster, *is_tiered);
+        }
         erase(cluster, &request());
-        after.into_iter().for_each(|is_tiered| set_tiered(cluster, is_tiered));
+        if let Some(is_tiered) = after {
+            set_tiered(cluster, is_tiered);
+        }
         assert_eq!(confirm(cluster, &[1, 2, WITNESS]), before.is_empty());
         assert!(before.is_empty() || confirm(cluster, &[ErasurePlace::TIER]));
     }
@@ -510,7 +528,9 @@ fn a_reader_cannot_take_all_locations_and_the_receipt_names_who_has_registered_e
 #[test]
 fn a_principal_has_a_share_of_the_registered_tables() {
     let cluster = &mut cluster();
-    let (resource_name, name, value) = ("u".into(), "/".repeat(15 << 20), Some("User:greedy".into()));
+    let resource_name = "u".into();
+    let name = "/".repeat(15 << 20);
+    let value = Some("User:greedy".into());
     cluster.apply(&[ConfigRecord { resource_type: ResourceType::TABLE.0, resource_name, name, value }.into()]);
     let errors = ["User:greedy", "User:lake"].map(|principal| register_as(cluster, principal, "/lake"));
     assert_eq!(errors, [ErrorCode::PolicyViolation, ErrorCode::None]);
@@ -518,7 +538,9 @@ fn a_principal_has_a_share_of_the_registered_tables() {
 
 #[test]
 fn a_drop_keeps_the_erasures_of_other_topics_and_those_that_still_hide_records() {
-    let (cluster, hiding, foreign) = (&mut waiting_for(&["/invented"]), Uuid([3; 16]), Uuid([4; 16]));
+    let cluster = &mut waiting_for(&["/invented"]);
+    let hiding = Uuid([3; 16]);
+    let foreign = Uuid([4; 16]);
     erase(cluster, &EraseRecordsRequest { erasure_id: hiding, ..request() });
     cluster.apply(&[ErasureRecord { erasure_id: foreign, topic_name: "u".into(), ..Default::default() }.into()]);
     let plain = ConfirmErasureRequest { dropped_topic: "t".into(), ..Default::default() };

@@ -1,4 +1,5 @@
-//! The integration tests of `controller`. They are one program, because Cargo compiles and links each program separately.
+//! The integration tests of `controller`. They are one program, because Cargo compiles and links each program
+//! separately.
 
 mod acls;
 mod alter_configs;

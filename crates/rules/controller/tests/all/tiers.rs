@@ -76,9 +76,11 @@ fn upload(previous: &str, manifest: &str, start: i64, end: i64) -> CommitTierReq
 
 /// Also checks that a snapshot keeps the result.
 fn commit(cluster: &mut TestCluster, request: &CommitTierRequest) -> ErrorCode {
-    let (response, mut loader) =
-        (cluster.run(|context| commit_tier(context, request, MetadataLog::default())), Loader::default());
-    cluster.image().records().for_each(|record| loader.apply(&record).expect("a valid snapshot"));
+    let response = cluster.run(|context| commit_tier(context, request, MetadataLog::default()));
+    let mut loader = Loader::default();
+    for record in cluster.image().records() {
+        loader.apply(&record).expect("a valid snapshot");
+    }
     assert_eq!(loader.image().tiers, cluster.image().tiers);
     response.error_code.into()
 }
@@ -163,7 +165,8 @@ fn the_default_in_a_brokers_file_does_not_compact_a_tiered_topic() {
 
 #[test]
 fn only_the_current_leader_moves_a_pointer_and_never_backwards() {
-    let (cluster, next) = (&mut tiered(), || upload("a", "b", 0, 20));
+    let cluster = &mut tiered();
+    let next = || upload("a", "b", 0, 20);
     for (request, error, expected) in [
         (upload("", "", 0, 0), ErrorCode::None, ("", 0, 0, -1)),
         (upload("", "a", 0, 10), ErrorCode::None, ("a", 0, 10, 3)),
@@ -187,7 +190,8 @@ fn only_the_current_leader_moves_a_pointer_and_never_backwards() {
 
 #[test]
 fn a_tier_that_is_newer_than_the_metadata_raises_the_leader_epoch() {
-    let (cluster, mut request) = (&mut tiered(), upload("", "a", 0, 10));
+    let cluster = &mut tiered();
+    let mut request = upload("", "a", 0, 10);
     request.pointer.last_epoch = 7;
     commit(cluster, &request);
     assert_eq!(cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().leader_epoch, 8);
@@ -218,7 +222,8 @@ fn the_feature_stays_while_the_store_has_records() {
 
 #[test]
 fn a_topic_never_returns_to_a_folder_that_the_metadata_has_forgotten() {
-    let (cluster, mut used) = (&mut tiered(), std::collections::BTreeSet::from([0]));
+    let cluster = &mut tiered();
+    let mut used = std::collections::BTreeSet::from([0]);
     for _ in 0..2 {
         alter(cluster, "t", OFF);
         assert!(lowers(cluster, 3));
@@ -309,7 +314,8 @@ fn a_restore_creates_a_topic_once_in_its_own_folder_with_new_producer_ids() {
     let reply = cluster.run(|context| restore_tier(context, &request));
     request.partitions[0].pointer.end = 4;
     assert!(cluster.run(|context| restore_tier(context, &request)).was_restored);
-    let (image, id) = (cluster.image(), request.topic_id);
+    let image = cluster.image();
+    let id = request.topic_id;
     let partition = image.topics.by_id(id).unwrap().partition(0).unwrap();
     assert_eq!((partition.leader_epoch, partition.replicas.len(), image.tiers.pointer(id, 0).unwrap().end), (6, 2, 9));
     assert!(reply.generation > 0 && image.tiers.generation(id) == Some(reply.generation));
@@ -353,7 +359,8 @@ fn a_restore_replaces_no_topic_and_takes_no_impossible_pointer() {
 fn only_a_topic_that_apache_kafka_has_tiered_prevents_the_start() {
     let mut cluster = cluster();
     assert_eq!([cluster.image(), tiered().image()].map(check_foreign_tiers), [Ok(()), Ok(())]);
-    let (name, value) = ("remote.storage.enable".into(), Some("true".into()));
+    let name = "remote.storage.enable".into();
+    let value = Some("true".into());
     cluster
         .apply(&[ConfigRecord { resource_type: ResourceType::TOPIC.0, resource_name: "t".into(), name, value }.into()]);
     assert!(check_foreign_tiers(cluster.image()).unwrap_err().starts_with("topic t uses"));

@@ -20,7 +20,8 @@ fn with_token() -> (TestCluster, DelegationTokenRecord) {
 #[test]
 fn an_expired_token_can_only_be_removed_and_its_requester_is_no_renewer() {
     let (mut cluster, token) = with_token();
-    let (owner, requester) = (Principal::user("ann"), Principal::user("bob"));
+    let owner = Principal::user("ann");
+    let requester = Principal::user("bob");
     let change = TokenChange { token_id: Some(&token.token_id), principal: &owner, period_ms: 1_000 };
     cluster.run(|context| {
         let renew = |change, now_ms| controller::renew_token(context, change, now_ms).map(|renewed| renewed.reply);

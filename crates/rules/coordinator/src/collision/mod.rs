@@ -1,9 +1,10 @@
-//! Finds groups that two applications use by mistake. `docs/shared-groups.md` lists the rules. They never reject a member.
+//! Finds groups that two applications use by mistake. `docs/shared-groups.md` lists the rules.
+//! They never reject a member.
 //!
-//! 1. A change of the members, a rejected join or a commit without a member sets the group's [`Timer::Collision`]. Heartbeats and the commits
-//!    of members do nothing here.
-//! 2. The timer starts a review: `profile` sorts the members into profiles and compares them, and `watch` decides whether a difference has
-//!    lasted long enough.
+//! 1. A change of the members, a rejected join or a commit without a member sets the group's [`Timer::Collision`].
+//!    Heartbeats and the commits of members do nothing here.
+//! 2. The timer starts a review: `profile` sorts the members into profiles and compares them, and `watch` decides
+//!    whether a difference has lasted long enough.
 //! 3. A change of the finding becomes a [`Notice`]. Nothing of this is in the log, so a new coordinator starts again.
 
 mod commits;
@@ -47,7 +48,8 @@ impl Watches {
     /// Returns the watch of a group, whose next review starts after `delay_ms` at the latest.
     fn due(&mut self, group_id: &str, delay_ms: i64, context: &mut Context) -> &mut Watch {
         let group: Arc<str> = self.0.get_key_value(group_id).map_or_else(|| group_id.into(), |(id, _)| id.clone());
-        let (watch, at_ms) = (self.0.entry(group.clone()).or_default(), context.now.uptime_ms + delay_ms);
+        let watch = self.0.entry(group.clone()).or_default();
+        let at_ms = context.now.uptime_ms + delay_ms;
         if watch.review_ms.is_none_or(|review_ms| review_ms > at_ms) {
             watch.review_ms = Some(at_ms);
             context.set_timer(Timer::Collision { group }, delay_ms);
@@ -87,7 +89,8 @@ impl LiveGroups {
     }
 
     fn note_commit(&mut self, caller: &Caller, request: &OffsetCommitRequest, context: &mut Context) {
-        let (id, now) = (request.group_id.as_str(), context.now);
+        let id = request.group_id.as_str();
+        let now = context.now;
         // Most such groups have a single committer, and need no watch.
         if let Some(group) = self.groups.get_mut(id).filter(|group| group.is_empty())
             && group.committer.replace(caller.connection).is_none_or(|last| last == caller.connection)

@@ -12,10 +12,13 @@ const POD_SUFFIX_BYTES: usize = 5;
 /// The rest of a longer client id is ignored.
 const ID_BYTES_MAX: usize = 255;
 
-/// Returns a client id without the parts that tell its instances apart: numbers, UUIDs, pod suffixes, `blue`, `green` and `canary`.
-/// `billing-7d9f8b6c4-xkqzp` and `billing-green-2` both give `billing`. The result is empty for a random id.
+/// Returns a client id without the parts that tell its instances apart: numbers, UUIDs, pod suffixes, `blue`, `green`
+/// and `canary`. `billing-7d9f8b6c4-xkqzp` and `billing-green-2` both give `billing`.
+/// The result is empty for a random id.
 pub fn application_name(client_id: &str) -> String {
-    let (mut name, mut follows_hash, mut word_count) = (String::new(), false, 0);
+    let mut name = String::new();
+    let mut follows_hash = false;
+    let mut word_count = 0;
     for part in client_id[..client_id.floor_char_boundary(ID_BYTES_MAX)].split_inclusive(SEPARATORS) {
         let word = part.trim_end_matches(SEPARATORS);
         let letters = word.trim_end_matches(|letter: char| letter.is_ascii_digit());

@@ -42,7 +42,8 @@ pub(super) struct Profile {
     /// Assigned topics to which the members do not subscribe.
     foreign_topics: BTreeSet<String>,
     pub members: u32,
-    /// The members of all profiles that differ only in their names. If names are host names, a rollout lowers only this number.
+    /// The members of all profiles that differ only in their names.
+    /// If names are host names, a rollout lowers only this number.
     pub relatives: u32,
     /// The join of the oldest member, in milliseconds since 1970. `None` if it joined at an earlier coordinator.
     pub joined_ms: Option<i64>,
@@ -77,7 +78,9 @@ pub(super) fn profiles(group_id: &str, mut members: Vec<(MemberSummary, Option<V
     let mut profiles: Vec<_> = by_traits.into_values().collect();
     for family in profiles.chunk_by_mut(|a, b| a.traits.without_name() == b.traits.without_name()) {
         let relatives = family.iter().map(|profile| profile.members).sum();
-        family.iter_mut().for_each(|profile| profile.relatives = relatives);
+        for profile in family.iter_mut() {
+            profile.relatives = relatives;
+        }
     }
     profiles.sort_by_key(|profile| profile.joined_ms);
     if profiles.len() > 2 * PROFILES_AT_EACH_END {
@@ -88,11 +91,13 @@ pub(super) fn profiles(group_id: &str, mut members: Vec<(MemberSummary, Option<V
 
 /// Returns [`Traits::is_copy`] for client ids that are ordered by age.
 fn copies(client_ids: Vec<&str>) -> Vec<Option<bool>> {
-    let (mut copies, mut originals) = (vec![None; client_ids.len()], BTreeMap::new());
+    let mut copies = vec![None; client_ids.len()];
+    let mut originals = BTreeMap::new();
     for (index, id) in client_ids.into_iter().enumerate().filter(|(_, id)| is_connect_task(id)) {
         let original = *originals.entry(id).or_insert(index);
         if original != index {
-            (copies[original], copies[index]) = (Some(false), Some(true));
+            copies[original] = Some(false);
+            copies[index] = Some(true);
         }
     }
     copies
@@ -174,14 +179,16 @@ impl Profile {
         }
     }
 
-    /// Whether a member has sent a request since the newer profile joined. A killed member stays in its group until its session ends.
+    /// Whether a member has sent a request since the newer profile joined.
+    /// A killed member stays in its group until its session ends.
     pub fn has_outlived_join_of(&self, newer: &Profile) -> bool {
         self.heard_ms >= newer.last_joined_ms
     }
 
     /// Returns the strongest sign that a newer profile belongs to another application.
     pub fn difference(&self, newer: &Profile) -> Option<Difference> {
-        let (ours, theirs) = (&self.traits, &newer.traits);
+        let ours = &self.traits;
+        let theirs = &newer.traits;
         let shares_host = !self.hosts.is_disjoint(&newer.hosts);
         let has_other_topics = self.has_other_topics(newer);
         // A name that appears only on a single, separate host can be the name of that host.
@@ -212,7 +219,8 @@ impl Profile {
 
     /// Whether the profiles have no topic in common. `None` if that is unknown.
     fn has_other_topics(&self, other: &Profile) -> Option<bool> {
-        let (ours, theirs) = (self.traits.topics.as_ref()?, other.traits.topics.as_ref()?);
+        let ours = self.traits.topics.as_ref()?;
+        let theirs = other.traits.topics.as_ref()?;
         Some(!ours.is_empty() && !theirs.is_empty() && ours.is_disjoint(theirs))
     }
 

@@ -100,12 +100,15 @@ impl Watch {
         self.incident.is_some() && self.finding.as_ref().is_none_or(|finding| !finding.is_warning)
     }
 
-    /// Determines the finding. Returns the time until the next review, or `None` if only a change of the group can change the result.
+    /// Determines the finding. Returns the time until the next review, or `None` if only a change of the group can
+    /// change the result.
     ///
     /// `is_streams`: Kafka Streams stops when it gets an unknown topic, so that assignment never lasts.
     pub fn review(&mut self, profiles: Vec<Profile>, is_streams: bool, grace_ms: i64, now: Now) -> Option<i64> {
         let profiles = self.with_ages(profiles, now.uptime_ms);
-        let (mut lasting, mut note, mut wait_ms) = (None, None, None);
+        let mut lasting = None;
+        let mut note = None;
+        let mut wait_ms = None;
         for (older, newer) in pairs(&profiles) {
             let collision = |kind| GroupIdCollision::new(kind, older.0.side(), newer.0.side());
             if note.is_none() && older.0.deserves_note(&newer.0) {
@@ -138,7 +141,8 @@ impl Watch {
     /// Continues the history of each profile, and orders the profiles by it.
     fn with_ages(&mut self, profiles: Vec<Profile>, now_ms: i64) -> Vec<(Profile, Age)> {
         let with_age = |profile: Profile| {
-            let (fingerprint, joined_ms) = (profile.fingerprint, profile.joined_ms);
+            let fingerprint = profile.fingerprint;
+            let joined_ms = profile.joined_ms;
             let sizes = [profile.members, profile.relatives];
             let new = Age { fingerprint, joined_ms, appeared_ms: now_ms, steady_since_ms: now_ms, sizes };
             let known = self.ages.iter().find(|age| age.fingerprint == fingerprint).unwrap_or(&new);
@@ -172,7 +176,8 @@ impl Watch {
         });
     }
 
-    /// Returns the change since the last line in the log. A finding that ends and returns within a minute causes no line.
+    /// Returns the change since the last line in the log.
+    /// A finding that ends and returns within a minute causes no line.
     pub fn news(&mut self, is_allowed: bool, now_ms: i64) -> Option<News> {
         let is_current =
             |finding: &&GroupIdCollision| finding.is_warning || self.logged.is_none_or(|logged| !logged.is_warning);

@@ -1,5 +1,5 @@
-//! Classic members in a consumer group. JoinGroup reconciles a member, SyncGroup returns its partitions, and a heartbeat tells it when to
-//! join again. The member epoch is its generation, and it is never the leader.
+//! Classic members in a consumer group. JoinGroup reconciles a member, SyncGroup returns its partitions, and a
+//! heartbeat tells it when to join again. The member epoch is its generation, and it is never the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,7 +56,9 @@ impl LiveGroups {
         request: LeaveGroupRequest,
         context: &mut Context,
     ) -> LeaveGroupResponse {
-        let (group_id, mut leaving, mut rebalance) = (request.group_id.clone(), BTreeSet::new(), None);
+        let group_id = request.group_id.clone();
+        let mut leaving = BTreeSet::new();
+        let mut rebalance = None;
         let response = leave_each(version, request, |identity| {
             let group = self.consumer_groups.get(group_id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
             let id = group.find_leaving(identity)?;
@@ -114,7 +116,8 @@ impl ConsumerGroup {
     }
 
     fn check_join(&self, id: &str, joining: &Joining, context: &Context) -> Result<(), ErrorCode> {
-        let (request, instance_id) = (&joining.request, joining.request.group_instance_id.as_deref());
+        let request = &joining.request;
+        let instance_id = joining.request.group_instance_id.as_deref();
         if context.settings.consumer.migration_policy == MigrationPolicy::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -169,7 +172,8 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// A member that waits for partitions joins only when all of them are free, because each JoinGroup can interrupt its work.
+    /// A member that waits for partitions joins only when all of them are free, because each JoinGroup can interrupt
+    /// its work.
     fn must_join(&self, id: &str) -> bool {
         let assignment = self.assignment(id);
         let is_available =

@@ -36,7 +36,8 @@ struct Upgraded {
 }
 
 impl LiveGroups {
-    /// Creates a consumer group for a joining member. It replaces a classic group with the same id, and takes over its members.
+    /// Creates a consumer group for a joining member.
+    /// It replaces a classic group with the same id, and takes over its members.
     pub(super) fn create_consumer_group(
         &mut self,
         id: Arc<str>,
@@ -53,7 +54,9 @@ impl LiveGroups {
             group.withholding = std::mem::take(&mut classic.withholding);
             let waiting =
                 self.groups.remove(&id).into_iter().flat_map(|old| old.abandon(ErrorCode::RebalanceInProgress));
-            waiting.for_each(|(token, reply)| context.reply(token, reply));
+            for (token, reply) in waiting {
+                context.reply(token, reply);
+            }
             context.append(Record::Group { group_id: id.to_string(), value: None });
             if !members.is_empty() {
                 group.adopt(members, generation, context);
@@ -75,7 +78,9 @@ impl LiveGroups {
         old.delete(context);
         classic.withholding = old.withholding;
         classic.save(context);
-        leaving.iter().for_each(|id| classic.remove(id, context));
+        for id in leaving.iter() {
+            classic.remove(id, context);
+        }
         classic.start_sessions(context);
         Some(self.groups.entry(classic.id.clone()).or_insert(classic))
     }
@@ -127,7 +132,8 @@ fn upgraded(classic: &Group, member: &group::Member, context: &Context) -> Resul
     })
 }
 
-/// Gives each partition to a single member. During a cooperative rebalance, members still read partitions that no assignment contains.
+/// Gives each partition to a single member. During a cooperative rebalance, members still read partitions that no
+/// assignment contains.
 fn with_single_owners(mut members: Vec<Upgraded>) -> Vec<Upgraded> {
     let mut taken = Partitions::new();
     for member in &mut members {
@@ -156,8 +162,8 @@ fn checked_sizes(
 }
 
 impl ConsumerGroup {
-    /// The record of a downgrade keeps the leaving member, so that its timeout repeats an interrupted rebalance. If that member returns
-    /// and upgrades the group, the rebalance must start now.
+    /// The record of a downgrade keeps the leaving member, so that its timeout repeats an interrupted rebalance. If
+    /// that member returns and upgrades the group, the rebalance must start now.
     pub(super) fn resume_rebalance(&mut self, joining_id: &str, context: &mut Context) {
         if self.saved.members.contains_key(joining_id) {
             let rebalance = self.caused_by(Cause::MemberJoined, joining_id);
@@ -168,7 +174,8 @@ impl ConsumerGroup {
     /// Stores the members of a classic group. Its generation becomes their epoch.
     fn adopt(&mut self, members: Vec<Upgraded>, epoch: i32, context: &mut Context) {
         for Upgraded { id, member, assigned: target, .. } in members {
-            let (state, assigned) = (MemberState::Stable, target.iter().map(|partition| (*partition, epoch)).collect());
+            let state = MemberState::Stable;
+            let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
             let assignment = Assignment { epoch, previous_epoch: epoch, state, assigned, revoking: [].into() };
             self.write(ConsumerRecord::Member(id.clone(), Some(member)), context);
             self.write(ConsumerRecord::Target(id.clone(), Some(Arc::new(target))), context);
@@ -182,8 +189,8 @@ impl ConsumerGroup {
 
     /// Builds the classic group, if the policy and its limits allow it.
     ///
-    /// It still contains the leaving members. If the coordinator fails before the rebalance ends, their sessions expire at the next
-    /// coordinator and start the rebalance again. Otherwise their partitions would have no reader.
+    /// It still contains the leaving members. If the coordinator fails before the rebalance ends, their sessions expire
+    /// at the next coordinator and start the rebalance again. Otherwise their partitions would have no reader.
     fn to_classic(&self, leaving: &BTreeSet<Arc<str>>, context: &Context) -> Option<Group> {
         let staying_count = self.saved.members.len() - leaving.len();
         let leaving_classic =
@@ -195,12 +202,14 @@ impl ConsumerGroup {
             return None;
         }
         let staying = || self.saved.members.iter().filter(|(id, _)| !leaving.contains(*id));
-        // The group epoch can be newer than each member. With it as generation, all members would lose their partitions without a commit.
+        // The group epoch can be newer than each member.
+        // With it as generation, all members would lose their partitions without a commit.
         let generation = staying().map(|(id, _)| self.assignment(id).epoch).max()?;
         let (_, model) = staying().next()?;
         let session_timeout_ms = context.settings.session_timeout_min_ms;
         let gone = leaving.iter().filter_map(|id| {
-            let (member, protocols) = (downgraded(id, self.saved.members.get(id)?), downgraded(id, model).protocols);
+            let member = downgraded(id, self.saved.members.get(id)?);
+            let protocols = downgraded(id, model).protocols;
             Some(group::Member { instance_id: None, session_timeout_ms, protocols, ..member })
         });
         let members = staying().map(|(id, member)| downgraded(id, member)).chain(gone);

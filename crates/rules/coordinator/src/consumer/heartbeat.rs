@@ -69,8 +69,8 @@ impl LiveGroups {
     ) -> Result<Reply, Rejection> {
         if matches!(self.type_of(&request.group_id), None | Some(GroupType::Classic)) {
             // A member that the group would reject must not create or convert it.
-            let (group_id, member) =
-                (request.group_id.as_str().into(), updated(&new_member(), caller, request).into_owned());
+            let group_id = request.group_id.as_str().into();
+            let member = updated(&new_member(), caller, request).into_owned();
             let converted = self.find(&request.group_id).map_or(0, AnyGroup::live_bytes) * CONVERSION_FACTOR;
             let bytes = group_bytes(GroupType::Consumer, &request.group_id) + member_bytes(&request.member_id, &member);
             check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
@@ -96,7 +96,8 @@ impl LiveGroups {
             let rebalance = group.caused_by(Cause::MemberLeft, &id);
             self.remove_consumers(&request.group_id, &[id].into(), rebalance, context);
         }
-        let (member_id, member_epoch) = (Some(request.member_id), request.member_epoch);
+        let member_id = Some(request.member_id);
+        let member_epoch = request.member_epoch;
         let response = ConsumerGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
         Ok(Reply::ConsumerGroupHeartbeat(response, None))
     }
@@ -152,7 +153,8 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         context: &Context,
     ) -> Result<(Arc<str>, Arc<Member>), Rejection> {
-        let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
+        let member_id = request.member_id.as_str();
+        let instance_id = request.instance_id.as_deref();
         self.check_capacity(member_id, instance_id, context)?;
         if request.member_epoch != JOIN_EPOCH {
             let (id, member) = self.find(member_id, instance_id)?;
@@ -185,7 +187,8 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<impl Iterator<Item =
 /// Accepts the previous epoch too if the member owns only assigned partitions: then it has missed a response.
 fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Rejection> {
     let is_assigned = |partition| assignment.assigned.contains_key(&partition);
-    let (epoch, is_behind) = (request.member_epoch, request.member_epoch < assignment.epoch);
+    let epoch = request.member_epoch;
+    let is_behind = request.member_epoch < assignment.epoch;
     if epoch == assignment.epoch
         || (is_behind
             && epoch == assignment.previous_epoch

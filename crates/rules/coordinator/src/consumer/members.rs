@@ -59,13 +59,17 @@ impl LiveGroups {
         context: &mut Context,
     ) {
         if let Some(group) = self.consumer_groups.get(group_id) {
-            leaving.iter().for_each(|id| group.report_dropout(id, &rebalance, context));
+            for id in leaving.iter() {
+                group.report_dropout(id, &rebalance, context);
+            }
         }
         if let Some(classic) = self.downgrade(group_id, leaving, context) {
             return classic.prepare_rebalance(rebalance, context);
         }
         let Some(group) = self.consumer_groups.get_mut(group_id) else { return };
-        leaving.iter().for_each(|id| group.remove(id, context));
+        for id in leaving.iter() {
+            group.remove(id, context);
+        }
         group.next_epoch(rebalance, context);
         if group.is_empty() {
             let assignment_epoch = group.saved.group_epoch();
@@ -89,7 +93,8 @@ impl ConsumerGroup {
         if has_room { Ok(()) } else { Err(group_is_full(members_max)) }
     }
 
-    /// Returns the member that a joining client continues: the owner of its instance id, the member with its id, or a new member.
+    /// Returns the member that a joining client continues: the owner of its instance id, the member with its id, or a
+    /// new member.
     pub(super) fn predecessor(&self, member_id: &str, instance_id: Option<&str>) -> (Arc<str>, Arc<Member>) {
         let owner = instance_id.and_then(|instance_id| self.index.static_members.get(instance_id));
         let id = owner.cloned().unwrap_or_else(|| member_id.into());
@@ -109,7 +114,8 @@ impl ConsumerGroup {
         context.report_dropout(&self.id, end, &self.sessions.presence(id), member.rebalance_timeout_ms);
     }
 
-    /// Stores a new or changed member, and starts a rebalance if necessary. Returns whether its subscription has changed.
+    /// Stores a new or changed member, and starts a rebalance if necessary.
+    /// Returns whether its subscription has changed.
     pub(super) fn admit(
         &mut self,
         id: &Arc<str>,
@@ -128,7 +134,8 @@ impl ConsumerGroup {
             self.withholding.started_ms = context.now.wall_ms;
         }
         let is_new = !self.saved.members.contains_key(&known_id);
-        let (assignor, had_regex_topics) = (self.assignor(context.settings), self.resolved_topics(&known).is_some());
+        let assignor = self.assignor(context.settings);
+        let had_regex_topics = self.resolved_topics(&known).is_some();
         // The static member takes over an id that is in use, so the partitions of that id need a new owner.
         let displaces = known_id != *id && self.saved.members.contains_key(id);
         if displaces {
@@ -227,7 +234,8 @@ impl ConsumerGroup {
     }
 
     fn next_assignment(&self, id: &str, owned: Option<&Partitions>, context: &Context) -> Option<Assignment> {
-        let (member, no_target) = (self.saved.members.get(id)?, Partitions::new());
+        let member = self.saved.members.get(id)?;
+        let no_target = Partitions::new();
         let names = [&member.subscribed_topic_names, self.resolved_topics(member).unwrap_or_default()];
         let is_subscribed = |(topic_id, _): &Partition| {
             let topic = context.catalog.image.topics.by_id(*topic_id);

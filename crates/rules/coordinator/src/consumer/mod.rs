@@ -212,12 +212,15 @@ impl AnyGroup for ConsumerGroup {
     }
 
     fn delete(&self, context: &mut Context) {
-        self.saved.tombstones().for_each(|record| context.append(Record::Consumer(self.id.clone(), record)));
+        for record in self.saved.tombstones() {
+            context.append(Record::Consumer(self.id.clone(), record));
+        }
         self.sessions.cancel_timers(context);
     }
 }
 
-/// Whether a record of this group fits into a batch. A larger record would fail the requests of all groups in the partition.
+/// Whether a record of this group fits into a batch.
+/// A larger record would fail the requests of all groups in the partition.
 fn fits(group_id: &Arc<str>, record: &ConsumerRecord, context: &Context) -> bool {
     Record::Consumer(group_id.clone(), record.clone()).fits_into(context.settings.batch_bytes_max)
 }

@@ -76,7 +76,8 @@ impl Assignment {
     pub(crate) fn next(&self, step: &Step) -> Assignment {
         let is_unconfirmed = step.owns_any(&self.revoking);
         let stays = |partition| (is_unconfirmed || step.target.contains(partition)) && (step.is_subscribed)(partition);
-        let (mut kept, mut revoked) = (BTreeMap::new(), BTreeMap::new());
+        let mut kept = BTreeMap::new();
+        let mut revoked = BTreeMap::new();
         for (partition, epoch) in &self.assigned {
             (if stays(partition) { &mut kept } else { &mut revoked }).insert(*partition, *epoch);
         }
@@ -84,7 +85,8 @@ impl Assignment {
             revoked.extend(&self.revoking);
         }
         if step.owns_any(&revoked) {
-            let (epoch, state) = (self.epoch, MemberState::Unrevoked);
+            let epoch = self.epoch;
+            let state = MemberState::Unrevoked;
             return Assignment { epoch, previous_epoch: epoch, state, assigned: kept, revoking: revoked };
         }
         self.with_free_partitions(kept, step)

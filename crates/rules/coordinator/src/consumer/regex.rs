@@ -1,4 +1,5 @@
-//! The regular expressions of subscriptions. Clients use the syntax of RE2, which this module translates for our library.
+//! The regular expressions of subscriptions. Clients use the syntax of RE2, which this module translates for our
+//! library.
 //!
 //! Topic names are ASCII, so the translation drops all other characters from classes. The automata then stay small.
 
@@ -91,7 +92,9 @@ impl Translation<'_> {
     fn quotation(&mut self) {
         let (text, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
         self.rest = rest;
-        text.chars().for_each(|character| self.literal(character));
+        for character in text.chars() {
+            self.literal(character);
+        }
     }
 
     /// Translates the text after a backslash.

@@ -1,5 +1,5 @@
-//! Decides when to match a regular expression against the topics. The broker does this in the background, with the permissions of the
-//! member whose heartbeat has started it.
+//! Decides when to match a regular expression against the topics. The broker does this in the background, with the
+//! permissions of the member whose heartbeat has started it.
 
 use std::sync::Arc;
 
@@ -75,7 +75,8 @@ impl ConsumerGroup {
         let Some(resolution) = self.resolutions.get_mut(&regex) else { return };
         resolution.duration_ms = resolution.started.map(|(started_ms, _)| context.now.uptime_ms - started_ms);
         let rebalance = resolution.first_cause.take().unwrap_or_else(|| Rebalance::new(Cause::TopicsChanged));
-        let (topics, old) = (sorted(topics), self.saved.regexes.get(&regex));
+        let topics = sorted(topics);
+        let old = self.saved.regexes.get(&regex);
         if old.is_some_and(|old| old.topics == topics) {
             return;
         }

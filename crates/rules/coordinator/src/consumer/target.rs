@@ -107,7 +107,9 @@ impl ConsumerGroup {
             self.oversized_epoch = Some(assignment_epoch);
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
-        records.into_iter().for_each(|record| self.write(record, context));
+        for record in records {
+            self.write(record, context);
+        }
         self.withholding.withhold(&self.id, withheld, context);
         let value =
             ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: context.now.wall_ms };
@@ -119,7 +121,9 @@ impl ConsumerGroup {
         static NO_TARGET: Partitions = Partitions::new();
         let existing =
             self.index.topics.keys().filter_map(|name| Some((name, context.catalog.image.topics.by_name(name)?)));
-        let (mut spec, mut positions, mut subscriptions) = (Spec::default(), BTreeMap::new(), BTreeMap::new());
+        let mut spec = Spec::default();
+        let mut positions = BTreeMap::new();
+        let mut subscriptions = BTreeMap::new();
         for (name, topic) in existing {
             positions.insert(name, spec.topics.len());
             spec.topics.push((topic.id, self.assignable_count(topic, context)));

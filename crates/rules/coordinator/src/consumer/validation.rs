@@ -16,7 +16,8 @@ impl From<Rejection> for ConsumerGroupHeartbeatResponse {
     }
 }
 
-/// Checks a heartbeat before it goes to the coordinator. A request with a regular expression can take several milliseconds.
+/// Checks a heartbeat before it goes to the coordinator.
+/// A request with a regular expression can take several milliseconds.
 ///
 /// # Errors
 /// `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR` or `INVALID_REGULAR_EXPRESSION`.

@@ -15,8 +15,9 @@ use crate::withholding::{PartitionSet, Reassignable, Withholding};
 use crate::{Cause, Rebalance};
 
 impl ConsumerGroup {
-    /// Returns the number of partitions that the assignor divides. It excludes the last partitions while they wait for their parents,
-    /// because a member with only such partitions would be idle. The range assignor sees all, so that joined topics keep equal ranges.
+    /// Returns the number of partitions that the assignor divides. It excludes the last partitions while they wait for
+    /// their parents, because a member with only such partitions would be idle. The range assignor sees all, so that
+    /// joined topics keep equal ranges.
     pub(super) fn assignable_count(&self, topic: &Topic, context: &Context) -> usize {
         let count = topic.partition_count();
         if self.assignor(context.settings) == Assignor::Range {
@@ -29,7 +30,8 @@ impl ConsumerGroup {
 
     /// Removes the partitions to withhold from new targets, and returns them.
     pub(super) fn trim_targets(&self, targets: &mut [Partitions], context: &Context) -> PartitionSet {
-        let (mut withheld, mut blocked) = (PartitionSet::default(), Partitions::new());
+        let mut withheld = PartitionSet::default();
+        let mut blocked = Partitions::new();
         for topic in self.index.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name)) {
             for number in self.withholding.blocked(&self.id, topic, context) {
                 withheld.set(&topic.name, number, Some(()));
@@ -37,7 +39,9 @@ impl ConsumerGroup {
             }
         }
         if !blocked.is_empty() {
-            targets.iter_mut().for_each(|target| target.retain(|partition| !blocked.contains(partition)));
+            for target in targets.iter_mut() {
+                target.retain(|partition| !blocked.contains(partition));
+            }
         }
         withheld
     }

@@ -131,8 +131,8 @@ impl Group {
         if member_id.is_empty() { self.join_new(joining, context) } else { self.join_known(joining, context) }
     }
 
-    /// Whether the group accepts the member. During a rebalance, only members that have joined count, so that a group above the limit loses
-    /// its slowest members.
+    /// Whether the group accepts the member. During a rebalance, only members that have joined count, so that a group
+    /// above the limit loses its slowest members.
     fn accepts_member(&self, member_id: &str, size_max: usize) -> bool {
         let member = self.members.get(member_id);
         match self.phase {
@@ -169,8 +169,8 @@ impl Group {
         self.pending_members.insert(member_id, context.now.uptime_ms + session_timeout_ms);
     }
 
-    /// Adds a member and starts a rebalance. The member cannot send heartbeats until it receives the response, which can take a whole
-    /// rebalance, so its first session is long.
+    /// Adds a member and starts a rebalance. The member cannot send heartbeats until it receives the response, which
+    /// can take a whole rebalance, so its first session is long.
     pub(super) fn add(&mut self, joining: &Joining, member_id: Arc<str>, context: &mut Context) {
         if self.phase == Phase::PreparingRebalance && self.is_initial_rebalance {
             self.has_new_member = true;
@@ -180,8 +180,8 @@ impl Group {
         self.rebalance(joining.causes(Cause::MemberJoined, &member_id), context);
     }
 
-    /// Replaces a static member that joins without its old id. The new member gets a new id, and the old id is fenced. A stable group that
-    /// would select the same protocol does not rebalance.
+    /// Replaces a static member that joins without its old id. The new member gets a new id, and the old id is fenced.
+    /// A stable group that would select the same protocol does not rebalance.
     fn replace_static(&mut self, joining: &Joining, old_id: &Arc<str>, new_id: Arc<str>, context: &mut Context) {
         let old_leader = self.leader.clone();
         let Some(index) = self.members.get_index_of(old_id) else { return };
@@ -230,8 +230,8 @@ impl Group {
         }
     }
 
-    /// Up to version 8, the response contains the old leader's id. Otherwise the member would consider itself the leader and assign
-    /// partitions in a stable group.
+    /// Up to version 8, the response contains the old leader's id. Otherwise the member would consider itself the
+    /// leader and assign partitions in a stable group.
     fn reply_to_replaced(
         &mut self,
         version: i16,

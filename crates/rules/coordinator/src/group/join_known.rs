@@ -36,8 +36,8 @@ impl Group {
         }
     }
 
-    /// Whether the request changes the group. The leader of a stable group starts a rebalance by joining again, for example when topics
-    /// change. Other members do so when their protocols change.
+    /// Whether the request changes the group. The leader of a stable group starts a rebalance by joining again, for
+    /// example when topics change. Other members do so when their protocols change.
     fn needs_rebalance_for(&self, joining: &Joining) -> bool {
         let member_id = joining.request.member_id.as_str();
         let changed = self.members.get(member_id).is_some_and(|member| !member.matches(&joining.request.protocols));

@@ -53,9 +53,9 @@ impl AnyGroup for Group {
         self.last_rebalance.as_ref()
     }
 
-    /// Checks that the commit comes from a member of this generation, or from a client without group management while the group is empty.
-    /// Members can still commit during a rebalance until the new generation starts. Transactions can commit in each phase, and old
-    /// producers do not name a member.
+    /// Checks that the commit comes from a member of this generation, or from a client without group management while
+    /// the group is empty. Members can still commit during a rebalance until the new generation starts. Transactions
+    /// can commit in each phase, and old producers do not name a member.
     fn check_commit(&self, _: i16, request: &OffsetCommitRequest, is_transactional: bool) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_deref();
@@ -91,9 +91,9 @@ impl AnyGroup for Group {
         Some(&self.withholding)
     }
 
-    /// The time from which the retention of an offset counts, in milliseconds since 1970 (KIP-211). For an empty group, that is the time at
-    /// which it became empty. For groups that only commit, and for topics to which a stable consumer group no longer subscribes, it is the
-    /// time of the commit. `None` while the offset is in use.
+    /// The time from which the retention of an offset counts, in milliseconds since 1970 (KIP-211). For an empty group,
+    /// that is the time at which it became empty. For groups that only commit, and for topics to which a stable
+    /// consumer group no longer subscribes, it is the time of the commit. `None` while the offset is in use.
     fn unused_since(&self, topic: &str, offset: &CommittedOffset) -> Option<i64> {
         let committed = Some(offset.commit_timestamp_ms);
         match self.phase {

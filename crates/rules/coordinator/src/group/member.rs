@@ -15,8 +15,8 @@ pub(crate) struct AwaitingJoin {
     pub version: i16,
 }
 
-/// The session of a member. A heartbeat moves only the deadline and leaves the timer unchanged. If the timer fires before the deadline, it
-/// is set again.
+/// The session of a member. A heartbeat moves only the deadline and leaves the timer unchanged. If the timer fires
+/// before the deadline, it is set again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Session {
     pub deadline_ms: i64,
@@ -63,8 +63,8 @@ impl Member {
         found.map_or_else(Bytes::new, |known| known.metadata.clone())
     }
 
-    /// Whether the session stays open without heartbeats, because the member waits for a response. This does not apply to new members: they
-    /// do not know their id and cannot send heartbeats, so their client may be gone.
+    /// Whether the session stays open without heartbeats, because the member waits for a response. This does not apply
+    /// to new members: they do not know their id and cannot send heartbeats, so their client may be gone.
     pub fn is_awaiting_response(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -1,4 +1,5 @@
-//! The memory of a classic group's members. The log stores a member only after SyncGroup, and only with a single protocol.
+//! The memory of a classic group's members. The log stores a member only after SyncGroup, and only with a single
+//! protocol.
 
 use protocol::messages::SyncGroupRequest;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -40,7 +41,8 @@ impl Joining {
     }
 
     fn bytes_with(&self, protocols: &[JoinGroupRequestProtocol]) -> usize {
-        let (instance_id, client_id) = (self.request.group_instance_id.as_deref(), self.caller.client_id.as_str());
+        let instance_id = self.request.group_instance_id.as_deref();
+        let client_id = self.caller.client_id.as_str();
         let id_bytes = instance_id.unwrap_or(client_id).len() + ID_SUFFIX_BYTES;
         let texts = [instance_id, Some(client_id), self.caller.client_software.as_deref()];
         member_bytes(id_bytes, texts, protocols)
@@ -48,7 +50,8 @@ impl Joining {
 }
 
 impl Group {
-    /// Returns the memory of the sender with its previous protocols, because a member keeps its other texts. 0 for a new member.
+    /// Returns the memory of the sender with its previous protocols, because a member keeps its other texts.
+    /// 0 for a new member.
     pub fn replaced_bytes(&self, joining: &Joining) -> usize {
         let request = &joining.request;
         let static_id = request.group_instance_id.as_ref().and_then(|id| self.static_members.get(id));
@@ -56,7 +59,8 @@ impl Group {
         member.map_or(0, |member| joining.bytes_with(&member.protocols))
     }
 
-    /// Uses the room for the leader's assignment. Small assignments need none, so that members that have joined can start.
+    /// Uses the room for the leader's assignment. Small assignments need none, so that members that have joined can
+    /// start.
     pub(super) fn take_assignment_room(&self, request: &SyncGroupRequest, context: &Context) -> bool {
         let stored = context.saved.get(&*self.id).and_then(|saved| saved.metadata.as_ref());
         let old: usize = stored.iter().flat_map(|value| &value.members).map(|member| member.assignment.len()).sum();

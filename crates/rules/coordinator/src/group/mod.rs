@@ -178,7 +178,8 @@ impl Group {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Whether a member subscribes to the topic. A consumer group with an unreadable subscription counts as subscribed to every topic.
+    /// Whether a member subscribes to the topic. A consumer group with an unreadable subscription counts as subscribed
+    /// to every topic.
     fn has_subscriber(&self, topic: &str) -> bool {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return false;
@@ -287,8 +288,8 @@ impl Group {
         removed.is_some()
     }
 
-    /// Registers a JoinGroup that waits for the rebalance. An earlier waiting one of the same member is rejected, because its connection
-    /// was probably lost.
+    /// Registers a JoinGroup that waits for the rebalance. An earlier waiting one of the same member is rejected,
+    /// because its connection was probably lost.
     fn await_join(&mut self, member_id: &str, awaiting: AwaitingJoin, context: &mut Context) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         match member.awaiting_join.replace(awaiting) {

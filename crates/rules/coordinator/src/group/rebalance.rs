@@ -124,7 +124,8 @@ impl Group {
         true
     }
 
-    /// Selects the protocol with the most votes. Each member votes for its most preferred protocol that all members support.
+    /// Selects the protocol with the most votes. Each member votes for its most preferred protocol that all members
+    /// support.
     pub(super) fn select_protocol(&self) -> Option<String> {
         let mut votes: Vec<(&str, usize)> = Vec::new();
         for member in self.members.values() {

@@ -37,8 +37,8 @@ impl Group {
         let is_anonymous = |member: &&mut Member| member.presence.principal.is_none() && caller.principal.is_some();
         let Some(member) = self.members.get_mut(member_id).filter(is_anonymous) else { return };
         self.member_bytes -= member.bytes();
-        (member.presence.principal, member.presence.client_software) =
-            (caller.principal.clone(), caller.client_software.clone());
+        member.presence.principal = caller.principal.clone();
+        member.presence.client_software = caller.client_software.clone();
         self.member_bytes += member.bytes();
         context.identified = Some(self.id.clone());
     }

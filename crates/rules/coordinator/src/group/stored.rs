@@ -59,12 +59,15 @@ impl Group {
         context: &Context,
     ) -> Option<Group> {
         let mut group = Group { generation, phase: Phase::Stable, ..Group::new(id, context.now.wall_ms) };
-        members.for_each(|member| group.insert(member, CONSUMER));
+        for member in members {
+            group.insert(member, CONSUMER);
+        }
         group.protocol = Some(group.select_protocol()?);
         Some(group)
     }
 
-    /// Starts the sessions of all members of a restored group. A group above the size limit rebalances to remove members.
+    /// Starts the sessions of all members of a restored group.
+    /// A group above the size limit rebalances to remove members.
     pub fn start_sessions(&mut self, context: &mut Context) {
         self.extend_sessions(|_| true, context);
         if self.members.len() > context.settings.group_size_max {

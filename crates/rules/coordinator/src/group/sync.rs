@@ -67,7 +67,8 @@ impl Group {
         }
     }
 
-    /// Stores the leader's assignment, which makes the group stable. Members without an entry receive an empty assignment.
+    /// Stores the leader's assignment, which makes the group stable.
+    /// Members without an entry receive an empty assignment.
     fn assign(&mut self, assignments: Vec<SyncGroupRequestAssignment>, context: &mut Context) {
         let by_member: BTreeMap<String, Bytes> =
             assignments.into_iter().map(|given| (given.member_id, given.assignment)).collect();
@@ -117,7 +118,9 @@ impl Group {
 
     pub(super) fn clear_missing_syncs(&mut self, context: &mut Context) {
         if self.missing_syncs > 0 {
-            self.members.values_mut().for_each(|member| member.is_sync_missing = false);
+            for member in self.members.values_mut() {
+                member.is_sync_missing = false;
+            }
             self.missing_syncs = 0;
         }
         context.cancel_timer(Timer::Sync { group: self.id.clone() });

@@ -1,4 +1,5 @@
-//! The [withheld partitions](crate::withholding) of a classic group: the coordinator removes them from the leader's assignment.
+//! The [withheld partitions](crate::withholding) of a classic group: the coordinator removes them from the leader's
+//! assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +36,8 @@ impl Group {
     ///
     /// The leader can learn of new partitions before this broker. They wait too, until they have their start offsets.
     pub(super) fn trim_assignments(&mut self, context: &mut Context) {
-        let (mut withheld, mut blocked_by_topic) = (PartitionSet::default(), BTreeMap::new());
+        let mut withheld = PartitionSet::default();
+        let mut blocked_by_topic = BTreeMap::new();
         let is_allowed = self.has_plain_consumers();
         // A larger assignment fits into no record.
         let bytes_max = context.settings.batch_bytes_max;
@@ -83,7 +85,9 @@ impl Reassignable for Group {
         let mut assigned = PartitionSet::default();
         for member in self.members.values().filter(|member| !member.assignment.is_empty()) {
             for of_topic in decode_embedded::<ConsumerProtocolAssignment>(&member.assignment)?.assigned_partitions {
-                of_topic.partitions.iter().for_each(|number| assigned.set(&of_topic.topic, *number, Some(())));
+                for number in of_topic.partitions.iter() {
+                    assigned.set(&of_topic.topic, *number, Some(()));
+                }
             }
         }
         Some(assigned)

@@ -22,7 +22,8 @@ const TXN_GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 const NO_RETENTION: i64 = -1;
 
 impl LiveGroups {
-    /// Commits offsets. With a producer, they are pending until its transaction ends. Other commits extend the session of the member.
+    /// Commits offsets. With a producer, they are pending until its transaction ends.
+    /// Other commits extend the session of the member.
     pub(crate) fn commit(
         &mut self,
         version: i16,
@@ -59,7 +60,9 @@ impl LiveGroups {
             let group = self.groups.entry(id.clone()).or_insert(Group::new(id, context.now.wall_ms));
             group.committer = Some(caller.connection);
         }
-        records.into_iter().for_each(|record| context.append(record));
+        for record in records {
+            context.append(record);
+        }
         Reply::OffsetCommit(response)
     }
 
@@ -84,15 +87,16 @@ fn report_rewind(caller: &Caller, request: &OffsetCommitRequest, records: &[Reco
     let Some(saved) = context.saved.get(&request.group_id) else { return };
     let rewound = |record: &Record| {
         let Record::Offset { topic, partition, value: Some(value), .. } = record else { return None };
-        let (from_offset, to_offset) = (saved.offsets.get(topic, *partition)?.offset, value.offset);
+        let from_offset = saved.offsets.get(topic, *partition)?.offset;
+        let to_offset = value.offset;
         let rewound =
             || RewoundPartition { topic: topic.as_str().into(), partition: *partition, from_offset, to_offset };
         (0..from_offset).contains(&to_offset).then(rewound)
     };
     let partitions: Vec<_> = records.iter().filter_map(rewound).collect();
     if !partitions.is_empty() {
-        let (author, by_member) =
-            (client(&caller.client_id, &caller.client_host), request.generation_id_or_member_epoch >= 0);
+        let author = client(&caller.client_id, &caller.client_host);
+        let by_member = request.generation_id_or_member_epoch >= 0;
         let rewind = Rewind { author, by_member, at_ms: context.now.wall_ms, partitions };
         context.decision.send(Notice::Rewound(request.group_id.as_str().into(), Box::new(rewind)));
     }

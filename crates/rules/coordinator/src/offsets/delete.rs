@@ -35,10 +35,9 @@ impl GroupCoordinatorState {
         let topics: Vec<_> = topics.collect();
         if let Some(withholding) = live.reassignable(group_id).map(Reassignable::withholding_mut) {
             for OffsetDeleteResponseTopic { name, partitions } in &topics {
-                partitions
-                    .iter()
-                    .filter(|it| it.error_code == 0)
-                    .for_each(|it| withholding.end_skip(name, it.partition_index));
+                for it in partitions.iter().filter(|it| it.error_code == 0) {
+                    withholding.end_skip(name, it.partition_index);
+                }
             }
         }
         Reply::OffsetDelete(OffsetDeleteResponse { topics, ..OffsetDeleteResponse::default() })
@@ -67,7 +66,9 @@ impl GroupCoordinatorState {
     /// Deletes all offsets of deleted topics. A new topic with the same name has different records at these offsets.
     pub(crate) fn delete_topic_offsets(&self, topics: &[String], context: &mut Context) -> Reply {
         for (group_id, saved) in &self.groups {
-            topics.iter().flat_map(|topic| saved.tombstones(group_id, topic)).for_each(|record| context.append(record));
+            for record in topics.iter().flat_map(|topic| saved.tombstones(group_id, topic)) {
+                context.append(record);
+            }
         }
         Reply::TopicsDeleted(ErrorCode::None)
     }
@@ -80,7 +81,9 @@ impl GroupCoordinatorState {
             Some(true) => {
                 if let Some(saved) = self.group(&group_id) {
                     let tombstones = saved.topics().into_iter().flat_map(|topic| saved.tombstones(&group_id, topic));
-                    tombstones.for_each(|record| context.append(record));
+                    for record in tombstones {
+                        context.append(record);
+                    }
                 }
                 live.remove_group(&group_id, context);
                 ErrorCode::None

@@ -35,13 +35,15 @@ pub fn offset_fetch_groups(version: i16, request: OffsetFetchRequest) -> Vec<Off
     vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() }]
 }
 
-/// Builds the response for this version. Versions below 8 contain one group. Version 1 has error codes only for partitions; later versions
-/// omit the partitions of a failed group.
+/// Builds the response for this version. Versions below 8 contain one group. Version 1 has error codes only for
+/// partitions; later versions omit the partitions of a failed group.
 pub fn offset_fetch_response(version: i16, groups: Vec<OffsetFetchResponseGroup>) -> OffsetFetchResponse {
     let mut groups = groups;
     if version >= GROUP_ERROR_FROM {
         let failed = groups.iter_mut().filter(|group| group.error_code != 0);
-        failed.for_each(|group| group.topics.clear());
+        for group in failed {
+            group.topics.clear();
+        }
     }
     if version >= GROUPS_FROM {
         return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
@@ -96,7 +98,9 @@ impl GroupCoordinatorState {
             None => self.fetch_all(&request.group_id),
         };
         if require_stable && let Some(saved) = self.group(&request.group_id) {
-            topics.iter_mut().for_each(|topic| hide_unstable(saved, topic));
+            for topic in topics.iter_mut() {
+                hide_unstable(saved, topic);
+            }
         }
         OffsetFetchResponseGroup { group_id: request.group_id, topics, ..Default::default() }
     }
@@ -139,7 +143,8 @@ fn hide_unstable(saved: &SavedGroup, topic: &mut OffsetFetchResponseTopics) {
     }
 }
 
-/// Whether the offset was committed for this topic, not for an earlier one with the same name. A zero id matches every topic.
+/// Whether the offset was committed for this topic, not for an earlier one with the same name.
+/// A zero id matches every topic.
 fn is_of_topic(offset: &CommittedOffset, topic_id: Uuid) -> bool {
     offset.topic_id.is_zero() || topic_id.is_zero() || offset.topic_id == topic_id
 }

@@ -42,7 +42,8 @@ impl SavedGroup {
 pub(super) fn growth(group_id: &str, records: &[Record], context: &Context) -> usize {
     let absent = SavedGroup::default();
     let saved = context.saved.get(group_id).unwrap_or(&absent);
-    let (mut bytes, mut previous_topic) = (0, None);
+    let mut bytes = 0;
+    let mut previous_topic = None;
     for record in records {
         let Record::Offset { topic, partition, value: Some(offset), producer, .. } = record else { continue };
         let (topic_bytes, added) = if producer.is_some() {

@@ -1,9 +1,11 @@
-//! Commits offset 0 for the new partitions of a topic, so that `auto.offset.reset=latest` skips none of their records (KAFKA-12261).
+//! Commits offset 0 for the new partitions of a topic, so that `auto.offset.reset=latest` skips none of their records
+//! (KAFKA-12261).
 //!
-//! A missing offset does not prove that a partition is new, because some clients commit only what they have read. The coordinator learns
-//! of a growth in three ways:
+//! A missing offset does not prove that a partition is new, because some clients commit only what they have read. The
+//! coordinator learns of a growth in three ways:
 //! - The broker announces it before it passes the metadata.
-//! - A new coordinator repeats the recent growths, because the previous one may have failed before it wrote the offsets.
+//! - A new coordinator repeats the recent growths, because the previous one may have failed before it wrote the
+//!   offsets.
 //! - A new coordinator compares the assignments of running groups with their topics, in [`crate::withholding`].
 
 use std::ops::Range;
@@ -18,7 +20,8 @@ use crate::kind::AnyGroup;
 use crate::withholding::PartitionSet;
 use crate::{CommittedOffset, GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply, SavedGroup};
 
-/// The metadata of the offsets that the coordinator commits here. OffsetFetch omits it, because some clients parse the metadata.
+/// The metadata of the offsets that the coordinator commits here.
+/// OffsetFetch omits it, because some clients parse the metadata.
 pub(super) const START_MARK: &str = "yeoul-start";
 /// A member that commits at all does so within this time. It is the default of `max.poll.interval.ms`.
 const FIRST_COMMIT_MS: i64 = 300_000;
@@ -36,7 +39,8 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Compares a topic with the previous metadata. `None` if it is new, or has not grown. `now_ms` is the time since 1970.
+    /// Compares a topic with the previous metadata. `None` if it is new, or has not grown.
+    /// `now_ms` is the time since 1970.
     pub fn of(before: &Image, topic: &Topic, now_ms: i64) -> Option<Growth> {
         let count = |topic: &Topic| i32::try_from(topic.partition_count()).ok();
         let partitions = count(before.topics.by_id(topic.id)?)?..count(topic)?;
@@ -60,7 +64,8 @@ impl GroupCoordinatorState {
 impl LiveGroups {
     /// Starts each group that subscribes to a grown topic, or has offsets of it, at offset 0 of the new partitions.
     pub(crate) fn start_new_partitions(&mut self, growths: &[Growth], context: &mut Context) -> Reply {
-        let (catalog, saved) = (context.catalog, context.saved);
+        let catalog = context.catalog;
+        let saved = context.saved;
         let grown = growths.iter().filter_map(|growth| Some((catalog.image.topics.by_id(growth.topic_id)?, growth)));
         for (topic, growth) in grown {
             // A share group has its own rule for this, and no committed offsets.
@@ -96,14 +101,17 @@ pub(crate) fn start_at_zero(
     let records: Vec<_> =
         missing.map(|partition| own_commit(group_id, topic, partition, 0, START_MARK, context.now.wall_ms)).collect();
     if context.take_room(0, growth(group_id, &records, context)) {
-        records.into_iter().for_each(|record| context.append(record));
+        for record in records {
+            context.append(record);
+        }
     } else {
         context.decision.send(Notice::NoStartOffsets(group_id.into(), topic.name.clone()));
     }
 }
 
-/// Returns the start offsets that have served their purpose in a group that never commits: members have been reading from them for a
-/// while. Such a group would repeat the new partitions after each restart, and a further growth would wait for its commits for ever.
+/// Returns the start offsets that have served their purpose in a group that never commits: members have been reading
+/// from them for a while. Such a group would repeat the new partitions after each restart, and a further growth would
+/// wait for its commits for ever.
 ///
 /// A partition without a member keeps its offset, however long the group is stopped or the partition is withheld.
 pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Context) -> PartitionSet {
@@ -116,7 +124,9 @@ pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Co
     let changed_ms = summary.state_since_ms.max(group.last_rebalance().map(|last| last.at_ms));
     if summary.state == "Stable" && changed_ms < Some(context.now.wall_ms - FIRST_COMMIT_MS) {
         for (topic, numbers) in summary.members.iter().flat_map(|member| &member.assignment) {
-            numbers.iter().for_each(|number| used.set(topic, *number, Some(())));
+            for number in numbers.iter() {
+                used.set(topic, *number, Some(()));
+            }
         }
     }
     used

@@ -1,6 +1,7 @@
 //! Offsets that producers have committed in transactions that are still open.
 //!
-//! Of several commits for a partition, the last one in the log wins, whenever its transaction ends. Compaction keeps the same record.
+//! Of several commits for a partition, the last one in the log wins, whenever its transaction ends.
+//! Compaction keeps the same record.
 
 use crate::transactions::Producer;
 use crate::{CommittedOffset, GroupCoordinatorState};
@@ -38,7 +39,9 @@ impl OffsetState {
     /// Commits an offset that follows the first `earlier_count` pending offsets in the log.
     fn commit(&mut self, offset: CommittedOffset, earlier_count: usize) {
         self.committed = Some(offset);
-        self.pending[..earlier_count].iter_mut().for_each(|pending| pending.offset = None);
+        for pending in self.pending[..earlier_count].iter_mut() {
+            pending.offset = None;
+        }
     }
 
     fn add_pending(&mut self, producer_id: i64, offset: CommittedOffset) {

@@ -31,10 +31,11 @@ impl GroupCoordinatorState {
     }
 }
 
-/// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay, because the tombstone
-/// would delete that offset too.
+/// Removes the expired offsets of a group. Returns whether none are left. Partitions with a pending offset stay,
+/// because the tombstone would delete that offset too.
 fn expire_group(group_id: &str, saved: &SavedGroup, group: &dyn AnyGroup, context: &mut Context) -> bool {
-    let (mut is_empty, used) = (saved.pending.is_empty(), used_starts(saved, group, context));
+    let mut is_empty = saved.pending.is_empty();
+    let used = used_starts(saved, group, context);
     for (topic, partition, offset) in saved.offsets.iter() {
         let is_expired = used.get(topic, partition).is_some()
             || group.unused_since(topic, offset).is_some_and(|since_ms| has_expired(offset, since_ms, context));

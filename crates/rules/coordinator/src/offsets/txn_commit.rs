@@ -1,4 +1,5 @@
-//! Converts TxnOffsetCommit to OffsetCommit and back, so that both share their rules and the broker's handling of topics.
+//! Converts TxnOffsetCommit to OffsetCommit and back, so that both share their rules and the broker's handling of
+//! topics.
 
 use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -1,7 +1,9 @@
-//! The assignor `simple`. It gives each partition to as few members as possible, but leaves no member without a partition.
+//! The assignor `simple`. It gives each partition to as few members as possible, but leaves no member without a
+//! partition.
 //!
-//! If all members subscribe to the same topics, all partitions form a single pool. Otherwise each topic is a pool with its subscribers.
-//! In a pool, all partitions have the same number of members, and the loads of the members differ by 1 at most.
+//! If all members subscribe to the same topics, all partitions form a single pool. Otherwise each topic is a pool with
+//! its subscribers. In a pool, all partitions have the same number of members, and the loads of the members differ by 1
+//! at most.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +30,9 @@ pub(super) fn assign(partitions: &Partitions, members: &[Subscriber]) -> Vec<Par
     }
     let mut subscribers = BTreeMap::<Uuid, Vec<usize>>::new();
     for (position, member) in members.iter().enumerate() {
-        member.topics.iter().for_each(|topic| subscribers.entry(*topic).or_default().push(position));
+        for topic in member.topics.iter() {
+            subscribers.entry(*topic).or_default().push(position);
+        }
     }
     for topic in partitions.chunk_by(|first, second| first.0 == second.0) {
         assign_pool(topic, subscribers.remove(&topic[0].0).unwrap_or_default(), members, &mut targets);
@@ -43,12 +47,14 @@ fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subsc
     }
     let members_per_partition = positions.len().div_ceil(partitions.len());
     let places = members_per_partition * partitions.len();
-    let (quota, mut surplus) = (places / positions.len(), places % positions.len());
+    let quota = places / positions.len();
+    let mut surplus = places % positions.len();
     let mut pool = Pool { partitions, vacancies: vec![members_per_partition; partitions.len()], targets };
     let mut loads: Vec<usize> = positions.iter().map(|at| pool.keep(*at, members[*at].target, quota)).collect();
     for (at, load) in positions.iter().zip(&mut loads) {
         let kept = pool.keep(*at, members[*at].target, surplus.min(1));
-        (*load, surplus) = (*load + kept, surplus - kept);
+        *load += kept;
+        surplus -= kept;
     }
     pool.fill(loads.into_iter().zip(positions));
 }

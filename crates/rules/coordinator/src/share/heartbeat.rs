@@ -118,7 +118,8 @@ impl ShareGroup {
     ) -> Result<ShareGroupHeartbeatResponse, Rejection> {
         let id = self.find(&request.member_id)?;
         self.remove(&id, Cause::MemberLeft, context);
-        let (member_id, member_epoch) = (Some(id.to_string()), LEAVE_EPOCH);
+        let member_id = Some(id.to_string());
+        let member_epoch = LEAVE_EPOCH;
         Ok(ShareGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() })
     }
 
@@ -132,7 +133,8 @@ impl ShareGroup {
 
     /// Returns the id of a sender that may join or stay.
     fn identify(&self, request: &ShareGroupHeartbeatRequest, context: &Context) -> Result<Arc<str>, Rejection> {
-        let (found, members_max) = (self.find(&request.member_id), context.settings.share.members_max);
+        let found = self.find(&request.member_id);
+        let members_max = context.settings.share.members_max;
         if found.is_err() && self.saved.members.len() >= members_max {
             let message = format!("The share group has reached its maximum capacity of {members_max} members.");
             return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
@@ -185,14 +187,17 @@ impl ShareGroup {
 
     /// Gives a member the subscribed partitions of its target. Returns whether its partitions have changed.
     ///
-    /// Only a request with the subscription can change them within an epoch. Otherwise the loss of the response would go unnoticed.
+    /// Only a request with the subscription can change them within an epoch.
+    /// Otherwise the loss of the response would go unnoticed.
     fn reconcile(&mut self, id: &Arc<str>, is_full: bool, context: &mut Context) -> bool {
-        let (current, epoch) = (self.saved.assignment(id), self.saved.assignment_epoch());
+        let current = self.saved.assignment(id);
+        let epoch = self.saved.assignment_epoch();
         let Some(member) = self.saved.members.get(id).filter(|_| is_full || current.epoch != epoch) else {
             return false;
         };
         let is_subscribed = |(topic_id, _): &&Partition| {
-            let (topic, names) = (context.catalog.image.topics.by_id(*topic_id), &member.subscribed_topic_names);
+            let topic = context.catalog.image.topics.by_id(*topic_id);
+            let names = &member.subscribed_topic_names;
             topic.is_some_and(|topic| names.binary_search_by(|name| name.as_str().cmp(&topic.name)).is_ok())
         };
         let next = Assignment {
@@ -219,7 +224,9 @@ impl ShareGroup {
     }
 
     pub(super) fn write_member_tombstones(&mut self, id: &Arc<str>, context: &mut Context) {
-        ShareRecord::member_tombstones(id).into_iter().for_each(|record| self.write(record, context));
+        for record in ShareRecord::member_tombstones(id) {
+            self.write(record, context);
+        }
         self.sessions.end(id, context);
     }
 

@@ -6,7 +6,8 @@ use crate::GroupType;
 use crate::context::Context;
 use crate::memory::{MEMBER_BYTES, PARTITION_BYTES, group_bytes, texts_bytes};
 
-/// The state of a partition in its share coordinator and in its leader. Neither knows a principal, so the group counts it.
+/// The state of a partition in its share coordinator and in its leader.
+/// Neither knows a principal, so the group counts it.
 const STATE_BYTES: usize = 2_048;
 
 pub(super) fn member_bytes(member: &Member) -> usize {

@@ -1,7 +1,7 @@
 //! A share group (KIP-932): the coordinator assigns the partitions, and several members can read the same partition.
 //!
-//! Members revoke nothing, so each gets its target with its next heartbeat. The share coordinator stores the progress of the group.
-//! A partition must have its state there before a member gets it:
+//! Members revoke nothing, so each gets its target with its next heartbeat. The share coordinator stores the progress
+//! of the group. A partition must have its state there before a member gets it:
 //!
 //! ```text
 //!            subscription, AlterShareGroupOffsets                 state is stored
@@ -75,7 +75,8 @@ impl LiveGroups {
         Err(self.no_such_group(group_id, GroupType::Share, noun))
     }
 
-    /// Runs a decision on a group, and creates the group if its id is free. A new group exists only if the decision writes a record.
+    /// Runs a decision on a group, and creates the group if its id is free.
+    /// A new group exists only if the decision writes a record.
     fn with_share_group<T>(
         &mut self,
         group_id: &str,
@@ -112,7 +113,8 @@ impl ShareGroup {
         }
     }
 
-    /// Restores a group from its records, and starts the sessions of its members. Their heartbeats repeat unfinished initializations.
+    /// Restores a group from its records, and starts the sessions of its members.
+    /// Their heartbeats repeat unfinished initializations.
     pub fn load(id: Arc<str>, saved: &SavedShareGroup, context: &mut Context) -> ShareGroup {
         let mut group = ShareGroup {
             saved: saved.clone(),
@@ -124,7 +126,9 @@ impl ShareGroup {
         for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
             group.write_member_tombstones(id, context);
         }
-        saved.members.keys().for_each(|id| group.renew_session(id, context));
+        for id in saved.members.keys() {
+            group.renew_session(id, context);
+        }
         group
     }
 
@@ -139,7 +143,8 @@ impl ShareGroup {
         let was_empty = self.is_empty();
         let lost_topics = self.topics.count(self.saved.current(&record).subscription(), Sign::Minus);
         if self.topics.count(record.subscription(), Sign::Plus) || lost_topics {
-            (self.hashed_version, self.initialized_version) = (None, None);
+            self.hashed_version = None;
+            self.initialized_version = None;
         }
         self.saved.apply(&record);
         if self.is_empty() != was_empty {
@@ -202,7 +207,9 @@ impl AnyGroup for ShareGroup {
     }
 
     fn delete(&self, context: &mut Context) {
-        self.saved.tombstones().for_each(|record| context.append(Record::Share(self.id.clone(), record)));
+        for record in self.saved.tombstones() {
+            context.append(Record::Share(self.id.clone(), record));
+        }
         self.sessions.cancel_timers(context);
     }
 }

@@ -53,7 +53,8 @@ impl LiveGroups {
         Ok(group.start_deletion(token, &topics.map(|topic| topic.id).collect(), context))
     }
 
-    /// Starts to delete all state of an empty share group. Returns `None` if there is no such group, or if it has no state.
+    /// Starts to delete all state of an empty share group.
+    /// Returns `None` if there is no such group, or if it has no state.
     pub(crate) fn delete_share_state(
         &mut self,
         token: Token,

@@ -40,7 +40,8 @@ pub struct Assignment {
 /// The assignment of a member before its first response.
 static UNASSIGNED: Assignment = Assignment { epoch: 0, previous_epoch: -1, partitions: Partitions::new() };
 
-/// The partitions of a group in the share coordinator. A partition is in both lists while an administrator changes its start offset.
+/// The partitions of a group in the share coordinator.
+/// A partition is in both lists while an administrator changes its start offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatePartitions {
     pub initializing: StateTopics,

@@ -15,7 +15,8 @@ use crate::{Caller, GroupCoordinatorState, LiveGroups, Rejection};
 /// A request for a share group.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareRequest {
-    /// Returns [`ShareReply::Heartbeat`]. Before, the broker calls [`validate_share_heartbeat`](crate::validate_share_heartbeat).
+    /// Returns [`ShareReply::Heartbeat`]. Before, the broker calls
+    /// [`validate_share_heartbeat`](crate::validate_share_heartbeat).
     Heartbeat(Caller, ShareGroupHeartbeatRequest),
     /// Returns [`ShareReply::Description`] of the group with this id.
     Describe(String),

@@ -58,7 +58,8 @@ impl TopicChange {
     }
 }
 
-/// The changes that may still reach the share coordinators. A late change would destroy the progress of members, so their topics wait.
+/// The changes that may still reach the share coordinators.
+/// A late change would destroy the progress of members, so their topics wait.
 #[derive(Debug, Default)]
 pub(super) struct Attempts(BTreeMap<Option<Token>, Attempt>);
 
@@ -90,7 +91,8 @@ impl Attempts {
         running.map(|attempt| attempt.action)
     }
 
-    /// Ends an attempt. Its failed topics wait a little longer. Returns `false` if this coordinator does not know the attempt.
+    /// Ends an attempt. Its failed topics wait a little longer.
+    /// Returns `false` if this coordinator does not know the attempt.
     fn end(&mut self, change: &StateChange, failed: &Partitions, context: &Context) -> bool {
         let Some(attempt) = self.0.get_mut(&Some(change.token)).filter(|attempt| attempt.action == change.action)
         else {
@@ -118,12 +120,14 @@ impl LiveGroups {
 }
 
 impl ShareGroup {
-    /// Starts to initialize the subscribed partitions that have no state. `used_epoch` is the group epoch before this decision.
+    /// Starts to initialize the subscribed partitions that have no state.
+    /// `used_epoch` is the group epoch before this decision.
     pub(super) fn initialize_partitions(&mut self, token: Token, used_epoch: i32, context: &mut Context) {
         if self.initialized_version == Some(context.catalog.version) {
             return;
         }
-        let (state, now_ms) = (self.saved.state_partitions(), context.now.uptime_ms);
+        let state = self.saved.state_partitions();
+        let now_ms = context.now.uptime_ms;
         let initialized_count = |id| state.initialized.get(id).map_or(0, |(_, numbers)| numbers.len());
         let subscribed = self.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name));
         let mut incomplete =
@@ -152,7 +156,8 @@ impl ShareGroup {
         }
     }
 
-    /// Stores the intent to initialize partitions. Fails with the change if the record or its memory would be too large.
+    /// Stores the intent to initialize partitions.
+    /// Fails with the change if the record or its memory would be too large.
     pub(super) fn start_initialization(
         &mut self,
         token: Token,
@@ -216,7 +221,8 @@ impl ShareGroup {
                 StateAction::Delete if is_complete => drop(state.deleting.remove(id)),
                 StateAction::Delete => {}
                 StateAction::Initialize(_) => {
-                    // A new topic succeeds only as a whole. Otherwise its failed partitions would later count as added partitions.
+                    // A new topic succeeds only as a whole.
+                    // Otherwise its failed partitions would later count as added partitions.
                     let is_done = |(number, offset): &(&i32, &i64)| {
                         is_complete || (**offset != UNSET_OFFSET && !has_failed(number))
                     };
@@ -232,7 +238,8 @@ impl ShareGroup {
     fn write_state_partitions(&mut self, state: StatePartitions, context: &mut Context) {
         if state != *self.saved.state_partitions() {
             self.write(ShareRecord::StatePartitions(Some(Arc::new(state))), context);
-            (self.initialized_version, self.has_new_state) = (None, true);
+            self.initialized_version = None;
+            self.has_new_state = true;
         }
     }
 }

@@ -24,7 +24,8 @@ impl ShareGroup {
 
     /// Raises the group epoch. A rebalance needs further epochs while it initializes partitions.
     pub(super) fn next_epoch(&mut self, context: &mut Context) {
-        let (epoch, metadata_hash) = (self.saved.group_epoch().saturating_add(1), self.metadata_hash(context));
+        let epoch = self.saved.group_epoch().saturating_add(1);
+        let metadata_hash = self.metadata_hash(context);
         self.write(ShareRecord::GroupEpoch(Some(ShareGroupMetadataValue { epoch, metadata_hash })), context);
         self.hashed_version = Some(context.catalog.version);
     }
@@ -99,7 +100,9 @@ impl ShareGroup {
             self.oversized_epoch = Some(assignment_epoch);
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
-        records.into_iter().for_each(|record| self.write(record, context));
+        for record in records {
+            self.write(record, context);
+        }
         let value =
             ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: context.now.wall_ms };
         self.write(ShareRecord::AssignmentEpoch(Some(value)), context);

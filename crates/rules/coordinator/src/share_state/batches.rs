@@ -25,15 +25,17 @@ macro_rules! convert_state_batches {
 
 /// Returns sorted batches without overlaps, from `start_offset` on.
 ///
-/// For each offset, the highest delivery count wins, and then the highest state. The order of the arguments does not matter, so a
-/// repeated or late write cannot undo a newer write.
+/// For each offset, the highest delivery count wins, and then the highest state. The order of the arguments does not
+/// matter, so a repeated or late write cannot undo a newer write.
 pub(super) fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
     let clip = |batch: &StateBatch| StateBatch { first_offset: batch.first_offset.max(start_offset), ..*batch };
     let mut batches: Vec<_> = stored.iter().chain(written).map(clip).collect();
     batches.retain(|batch| batch.first_offset <= batch.last_offset);
     batches.sort_by_key(|batch| batch.first_offset);
 
-    let (mut merged, mut waiting, mut begun) = (Vec::new(), batches.into_iter().peekable(), BinaryHeap::new());
+    let mut merged = Vec::new();
+    let mut waiting = batches.into_iter().peekable();
+    let mut begun = BinaryHeap::new();
     let mut cursor = waiting.peek().map(|batch| batch.first_offset);
     while let Some(first_offset) = cursor {
         while let Some(batch) = waiting.next_if(|batch| batch.first_offset <= first_offset) {

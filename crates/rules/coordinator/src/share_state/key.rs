@@ -7,7 +7,8 @@ use protocol::Uuid;
 
 /// A partition of a topic, as one share group reads it.
 ///
-/// Its text is `group:topic id:partition`. The [hash](crate::group_partition) of this text selects the share coordinator.
+/// Its text is `group:topic id:partition`. The [hash](crate::group_partition) of this text selects the share
+/// coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SharePartitionKey {
     /// The share group.
@@ -23,7 +24,8 @@ impl SharePartitionKey {
     pub fn parse(text: &str) -> Option<SharePartitionKey> {
         // Kafka ignores colons at the end.
         let mut fields = text.trim_end_matches(':').rsplitn(3, ':');
-        let (partition, topic_id) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let partition = fields.next()?.parse().ok()?;
+        let topic_id = fields.next()?.parse().ok()?;
         let group_id = fields.next().filter(|id| id.chars().any(|letter| letter > ' '))?;
         Some(SharePartitionKey { group_id: group_id.into(), topic_id, partition })
     }

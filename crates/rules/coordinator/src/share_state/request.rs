@@ -60,8 +60,8 @@ pub struct StateUpdate {
 pub struct StoredState {
     /// The epoch of the last initialization.
     pub state_epoch: i32,
-    /// The time of the last initialization, in milliseconds since 1970. It identifies the state, because a group that is deleted and
-    /// created again repeats its epochs. Apache Kafka does not store it.
+    /// The time of the last initialization, in milliseconds since 1970. It identifies the state, because a group that
+    /// is deleted and created again repeats its epochs. Apache Kafka does not store it.
     pub initialized_ms: Option<i64>,
     /// The leader epoch of the last write. `None` if Apache Kafka has sent or stored that write.
     pub writer_epoch: Option<i32>,

@@ -27,7 +27,8 @@ pub struct ShareCoordinatorState {
     /// The metadata that decides which partitions exist.
     pub image: Arc<Image>,
     pub(super) partitions: BTreeMap<SharePartitionKey, Arc<SharePartition>>,
-    /// The offset of the next record. The log has no gaps, so counting is exact. A skipped record can only make it too low.
+    /// The offset of the next record. The log has no gaps, so counting is exact.
+    /// A skipped record can only make it too low.
     pub(super) next_offset: i64,
 }
 
@@ -100,7 +101,8 @@ impl ShareCoordinatorState {
         ShareCoordinatorState { settings, batch_bytes_max: usize::MAX, image, partitions, next_offset: 0 }
     }
 
-    /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the time in milliseconds since 1970.
+    /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the
+    /// time in milliseconds since 1970.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] if a group id has more than 32,767 bytes. There is no batch for the other records then.
@@ -110,12 +112,14 @@ impl ShareCoordinatorState {
         fill_batches(records.iter().map(Record::encode), now_ms, self.batch_bytes_max, new_builder)
     }
 
-    /// Returns the offset of the first record that a load needs. The last record always stays, because a load counts from its offset.
+    /// Returns the offset of the first record that a load needs.
+    /// The last record always stays, because a load counts from its offset.
     fn needed_offset(&self) -> i64 {
         self.partitions.values().map(|partition| partition.snapshot_offset).min().unwrap_or(self.next_offset - 1)
     }
 
-    /// Writes the old snapshots again, so that the records behind them can be deleted. Rests while the log contains nothing else.
+    /// Writes the old snapshots again, so that the records behind them can be deleted.
+    /// Rests while the log contains nothing else.
     fn snapshot_cold(&self, now: Now, decision: &mut Decision<Self>) {
         if usize::try_from(self.next_offset - self.needed_offset()) == Ok(self.partitions.len()) {
             return;
@@ -162,7 +166,8 @@ impl ReplicatedState for ShareCoordinatorState {
     fn apply(&mut self, Record { key, change, batch_offset }: &Record) {
         let offset = self.next_offset.max(batch_offset.unwrap_or(0));
         self.next_offset = offset.saturating_add(1);
-        // A pruned log can start with updates whose snapshot is gone. A later snapshot or tombstone replaces their result.
+        // A pruned log can start with updates whose snapshot is gone.
+        // A later snapshot or tombstone replaces their result.
         let absent = SharePartition { snapshot_offset: offset, ..SharePartition::default() };
         let before = self.partitions.get(key).map_or(&absent, Arc::as_ref);
         let after = match change {
@@ -195,7 +200,9 @@ impl ReplicatedState for ShareCoordinatorState {
         let result = match request {
             Request::Partition(key, operation) => {
                 self.execute(&key, operation, now.wall_ms).map(|(outcome, change)| {
-                    change.into_iter().for_each(|change| decision.append(Record::new(&key, change)));
+                    if let Some(change) = change {
+                        decision.append(Record::new(&key, change));
+                    }
                     outcome
                 })
             }

@@ -37,7 +37,8 @@ impl Leader {
             cold_snapshot_interval_ms: INTERVAL_MS,
             ..ShareTopic::default()
         });
-        (empty.image, empty.batch_bytes_max) = (Arc::new(image()), 2_000);
+        empty.image = Arc::new(image());
+        empty.batch_bytes_max = 2_000;
         let runtime = Runtime::new(empty.clone());
         let mut leader = Leader { empty, runtime, log: BTreeMap::new(), log_end_offset: 0, now_ms: 0 };
         leader.reload();
@@ -49,7 +50,8 @@ impl Leader {
     }
 
     fn replayed(&self) -> Runtime<ShareCoordinatorState> {
-        let (mut runtime, mut loader) = (Runtime::new(self.empty.clone()), Loader::new());
+        let mut runtime = Runtime::new(self.empty.clone());
+        let mut loader = Loader::new();
         assert!(self.log.values().all(|batch| loader.feed(&mut runtime, batch).is_ok()));
         assert_eq!(loader.broken_records(), 0);
         runtime
@@ -66,7 +68,9 @@ impl Leader {
         while let Some(effect) = self.runtime.next_effect() {
             match effect {
                 Effect::Append { records, correlation } => {
-                    records.iter().for_each(|record| self.append(record));
+                    for record in records.iter() {
+                        self.append(record);
+                    }
                     self.runtime.appended(correlation, self.log_end_offset - 1);
                     self.runtime.high_watermark(self.log_end_offset);
                 }

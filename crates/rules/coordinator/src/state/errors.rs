@@ -14,9 +14,11 @@ use crate::group::{join_error, sync_error};
 use crate::offsets::{commit_error, fetch_error};
 use crate::{Denial, Rejection, Reply, Request, streams};
 
-/// From this version on, DescribeGroups returns an error for an unknown group. Older versions return the state Dead (KIP-1043).
+/// From this version on, DescribeGroups returns an error for an unknown group.
+/// Older versions return the state Dead (KIP-1043).
 const DESCRIBE_UNKNOWN_FROM: i16 = 6;
-/// Kafka's transaction coordinator retries a marker after this error. It does not retry after the errors of a group coordinator.
+/// Kafka's transaction coordinator retries a marker after this error.
+/// It does not retry after the errors of a group coordinator.
 const MARKER_FAILED: Reply = Reply::WriteMarker(ErrorCode::NotLeaderOrFollower);
 
 /// Converts the error of an append to the error for clients, which makes them retry or find the coordinator again.
@@ -147,7 +149,9 @@ fn failed_join(reply: JoinGroupResponse, code: i16) -> JoinGroupResponse {
 
 fn failed_commit(mut reply: OffsetCommitResponse, code: i16) -> OffsetCommitResponse {
     let partitions = reply.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    partitions.filter(|partition| partition.error_code == 0).for_each(|partition| partition.error_code = code);
+    for partition in partitions.filter(|partition| partition.error_code == 0) {
+        partition.error_code = code;
+    }
     reply
 }
 

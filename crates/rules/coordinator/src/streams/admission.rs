@@ -1,4 +1,5 @@
-//! Checks a heartbeat against its group. A rejected heartbeat must write no record, so all checks precede the first change.
+//! Checks a heartbeat against its group. A rejected heartbeat must write no record, so all checks precede the first
+//! change.
 
 use std::sync::Arc;
 
@@ -42,7 +43,8 @@ impl StreamsGroup {
         context: &Context,
     ) -> Result<Admission, Rejection> {
         check_list_sizes(request, context.settings.batch_bytes_max)?;
-        let (id, owned): (Arc<str>, _) = (request.member_id.as_str().into(), OwnedTasks::of(request));
+        let id: Arc<str> = request.member_id.as_str().into();
+        let owned = OwnedTasks::of(request);
         let old_id = match request.member_epoch {
             JOIN_EPOCH => self.predecessor(&id, request.instance_id.as_deref(), context)?,
             _ => self.find(&id, request.instance_id.as_deref())?,
@@ -57,11 +59,12 @@ impl StreamsGroup {
         let topology = self.check_topology(request.topology.take(), context)?;
         self.take_room([&old_id, &id], &member, &topology, context)?;
         let layout = self.update_plan(&topology, context.catalog)?;
-        owned.iter().try_for_each(|owned| check_tasks(owned, &layout, self.saved.assignment(&old_id)))?;
-        [&mut request.task_offsets, &mut request.task_end_offsets]
-            .into_iter()
-            .flatten()
-            .try_for_each(|offsets| sort_offsets(offsets))?;
+        for owned in owned.iter() {
+            check_tasks(owned, &layout, self.saved.assignment(&old_id))?;
+        }
+        for offsets in [&mut request.task_offsets, &mut request.task_end_offsets].into_iter().flatten() {
+            sort_offsets(offsets)?;
+        }
         Ok(Admission { id, old_id, member, topology, layout, owned })
     }
 
@@ -142,7 +145,8 @@ fn check_epoch(assignment: &Assignment, epoch: i32, owned: Option<&OwnedTasks>) 
     Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
 }
 
-/// A member can still hold a task of a topic that was created again with fewer partitions. It must be able to revoke that task.
+/// A member can still hold a task of a topic that was created again with fewer partitions.
+/// It must be able to revoke that task.
 fn check_tasks(owned: &OwnedTasks, layout: &Layout, assignment: &Assignment) -> Result<(), Rejection> {
     let Some(task_counts) = layout.task_counts() else { return Ok(()) };
     let invalid = |message| Err(Rejection::new(ErrorCode::InvalidRequest, message));

@@ -1,7 +1,7 @@
 //! The assignor `sticky`: balances the tasks, and leaves them with the members that have their state.
 //!
-//! Members and processes are positions in their lists. The time is proportional to the assigned tasks and the reported offsets, with a
-//! logarithmic factor.
+//! Members and processes are positions in their lists. The time is proportional to the assigned tasks and the reported
+//! offsets, with a logarithmic factor.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,29 +34,42 @@ pub(super) struct Worker<'a> {
     pub offsets: &'a [TaskOffset],
 }
 
-/// Returns the target of each worker. The active tasks of any two members differ by at most one, and no process has a task twice.
+/// Returns the target of each worker. The active tasks of any two members differ by at most one, and no process has a
+/// task twice.
 pub(super) fn assign(workloads: &[Workload], workers: &[Worker], standby_replicas: usize) -> Vec<Tasks> {
     if workers.is_empty() {
         return Vec::new();
     }
-    let (mut slots, mut loads) = (slots(workloads, workers), Loads::new(workers));
+    let mut slots = slots(workloads, workers);
+    let mut loads = Loads::new(workers);
     // Each member keeps the same partitions of all subtopologies.
     slots.sort_by_key(|slot| slot.task.1);
     let mut quota = Quota::new(slots.len(), &loads);
-    slots.iter_mut().for_each(|slot| loads.keep(slot, Role::Active, Claim::Incoming, &mut quota));
+    for slot in slots.iter_mut() {
+        loads.keep(slot, Role::Active, Claim::Incoming, &mut quota);
+    }
     let orphans = slots.iter_mut().filter(|slot| slot.processes.is_empty());
-    orphans.for_each(|slot| loads.keep(slot, Role::Active, Claim::WEAKEST, &mut quota));
+    for slot in orphans {
+        loads.keep(slot, Role::Active, Claim::WEAKEST, &mut quota);
+    }
     slots.sort_by(|a, b| a.task.cmp(&b.task));
-    slots.iter_mut().filter(|slot| slot.processes.is_empty()).for_each(|slot| loads.spread(slot, Role::Active));
+    for slot in slots.iter_mut().filter(|slot| slot.processes.is_empty()) {
+        loads.spread(slot, Role::Active);
+    }
 
-    let (active_count, replicas) = (slots.len(), standby_replicas.min(loads.processes.len() - 1));
+    let active_count = slots.len();
+    let replicas = standby_replicas.min(loads.processes.len() - 1);
     slots.retain(|slot| slot.is_stateful);
     let mut quota = Quota::new(active_count + slots.len() * replicas, &loads);
     for slot in slots.iter_mut().rev() {
-        (0..replicas).for_each(|_| loads.keep(slot, Role::Standby, Claim::WEAKEST, &mut quota));
+        for _ in 0..replicas {
+            loads.keep(slot, Role::Standby, Claim::WEAKEST, &mut quota);
+        }
     }
     for slot in slots.iter_mut().rev() {
-        (slot.processes.len()..=replicas).for_each(|_| loads.spread(slot, Role::Standby));
+        for _ in slot.processes.len()..=replicas {
+            loads.spread(slot, Role::Standby);
+        }
     }
     loads.targets
 }
@@ -125,11 +138,14 @@ fn slots(workloads: &[Workload], workers: &[Worker]) -> Vec<Slot> {
         }
     }
     let mut slots: Vec<Slot> = slots.into_values().flatten().collect();
-    slots.iter_mut().for_each(|slot| slot.claims.sort_unstable());
+    for slot in slots.iter_mut() {
+        slot.claims.sort_unstable();
+    }
     slots
 }
 
-/// The number of tasks up to which a member keeps its tasks. The remainder of the division goes to the first members that need it.
+/// The number of tasks up to which a member keeps its tasks.
+/// The remainder of the division goes to the first members that need it.
 struct Quota {
     tasks: usize,
     spare: usize,
@@ -137,7 +153,8 @@ struct Quota {
 
 impl Quota {
     fn new(task_count: usize, loads: &Loads) -> Quota {
-        let (tasks, remainder) = (task_count / loads.targets.len(), task_count % loads.targets.len());
+        let tasks = task_count / loads.targets.len();
+        let remainder = task_count % loads.targets.len();
         let used = loads.targets.iter().filter(|target| target.len() > tasks).count();
         Quota { tasks, spare: remainder.saturating_sub(used) }
     }
@@ -178,7 +195,9 @@ struct Loads {
 
 impl Loads {
     fn new(workers: &[Worker]) -> Loads {
-        let (mut positions, mut processes, mut process_of) = (BTreeMap::new(), Vec::<Process>::new(), Vec::new());
+        let mut positions = BTreeMap::new();
+        let mut processes = Vec::<Process>::new();
+        let mut process_of = Vec::new();
         for (member, worker) in workers.iter().enumerate() {
             let process = *positions.entry(worker.process_id).or_insert(processes.len());
             processes.resize_with(positions.len(), Process::default);
@@ -210,7 +229,8 @@ impl Loads {
     }
 
     fn give(&mut self, slot: &mut Slot, role: Role, member: usize) {
-        let (process, target) = (&mut self.processes[self.process_of[member]], &mut self.targets[member]);
+        let process = &mut self.processes[self.process_of[member]];
+        let target = &mut self.targets[member];
         if let Some(rank) = process.rank() {
             self.ranks.remove(&rank);
         }
@@ -282,7 +302,8 @@ mod tests {
     #[test]
     fn a_task_goes_to_the_member_with_the_newest_state() {
         let stored = |partition, offset| TaskOffset { subtopology_id: "0".to_owned(), partition, offset };
-        let (offsets, no_target) = ([vec![stored(0, 5), stored(1, 9)], vec![stored(0, 7)]], Tasks::new());
+        let offsets = [vec![stored(0, 5), stored(1, 9)], vec![stored(0, 7)]];
+        let no_target = Tasks::new();
         let worker = |at: usize| Worker {
             process_id: ["a", "b"][at],
             assigned: &NO_GRANTS,

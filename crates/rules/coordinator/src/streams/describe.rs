@@ -75,7 +75,8 @@ impl StreamsGroup {
         }
     }
 
-    /// A ready group shows the real sizes of its internal topics. Other groups show the sizes of the request, which can be zero.
+    /// A ready group shows the real sizes of its internal topics.
+    /// Other groups show the sizes of the request, which can be zero.
     fn describe_topology(&self, topology: &Topology, catalog: &Catalog) -> DescribedTopology {
         let size = |topic: &stored::TopicInfo| {
             let existing = catalog.image.topics.by_name(&topic.name).filter(|_| self.is_ready());
@@ -97,7 +98,8 @@ impl StreamsGroup {
     }
 
     fn describe_member(&self, id: &str, member: &Member) -> DescribedMember {
-        let (assignment, offsets) = (self.saved.assignment(id), self.task_offsets.get(id));
+        let assignment = self.saved.assignment(id);
+        let offsets = self.task_offsets.get(id);
         let tags = member.client_tags.iter().map(|tag| KeyValue { key: tag.key.clone(), value: tag.value.clone() });
         DescribedMember {
             member_id: id.to_owned(),

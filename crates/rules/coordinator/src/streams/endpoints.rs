@@ -20,7 +20,8 @@ impl StreamsGroup {
         self.endpoint_epoch = self.endpoint_epoch.checked_add(1).unwrap_or(1);
     }
 
-    /// The log does not store the epoch. If a new coordinator counted from zero, it could reach the epoch of a member with old endpoints.
+    /// The log does not store the epoch. If a new coordinator counted from zero, it could reach the epoch of a member
+    /// with old endpoints.
     pub(super) fn restart_endpoint_epoch(&mut self, context: &Context) {
         if self.saved.members.keys().any(|id| self.has_endpoint(id)) {
             self.endpoint_epoch = context.now.wall_ms.rem_euclid(i32::MAX.into()) as i32;
@@ -29,7 +30,8 @@ impl StreamsGroup {
 
     /// Lists each endpoint with the partitions of all its members. As in Kafka, the receiver's endpoint is last.
     ///
-    /// Kafka sends an entry for each member, but Kafka Streams 4.3.1 keeps only the last entry of an endpoint (KAFKA-20782).
+    /// Kafka sends an entry for each member, but Kafka Streams 4.3.1 keeps only the last entry of an endpoint
+    /// (KAFKA-20782).
     pub(super) fn endpoints(&self, receiver: &str, catalog: &Catalog) -> Vec<EndpointToPartitions> {
         let own = self.saved.members.get(receiver).and_then(|member| member.user_endpoint.as_ref());
         let mut endpoints = BTreeMap::<_, BTreeSet<_>>::new();
@@ -46,7 +48,8 @@ impl StreamsGroup {
         entries.collect()
     }
 
-    /// Returns the input partitions of sorted tasks, for each role. A topic can have fewer partitions than its subtopology has tasks.
+    /// Returns the input partitions of sorted tasks, for each role.
+    /// A topic can have fewer partitions than its subtopology has tasks.
     pub(super) fn input_partitions<'a>(
         &self,
         tasks: impl IntoIterator<Item = (&'a Task, Role)>,

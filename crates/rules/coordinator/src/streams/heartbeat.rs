@@ -28,7 +28,8 @@ pub(crate) struct Heartbeat {
 impl LiveGroups {
     /// Handles a heartbeat that has passed [`validate_streams_heartbeat`](super::validate_streams_heartbeat).
     pub(crate) fn streams_heartbeat(&mut self, heartbeat: Heartbeat, context: &mut Context) -> Reply {
-        let (group_id, epoch) = (heartbeat.request.group_id.as_str(), heartbeat.request.member_epoch);
+        let group_id = heartbeat.request.group_id.as_str();
+        let epoch = heartbeat.request.member_epoch;
         let is_free =
             self.find(group_id).is_none_or(|group| group.group_type() == GroupType::Classic && group.is_empty());
         let result = match self.streams_groups.get_mut(group_id) {
@@ -89,10 +90,13 @@ impl StreamsGroup {
     }
 
     fn accept(&mut self, mut heartbeat: Heartbeat, admission: Admission, context: &mut Context) -> Answer {
-        let (id, epoch, owned) = (&admission.id, heartbeat.request.member_epoch, admission.owned.as_ref());
+        let id = &admission.id;
+        let epoch = heartbeat.request.member_epoch;
+        let owned = admission.owned.as_ref();
         self.store(&mut heartbeat.request, &admission, context);
         let delay = self.update_target(context);
-        // A member with the previous epoch has missed a response. Another step would fence it if it misses this response too.
+        // A member with the previous epoch has missed a response.
+        // Another step would fence it if it misses this response too.
         let known_epoch = self.saved.assignment(id).epoch;
         let is_behind = epoch != JOIN_EPOCH && epoch != known_epoch;
         let must_catch_up = is_behind && known_epoch < self.saved.assignment_epoch();
@@ -100,7 +104,8 @@ impl StreamsGroup {
         self.renew_session(id, context);
         self.sessions.note_caller(id, &heartbeat.caller, epoch == JOIN_EPOCH, context);
 
-        // Clients report their tasks after an error. A difference can mean that they have missed a response with the same epoch.
+        // Clients report their tasks after an error.
+        // A difference can mean that they have missed a response with the same epoch.
         let assignment = self.saved.assignment(id);
         let counts = owned.map(|owned| (assignment.count_reported(owned), owned.count()));
         let differs = counts.is_some_and(|(both, owned)| both != owned || both != assignment.assigned.len());
@@ -148,7 +153,8 @@ impl StreamsGroup {
         context: &Context,
     ) -> StreamsGroupHeartbeatResponse {
         let settings = GroupSettings::of(&self.id, context);
-        // Kafka Streams waits two intervals for missing source topics. A short interval would stop the application too early.
+        // Kafka Streams waits two intervals for missing source topics.
+        // A short interval would stop the application too early.
         let is_busy = match &**layout {
             Layout::Ready(_) => has_news || !self.is_stable(),
             Layout::NotReady(status, _) => StreamsStatus::MissingInternalTopics.matches(status),
@@ -172,7 +178,8 @@ impl StreamsGroup {
     }
 
     fn statuses(&self, version: i16, admission: &Admission, delay: Option<&str>, context: &Context) -> Vec<Status> {
-        let (member, group_epoch) = (&admission.member, admission.topology.epoch());
+        let member = &admission.member;
+        let group_epoch = admission.topology.epoch();
         let stale = (member.topology_epoch < group_epoch).then(|| {
             let epoch = member.topology_epoch;
             let detail =

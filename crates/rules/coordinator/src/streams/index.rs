@@ -23,7 +23,9 @@ pub(super) struct Index {
 impl Index {
     pub fn of(saved: &SavedStreamsGroup) -> Index {
         let mut index = Index::default();
-        saved.members.keys().for_each(|id| index.count(id, saved, Sign::Plus));
+        for id in saved.members.keys() {
+            index.count(id, saved, Sign::Plus);
+        }
         index
     }
 

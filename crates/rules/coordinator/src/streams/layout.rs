@@ -46,7 +46,8 @@ enum Problem {
 
 impl Layout {
     /// # Errors
-    /// `STREAMS_INVALID_TOPOLOGY` if the size of a repartition topic cannot be derived, or the topology reads too many partitions.
+    /// `STREAMS_INVALID_TOPOLOGY` if the size of a repartition topic cannot be derived, or the topology reads too many
+    /// partitions.
     pub fn of(topology: &Topology, image: &Image) -> Result<Layout, Rejection> {
         let sources = topology.subtopologies().flat_map(|(_, subtopology)| &subtopology.source_topics);
         let missing: BTreeSet<_> = sources.filter(|topic| image.topics.by_name(topic).is_none()).collect();
@@ -108,8 +109,8 @@ impl<'a> Sizes<'a> {
         inputs(subtopology).filter_map(|topic| self.of(topic)).max()
     }
 
-    /// A repartition topic without a fixed size gets the size of the largest known input of its first writer. The subtopologies take
-    /// turns in rounds. A subtopology takes part only after an input has a size.
+    /// A repartition topic without a fixed size gets the size of the largest known input of its first writer. The
+    /// subtopologies take turns in rounds. A subtopology takes part only after an input has a size.
     fn size_repartition_topics(&mut self, subtopologies: &[&'a Subtopology]) -> Result<(), Problem> {
         let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (position, subtopology) in subtopologies.iter().enumerate() {
@@ -195,7 +196,8 @@ impl<'a> Sizes<'a> {
         let mut internal: Vec<&TopicInfo> = internal.filter(|topic| names.insert(&topic.name)).collect();
         sort_like_kafka(&mut internal, |topic| &topic.name);
         for topic in &internal {
-            let (name, expected) = (&topic.name, self.required(topic));
+            let name = &topic.name;
+            let expected = self.required(topic);
             if let Some(found) = self.existing(name).filter(|found| *found != expected) {
                 return Err(Problem::IncorrectlyPartitioned(format!(
                     "Existing topic {name} has different number of partitions: expected {expected}, found {found}"
@@ -235,8 +237,8 @@ fn copartitioned<'a>(subtopology: &'a Subtopology, group: &'a CopartitionGroup) 
     sources.chain(repartitioned.map(|topic| &topic.name)).map(String::as_str)
 }
 
-/// The source topics of a copartition group decide its size. Without them, Kafka uses the fixed sizes of the whole topology, or else the
-/// largest topic of the group. `None` for an empty group.
+/// The source topics of a copartition group decide its size. Without them, Kafka uses the fixed sizes of the whole
+/// topology, or else the largest topic of the group. `None` for an empty group.
 fn common_size(
     internal: &BTreeMap<&str, i32>,
     external: &BTreeMap<&str, i32>,
@@ -276,8 +278,8 @@ fn summary<'a>(topics: impl ExactSizeIterator<Item = &'a String>) -> String {
     if unnamed == 0 { named } else { format!("{named} and {unnamed} additional topics") }
 }
 
-/// Sorts items into the order of a Java `HashMap`. The sizes of repartition topics can depend on the order of the subtopologies, and both
-/// brokers must accept the topics that the other has created.
+/// Sorts items into the order of a Java `HashMap`. The sizes of repartition topics can depend on the order of the
+/// subtopologies, and both brokers must accept the topics that the other has created.
 fn sort_like_kafka<T>(items: &mut [&T], key: impl Fn(&T) -> &String) {
     let buckets = (items.len() * 4).div_ceil(3).next_power_of_two().max(16);
     items.sort_by_cached_key(|item| {

@@ -63,8 +63,8 @@ impl StreamsGroup {
         Ok(id)
     }
 
-    /// Stores a new or changed member. A static member with a new id takes over the tasks of `old_id`. Returns the rebalance that must
-    /// follow.
+    /// Stores a new or changed member. A static member with a new id takes over the tasks of `old_id`. Returns the
+    /// rebalance that must follow.
     pub(super) fn admit(
         &mut self,
         old_id: &Arc<str>,
@@ -148,7 +148,8 @@ impl StreamsGroup {
         self.task_offsets.remove(id);
     }
 
-    /// Extends the session of a member. If it must revoke tasks, also starts its rebalance timeout, unless that already runs.
+    /// Extends the session of a member. If it must revoke tasks, also starts its rebalance timeout, unless that already
+    /// runs.
     pub(super) fn renew_session(&mut self, id: &Arc<str>, context: &mut Context) {
         let Some(member) = self.saved.members.get(id) else { return };
         self.sessions.renew(id, GroupSettings::of(&self.id, context).session_timeout_ms(), context);
@@ -177,8 +178,8 @@ impl StreamsGroup {
     }
 
     fn next_assignment(&self, id: &str, owned: Option<&OwnedTasks>) -> Option<Assignment> {
-        let (current, holders) =
-            (self.saved.assignment(id), self.index.holders_in(&self.saved.members.get(id)?.process_id));
+        let current = self.saved.assignment(id);
+        let holders = self.index.holders_in(&self.saved.members.get(id)?.process_id);
         let is_free = |task: &Task, role: Role| {
             holders.map_or(0, |holders| holders.of(task)) == usize::from(current.holds(task))
                 && (role != Role::Active

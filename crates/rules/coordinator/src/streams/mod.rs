@@ -1,4 +1,5 @@
-//! A streams group (KIP-1071): the coordinator derives tasks from a topology and assigns them, and each member reconciles on its own.
+//! A streams group (KIP-1071): the coordinator derives tasks from a topology and assigns them, and each member
+//! reconciles on its own.
 //!
 //! ```text
 //!         member joins             topics exist               assignor runs             all members have their targets
@@ -117,7 +118,8 @@ impl StreamsGroup {
         group
     }
 
-    /// Whether the group equals its stored state, its sums are correct, and each task has at most a single active member.
+    /// Whether the group equals its stored state, its sums are correct, and each task has at most a single active
+    /// member.
     fn is_consistent_with(&self, saved: Option<&SavedStreamsGroup>) -> bool {
         saved == Some(&self.saved)
             && self.index == Index::of(&self.saved)
@@ -132,9 +134,13 @@ impl StreamsGroup {
             StreamsRecord::Member(id, _) | StreamsRecord::Assignment(id, _) => Some(id),
             _ => None,
         };
-        member_id.inspect(|id| self.index.count(id, &self.saved, Sign::Minus));
+        if let Some(id) = &member_id {
+            self.index.count(id, &self.saved, Sign::Minus);
+        }
         self.saved.apply(&record);
-        member_id.inspect(|id| self.index.count(id, &self.saved, Sign::Plus));
+        if let Some(id) = &member_id {
+            self.index.count(id, &self.saved, Sign::Plus);
+        }
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);
         }
@@ -142,7 +148,8 @@ impl StreamsGroup {
         context.append(Record::Streams(self.id.clone(), record));
     }
 
-    /// Whether a record of this group fits into a batch. A larger record would fail the requests of all groups in the partition.
+    /// Whether a record of this group fits into a batch.
+    /// A larger record would fail the requests of all groups in the partition.
     fn fits(&self, record: &StreamsRecord, context: &Context) -> bool {
         Record::Streams(self.id.clone(), record.clone()).fits_into(context.settings.batch_bytes_max)
     }

@@ -15,10 +15,11 @@ impl SavedStreamsGroup {
         Committer::Member { is_classic: false, has_valid_epoch: self.may_commit(request) }
     }
 
-    /// An older epoch is valid for the tasks that the member has processed since then. Otherwise each rebalance would abort the open
-    /// transactions of all members.
+    /// An older epoch is valid for the tasks that the member has processed since then. Otherwise each rebalance would
+    /// abort the open transactions of all members.
     fn may_commit(&self, request: &OffsetCommitRequest) -> bool {
-        let (epoch, assignment) = (request.generation_id_or_member_epoch, self.assignment(&request.member_id));
+        let epoch = request.generation_id_or_member_epoch;
+        let assignment = self.assignment(&request.member_id);
         let was_active = |topic: &str, partition: i32| {
             let subtopology = self.topology.as_ref().and_then(|topology| topology.reader_of(topic));
             subtopology

@@ -76,7 +76,8 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// A member that has missed a change of a role reports the old role. Each role therefore counts, unless the member keeps the task.
+    /// A member that has missed a change of a role reports the old role.
+    /// Each role therefore counts, unless the member keeps the task.
     fn owns_any(&self, revoked: &Grants, kept: &Grants) -> bool {
         let reports = |task, role| self.owned.is_none_or(|owned| owned.contains(task, role));
         roles(revoked).any(|(task, role)| match kept.contains_key(task) {
@@ -127,14 +128,16 @@ impl Assignment {
         }
         // A confirmation ends an epoch, also if another revocation follows.
         let has_confirmed = self.state == MemberState::Unrevoked && self.epoch < step.target_epoch;
-        let (epoch, state) = (self.epoch + i32::from(has_confirmed), MemberState::Unrevoked);
+        let epoch = self.epoch + i32::from(has_confirmed);
+        let state = MemberState::Unrevoked;
         Some(Assignment { epoch, previous_epoch: self.epoch, state, assigned: kept, revoking: revoked })
     }
 
-    /// Returns the tasks that the member keeps, and those that it must revoke. A task that only changes its role stays with the member,
-    /// so that its state stays open.
+    /// Returns the tasks that the member keeps, and those that it must revoke. A task that only changes its role stays
+    /// with the member, so that its state stays open.
     fn split(&self, step: &Step) -> (Grants, Grants) {
-        let (mut kept, mut revoked) = (Grants::new(), Grants::new());
+        let mut kept = Grants::new();
+        let mut revoked = Grants::new();
         for (task, grant) in &self.assigned {
             let (keeps, revokes) = match (grant.role, step.target.get(task).copied()) {
                 (_, Some(Role::Active)) => (Some(*grant), false),

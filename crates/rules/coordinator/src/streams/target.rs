@@ -70,7 +70,8 @@ impl StreamsGroup {
         !self.is_assigning() && self.index.stable_members.of(&self.saved.assignment_epoch()) == self.saved.members.len()
     }
 
-    /// Starts a rebalance if a member has caused it, or if the topics or the settings have changed. The plan must be current.
+    /// Starts a rebalance if a member has caused it, or if the topics or the settings have changed.
+    /// The plan must be current.
     pub(super) fn update_epoch(&mut self, by_member: Option<Rebalance>, context: &mut Context) {
         let (Some(plan), Some(topology)) = (&self.plan, &self.saved.topology) else { return };
         let stored = self.saved.group_epoch.clone().unwrap_or_default();
@@ -139,7 +140,9 @@ impl StreamsGroup {
             self.oversized_epoch = Some(self.saved.group_epoch());
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
-        records.into_iter().for_each(|record| self.write(record, context));
+        for record in records {
+            self.write(record, context);
+        }
         self.write_assignment_epoch(context.now.wall_ms, context);
     }
 

@@ -26,7 +26,8 @@ impl Role {
     pub(crate) const ALL: [Role; 3] = [Role::Active, Role::Standby, Role::Warmup];
 }
 
-/// Groups the sorted tasks of each role by their subtopologies. `entry` builds an entry of a message from an id and its partitions.
+/// Groups the sorted tasks of each role by their subtopologies.
+/// `entry` builds an entry of a message from an id and its partitions.
 pub(crate) fn to_lists<'a, T>(
     tasks: impl IntoIterator<Item = (&'a Task, Role)>,
     entry: impl Fn(&'a Arc<str>, Vec<i32>) -> T,

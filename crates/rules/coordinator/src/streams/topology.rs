@@ -23,7 +23,8 @@ pub struct Topology {
 
 impl Topology {
     pub(super) fn new(value: StreamsGroupTopologyValue) -> Topology {
-        let (mut positions, mut readers) = (BTreeMap::new(), BTreeMap::new());
+        let mut positions = BTreeMap::new();
+        let mut readers = BTreeMap::new();
         for (position, subtopology) in value.subtopologies.iter().enumerate() {
             let id: Arc<str> = subtopology.subtopology_id.as_str().into();
             readers.extend(inputs(subtopology).map(|topic| (topic.clone(), id.clone())));

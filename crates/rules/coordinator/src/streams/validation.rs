@@ -86,7 +86,8 @@ fn topology_defect(topology: &Topology) -> Option<String> {
 }
 
 fn subtopology_defect(subtopology: &Subtopology) -> Option<String> {
-    let (repartitioned, changelogs) = (&subtopology.repartition_source_topics, &subtopology.state_changelog_topics);
+    let repartitioned = &subtopology.repartition_source_topics;
+    let changelogs = &subtopology.state_changelog_topics;
     let internal = || repartitioned.iter().chain(changelogs);
     let are_below =
         |indexes: &[i16], count| indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|at| at < count));

@@ -43,7 +43,8 @@ impl ListFilter {
         self.states.iter().filter(|name| !is_known(name)).cloned().collect()
     }
 
-    /// Whether an id matches the pattern. This can take long, so the coordinator leaves it to the receiver of [`Reply::Listed`].
+    /// Whether an id matches the pattern. This can take long, so the coordinator leaves it to the receiver of
+    /// [`Reply::Listed`].
     pub fn matches(&self, id: &str) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }

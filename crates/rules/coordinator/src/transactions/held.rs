@@ -1,7 +1,7 @@
 //! Requests that wait in the coordinator.
 //!
-//! A producer begins its next transaction before the markers of the previous one are written. Kafka rejects such a request, and the sender
-//! retries after a pause. Holding the request avoids that pause.
+//! A producer begins its next transaction before the markers of the previous one are written. Kafka rejects such a
+//! request, and the sender retries after a pause. Holding the request avoids that pause.
 
 use std::sync::Arc;
 

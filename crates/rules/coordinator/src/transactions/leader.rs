@@ -7,7 +7,8 @@ use coordinator_runtime::{Decision, Now};
 use super::held::Wait;
 use super::{Incident, LiveTransactions, Message, Record, Settings, Timer, Transaction, TransactionCoordinatorState};
 
-/// The records of a decision form one append, which must fit into a segment of 1 MiB. A sweep pauses after this many bytes.
+/// The records of a decision form one append, which must fit into a segment of 1 MiB.
+/// A sweep pauses after this many bytes.
 const SWEEP_BYTES_MAX: usize = 512 * 1024;
 const SWEEP_PAUSE_MS: i64 = 10;
 
@@ -63,7 +64,8 @@ impl Leader<'_> {
     }
 
     pub fn abort_timed_out(&mut self) {
-        let (now_ms, interval_ms) = (self.now.wall_ms, self.state.settings.timeout_check_interval_ms);
+        let now_ms = self.now.wall_ms;
+        let interval_ms = self.state.settings.timeout_check_interval_ms;
         let is_complete = self.sweep(|transaction| transaction.has_timed_out(now_ms), Self::abort_if_timed_out);
         self.set_timer(Timer::Timeouts, if is_complete { interval_ms } else { SWEEP_PAUSE_MS });
     }

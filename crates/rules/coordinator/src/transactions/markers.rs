@@ -30,7 +30,8 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Builds an entry of WriteTxnMarkers. `coordinator_epoch` is the leader epoch in which the coordinator has sent the message.
+    /// Builds an entry of WriteTxnMarkers. `coordinator_epoch` is the leader epoch in which the coordinator has sent
+    /// the message.
     pub fn to_request(&self, partitions: &Partitions, coordinator_epoch: i32) -> WritableTxnMarker {
         WritableTxnMarker {
             producer_id: self.producer.id,
@@ -70,8 +71,8 @@ impl Delivery {
         Message::WriteMarker(attempt, std::mem::take(&mut self.unsent))
     }
 
-    /// Accepts only the outcome of the current attempt. In version 1, the markers of earlier transactions can have equal fields
-    /// (KAFKA-16352), and a retry that is still in flight would end the next transaction.
+    /// Accepts only the outcome of the current attempt. In version 1, the markers of earlier transactions can have
+    /// equal fields (KAFKA-16352), and a retry that is still in flight would end the next transaction.
     fn note(&mut self, attempt: &Arc<Marker>, partition: Partition, error: ErrorCode) {
         if self.in_flight.get(&partition).is_some_and(|current| Arc::ptr_eq(current, attempt)) {
             self.in_flight.remove(&partition);
@@ -97,8 +98,11 @@ impl Leader<'_> {
     pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(Partition, ErrorCode)>) {
         let id = &marker.transactional_id;
         let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
-        let (has_timer, backoff_ms) = (!delivery.unsent.is_empty(), delivery.backoff_ms());
-        outcomes.into_iter().for_each(|(partition, error)| delivery.note(marker, partition, error));
+        let has_timer = !delivery.unsent.is_empty();
+        let backoff_ms = delivery.backoff_ms();
+        for (partition, error) in outcomes {
+            delivery.note(marker, partition, error);
+        }
         if delivery.in_flight.is_empty() && delivery.unsent.is_empty() {
             self.complete(id, &self.state.transactions[id]);
         } else if !has_timer && !delivery.unsent.is_empty() {

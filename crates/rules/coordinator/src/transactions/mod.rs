@@ -1,6 +1,7 @@
 //! The coordinator of one partition of `__transaction_state` (KIP-98, KIP-360, KIP-890). Contains only pure rules.
 //!
-//! "Version 2" is `transaction.version` 2, in which each transaction has its own producer epoch. "Version 1" is the older protocol.
+//! "Version 2" is `transaction.version` 2, in which each transaction has its own producer epoch.
+//! "Version 1" is the older protocol.
 //!
 //! | state | event | next state | producer epoch |
 //! |---|---|---|---|

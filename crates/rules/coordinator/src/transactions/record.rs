@@ -29,7 +29,8 @@ pub struct Record {
     pub value: Option<Arc<Transaction>>,
 }
 
-/// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the time in milliseconds since 1970.
+/// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append).
+/// `now_ms` is the time in milliseconds since 1970.
 ///
 /// # Errors
 /// Those of [`Record::encode`]. There is no batch for the other records then.

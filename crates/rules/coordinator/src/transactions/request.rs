@@ -16,10 +16,11 @@ pub enum Request {
     Describe(Arc<str>),
     /// ListTransactions. Returns [`Reply::Listed`].
     List(Arc<ListFilter>),
-    /// The outcome of [`Message::WriteMarker`] for some of its partitions. Pass the `Arc` of the message, because its address identifies
-    /// the attempt. Returns [`Reply::Done`].
+    /// The outcome of [`Message::WriteMarker`] for some of its partitions. Pass the `Arc` of the message, because its
+    /// address identifies the attempt. Returns [`Reply::Done`].
     MarkerOutcome(Arc<Marker>, Vec<(Partition, ErrorCode)>),
-    /// The outcome of [`Message::AllocateProducerId`]: the transactional id, and a producer id that was never used. Returns [`Reply::Done`].
+    /// The outcome of [`Message::AllocateProducerId`]: the transactional id, and a producer id that was never used.
+    /// Returns [`Reply::Done`].
     ProducerIdAllocated(Arc<str>, i64),
 }
 
@@ -52,7 +53,8 @@ pub enum Action {
     AddPartitions {
         /// The partitions. The broker checks that they exist.
         partitions: Partitions,
-        /// Whether the request can wait for the previous transaction. False if that would delay other transactions in the same message.
+        /// Whether the request can wait for the previous transaction.
+        /// False if that would delay other transactions in the same message.
         may_wait: bool,
     },
     /// AddPartitionsToTxn with `verify_only`. Returns [`Reply::Done`] or [`Reply::Unverified`].
@@ -104,10 +106,12 @@ pub enum Reply {
 /// A task for the broker.
 #[derive(Clone, Debug)]
 pub enum Message {
-    /// Send the marker to the leaders of these partitions. Report each partition with [`Request::MarkerOutcome`], also after a network
-    /// error or without a leader. Report success for a deleted topic. The coordinator retries the failed partitions.
+    /// Send the marker to the leaders of these partitions. Report each partition with [`Request::MarkerOutcome`], also
+    /// after a network error or without a leader. Report success for a deleted topic.
+    /// The coordinator retries the failed partitions.
     WriteMarker(Arc<Marker>, Partitions),
-    /// Get a producer id for this transactional id, and report it with [`Request::ProducerIdAllocated`]. A failure needs no report.
+    /// Get a producer id for this transactional id, and report it with [`Request::ProducerIdAllocated`].
+    /// A failure needs no report.
     AllocateProducerId(Arc<str>),
     /// Log an incident of this transactional id.
     Log(Arc<str>, Incident),

@@ -1,4 +1,5 @@
-//! InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn. The checks are in Kafka's order, which differs between the APIs.
+//! InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
+//! The checks are in Kafka's order, which differs between the APIs.
 
 use std::sync::Arc;
 
@@ -60,7 +61,8 @@ impl Leader<'_> {
         is_two_phase: bool,
         keep_prepared: bool,
     ) -> Result<i32> {
-        let (settings, producer) = (&self.state.settings, request.producer);
+        let settings = &self.state.settings;
+        let producer = request.producer;
         require(
             (producer.id == Producer::NONE.id) == (producer.epoch == Producer::NONE.epoch),
             ErrorCode::InvalidRequest,
@@ -83,7 +85,8 @@ impl Leader<'_> {
     }
 
     fn init_again(&mut self, request: &ProducerRequest, current: &Transaction, timeout_ms: i32) -> Result {
-        let (id, sender) = (&request.transactional_id, request.producer);
+        let id = &request.transactional_id;
+        let sender = request.producer;
         current.check_not_preparing()?;
         let is_known = sender.id == current.producer.id || current.has_replaced(sender);
         require(sender == Producer::NONE || is_known, request.fenced_error())?;
@@ -101,7 +104,8 @@ impl Leader<'_> {
 
     /// Returns the next epoch, or the current one if the request is a retry (KIP-360).
     fn next_instance(&mut self, request: &ProducerRequest, current: Producer) -> Result<Producer> {
-        let (id, sender) = (&request.transactional_id, request.producer);
+        let id = &request.transactional_id;
+        let sender = request.producer;
         if sender != Producer::NONE && sender != current {
             require(self.live.previous_epochs.get(id) == Some(&sender.epoch), request.fenced_error())?;
             return Ok(current);

@@ -2,7 +2,8 @@
 
 use protocol::ErrorCode;
 
-/// An API whose first write in a transaction needs the confirmation of the coordinator, with the version of the request.
+/// An API whose first write in a transaction needs the confirmation of the coordinator, with the version of the
+/// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionalApi {
     /// Produce.
@@ -12,12 +13,14 @@ pub enum TransactionalApi {
 }
 
 impl TransactionalApi {
-    /// Whether the partition's leader adds the partition to the transaction. Otherwise it verifies that the client has added it.
+    /// Whether the partition's leader adds the partition to the transaction.
+    /// Otherwise it verifies that the client has added it.
     pub fn is_v2(self) -> bool {
         matches!(self, Self::Produce(12..) | Self::TxnOffsetCommit(5..))
     }
 
-    /// Converts an error of AddPartitionsToTxn to an error that the client expects. Pass `NETWORK_EXCEPTION` if there was no response.
+    /// Converts an error of AddPartitionsToTxn to an error that the client expects.
+    /// Pass `NETWORK_EXCEPTION` if there was no response.
     pub fn client_error(self, error: ErrorCode) -> ErrorCode {
         use ErrorCode::*;
         match (self, error) {

@@ -33,7 +33,8 @@ impl Withholding {
         topic.partitions().filter_map(|(number, _)| Some((number, growth.awaited(number, reader)?))).collect()
     }
 
-    /// Without an offset, `auto.offset.reset=latest` would skip the records that arrive while the partition is withheld.
+    /// Without an offset, `auto.offset.reset=latest` would skip the records that arrive while the partition is
+    /// withheld.
     pub(super) fn start_withheld_at_zero(&self, group_id: &str, withheld: &PartitionSet, context: &mut Context) {
         let catalog = context.catalog;
         for topic in withheld.topic_names().filter_map(|name| catalog.image.topics.by_name(name)) {
@@ -42,7 +43,8 @@ impl Withholding {
     }
 }
 
-/// Returns the partitions that wait for a parent in a share group with key order, ordered by topic and number. Their leaders withhold them.
+/// Returns the partitions that wait for a parent in a share group with key order, ordered by topic and number.
+/// Their leaders withhold them.
 pub fn withheld_share_partitions(image: &Image, progress: &[(String, Vec<ShareOffset>)]) -> Vec<WithheldPartition> {
     let mut withheld = Vec::new();
     for (topic, offsets) in progress.iter().filter_map(|(name, offsets)| Some((image.topics.by_name(name)?, offsets))) {

@@ -1,10 +1,13 @@
 //! Withheld partitions: for a while, no member of a classic group or a consumer group gets them.
 //!
-//! 1. Each new assignment omits the partitions that [`Withholding::blocked`] returns, and the group remembers them as withheld.
-//! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer blocked, or if a member has a partition to skip.
+//! 1. Each new assignment omits the partitions that [`Withholding::blocked`] returns, and the group remembers them as
+//!    withheld.
+//! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer blocked, or if a member has
+//!    a partition to skip.
 //!
-//! The log does not store this state. A new coordinator treats each subscribed partition without a member as withheld, so its first review
-//! either keeps withholding the partition or releases it. `docs/decisions/withheld-partitions.md` has the reasons.
+//! The log does not store this state. A new coordinator treats each subscribed partition without a member as withheld,
+//! so its first review either keeps withholding the partition or releases it.
+//! `docs/decisions/withheld-partitions.md` has the reasons.
 
 mod key_order;
 mod skip;
@@ -57,7 +60,8 @@ pub(crate) trait Reassignable: AnyGroup {
     /// The partitions in the current assignment. `None` if the coordinator must not change it, as for Kafka Streams.
     fn assigned(&self, catalog: &Catalog) -> Option<PartitionSet>;
 
-    /// The last partition of a topic that the group knows, given the last one in its assignment. `None` if the assignment is incomplete.
+    /// The last partition of a topic that the group knows, given the last one in its assignment. `None` if the
+    /// assignment is incomplete.
     fn last_known(&self, topic: &str, last_assigned: i32) -> Option<i32>;
 
     /// Whether a member may still read a partition that the assignment omits.
@@ -111,10 +115,12 @@ impl Withholding {
 }
 
 impl GroupCoordinatorState {
-    /// Returns the partitions that the assignment of a group omits, ordered by topic and number. `now_ms` is in milliseconds since 1970.
+    /// Returns the partitions that the assignment of a group omits, ordered by topic and number.
+    /// `now_ms` is in milliseconds since 1970.
     pub fn withheld_partitions(&self, live: &LiveGroups, group_id: &str, now_ms: i64) -> Vec<WithheldPartition> {
         let Some(withholding) = live.find(group_id).and_then(AnyGroup::withholding) else { return Vec::new() };
-        let (image, mut withheld) = (&self.catalog.image, Vec::new());
+        let image = &self.catalog.image;
+        let mut withheld = Vec::new();
         for topic in withholding.withheld.topic_names().filter_map(|name| image.topics.by_name(name)) {
             let parents = withholding.awaited_parents(image, topic, self.group(group_id), now_ms);
             withheld.extend(withholding.withheld.partitions_of(&topic.name).map(|partition| WithheldPartition {
@@ -135,7 +141,8 @@ impl LiveGroups {
         }
     }
 
-    /// Compares the loaded assignments with the topics. The previous coordinator may have withheld partitions, or missed new ones.
+    /// Compares the loaded assignments with the topics.
+    /// The previous coordinator may have withheld partitions, or missed new ones.
     pub(crate) fn restore_withheld(&mut self, context: &mut Context) {
         let classic = self.groups.values_mut().map(|group| group as &mut dyn Reassignable);
         for group in classic.chain(self.consumer_groups.values_mut().map(|group| group as &mut dyn Reassignable)) {
@@ -164,7 +171,8 @@ fn restore(group: &mut dyn Reassignable, context: &mut Context) {
     group.withholding_mut().started_ms = context.now.wall_ms;
     let catalog = context.catalog;
     let Some(assigned) = group.assigned(catalog) else { return };
-    let (id, mut withheld) = (group.id().clone(), PartitionSet::default());
+    let id = group.id().clone();
+    let mut withheld = PartitionSet::default();
     for topic in group.topics().iter().filter_map(|name| catalog.image.topics.by_name(name)) {
         let numbers = topic.partitions().map(|(number, _)| number);
         for number in numbers.filter(|number| assigned.get(&topic.name, *number).is_none()) {

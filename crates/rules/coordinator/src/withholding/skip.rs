@@ -1,4 +1,5 @@
-//! Moves a running group forward: withholds a partition until no member reads it, commits the new offset, and assigns it again.
+//! Moves a running group forward: withholds a partition until no member reads it, commits the new offset, and assigns
+//! it again.
 //!
 //! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
 
@@ -11,8 +12,8 @@ use crate::context::Context;
 use crate::offsets::{commit_error, each_partition, own_commit};
 use crate::{LiveGroups, Notice, Record, Reply};
 
-/// An OffsetCommit with this member id is a [`Request::Skip`](crate::Request::Skip). Apache Kafka rejects it, if its generation is not
-/// negative.
+/// An OffsetCommit with this member id is a [`Request::Skip`](crate::Request::Skip). Apache Kafka rejects it, if its
+/// generation is not negative.
 pub const SKIP_MEMBER_ID: &str = "yeoul-skip";
 /// How long the group ignores commits before the end of a skip. It is the default of `max.poll.interval.ms`.
 const GUARD_MS: i64 = 300_000;
@@ -41,8 +42,9 @@ impl Withholding {
         self.skips.get(topic, partition).is_some_and(|skip| skip.guards_until_ms.is_none())
     }
 
-    /// Drops the records of a commit that would undo a recent skip. A worker thread can commit long after its member has lost the
-    /// partition, and an error would end its program. The reset by an administrator ends the skips of its partitions instead.
+    /// Drops the records of a commit that would undo a recent skip. A worker thread can commit long after its member
+    /// has lost the partition, and an error would end its program.
+    /// The reset by an administrator ends the skips of its partitions instead.
     pub fn guard_skips(&mut self, records: &mut Vec<Record>, is_reset: bool) {
         records.retain(|record| {
             let Record::Offset { topic, partition, value: Some(value), .. } = record else { return true };
@@ -93,7 +95,9 @@ impl LiveGroups {
         if let Err(error) = self.add_skips(request, context) {
             return Reply::OffsetCommit(commit_error(request, error));
         }
-        self.reassignable(&request.group_id).into_iter().for_each(|group| review(group, context));
+        if let Some(group) = self.reassignable(&request.group_id) {
+            review(group, context);
+        }
         let withholding = self.find(&request.group_id).and_then(|group| group.withholding());
         Reply::OffsetCommit(each_partition(request, |topic, partition| {
             let waits =
@@ -129,7 +133,8 @@ fn committed(group_id: &str, topic: &str, partition: i32, context: &Context) -> 
     Some(context.saved.get(group_id)?.offsets.get(topic, partition)?.offset)
 }
 
-/// Completes the skips whose partitions no member reads. Returns whether the assignment still contains a partition to skip.
+/// Completes the skips whose partitions no member reads.
+/// Returns whether the assignment still contains a partition to skip.
 pub(super) fn advance(group: &mut dyn Reassignable, context: &mut Context) -> bool {
     let skips = std::mem::take(&mut group.withholding_mut().skips);
     let has_waiting = skips.iter().any(|(.., skip)| skip.guards_until_ms.is_none());
@@ -157,7 +162,8 @@ fn try_complete(
     is_assigned: bool,
     context: &mut Context,
 ) -> Skip {
-    let (group_id, name) = (&**group.id(), &*topic.name);
+    let group_id = &**group.id();
+    let name = &*topic.name;
     let reached = committed(group_id, name, partition, context);
     let ended = Skip { reached, guards_until_ms: Some(context.now.uptime_ms + GUARD_MS), ..skip };
     if reached >= Some(skip.offset) {

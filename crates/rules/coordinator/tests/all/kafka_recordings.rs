@@ -1,10 +1,12 @@
 //! Replays conversations recorded with Apache Kafka 4.3.1 and compares the responses.
 //!
-//! Each line of a recording is an event: `send NUMBER NAME VERSION RANDOM BODY`, `recv NUMBER BODY`, `quiet NUMBER MS` (no response in that
-//! time), `sleep MS`, `restart` (of the broker), `topic NAME ID`, or `# TITLE`. Bodies are in hex, without the header. RANDOM is the UUID
-//! that the broker generated for a member id. The order of members does not matter, because Kafka uses a hash table.
+//! Each line of a recording is an event: `send NUMBER NAME VERSION RANDOM BODY`, `recv NUMBER BODY`, `quiet NUMBER MS`
+//! (no response in that time), `sleep MS`, `restart` (of the broker), `topic NAME ID`, or `# TITLE`. Bodies are in hex,
+//! without the header. RANDOM is the UUID that the broker generated for a member id. The order of members does not
+//! matter, because Kafka uses a hash table.
 //!
-//! The records that Kafka wrote to `__consumer_offsets` were recorded too, and must equal Yeoul's records in the same order.
+//! The records that Kafka wrote to `__consumer_offsets` were recorded too, and must equal Yeoul's records in the same
+//! order.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -210,13 +212,19 @@ fn sorted(mut response: Response) -> Response {
         Response::Describe(described) => {
             described.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
             let groups = described.groups.iter_mut();
-            groups.for_each(|group| group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id)));
+            for group in groups {
+                group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+            }
         }
         Response::Fetch(fetched) => {
             let old = fetched.topics.iter_mut();
-            old.for_each(|topic| topic.partitions.sort_by_key(|partition| partition.partition_index));
+            for topic in old {
+                topic.partitions.sort_by_key(|partition| partition.partition_index);
+            }
             let topics = fetched.groups.iter_mut().flat_map(|group| &mut group.topics);
-            topics.for_each(|topic| topic.partitions.sort_by_key(|partition| partition.partition_index));
+            for topic in topics {
+                topic.partitions.sort_by_key(|partition| partition.partition_index);
+            }
         }
         Response::Delete(deleted) => deleted.results.sort_by(|a, b| a.group_id.cmp(&b.group_id)),
         _ => {}
@@ -234,7 +242,8 @@ fn comparable(key: &Bytes, value: Option<&Bytes>) -> (Record, Option<i16>) {
             value.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
         }
         Record::Offset { value: Some(value), .. } => {
-            let (now_ms, expires_ms) = (value.commit_timestamp_ms, &mut value.expire_timestamp_ms);
+            let now_ms = value.commit_timestamp_ms;
+            let expires_ms = &mut value.expire_timestamp_ms;
             *expires_ms = expires_ms.map(|expires_ms| expires_ms - now_ms);
             value.commit_timestamp_ms = 0;
         }
@@ -281,9 +290,11 @@ fn is_empty_group(written: &Written) -> bool {
     matches!(&written.0, Record::Group { value: Some(value), .. } if value.members.is_empty())
 }
 
-/// Compares the logs of both brokers. Kafka's clock continued after the last event of a group, so its log can also contain expired members.
+/// Compares the logs of both brokers. Kafka's clock continued after the last event of a group, so its log can also
+/// contain expired members.
 fn compare_logs(yeoul: &[(Bytes, Option<Bytes>)], kafka: &[(Bytes, Option<Bytes>)]) {
-    let (yeoul, mut kafka) = (by_group(yeoul), by_group(kafka));
+    let yeoul = by_group(yeoul);
+    let mut kafka = by_group(kafka);
     for (group_id, yeoul) in yeoul {
         let kafka = kafka.remove(&group_id).unwrap_or_default();
         let common = yeoul.len().min(kafka.len());

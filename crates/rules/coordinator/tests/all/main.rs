@@ -1,4 +1,5 @@
-//! The integration tests of `coordinator`. They are one program, because Cargo compiles and links each program separately.
+//! The integration tests of `coordinator`. They are one program, because Cargo compiles and links each program
+//! separately.
 #![allow(clippy::unwrap_used, reason = "a test may stop here")]
 
 mod groups;

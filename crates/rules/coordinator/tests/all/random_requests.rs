@@ -1,5 +1,5 @@
-//! Sends random requests while the log fails or restarts. Checks that every request has exactly one reply, that the groups are consistent,
-//! and that the state equals the replayed log.
+//! Sends random requests while the log fails or restarts. Checks that every request has exactly one reply, that the
+//! groups are consistent, and that the state equals the replayed log.
 
 use bytes::Bytes;
 use coordinator::{Caller, Reply, Request, Settings};

@@ -47,7 +47,8 @@ fn assert_group_is_visible(group: &mut TestCoordinator) {
 #[test]
 fn reads_succeed_after_a_commit_has_timed_out() {
     let mut group = stalled();
-    let (write, read) = (commit(&mut group, 2), group.send_fetch(0));
+    let write = commit(&mut group, 2);
+    let read = group.send_fetch(0);
     group.send_commit("", -1, 1, 7);
     group.time_out();
     assert_eq!(group.committed(write), ErrorCode::CoordinatorNotAvailable.code());

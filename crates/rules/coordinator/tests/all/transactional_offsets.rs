@@ -62,10 +62,11 @@ fn with_record(builder: BatchBuilder, offset: Option<i64>) -> Bytes {
     builder.append(9, Some(&key), value.as_deref(), &[]).build()
 }
 
-/// The rule of Apache Kafka: a transactional commit takes effect at its marker, unless the log contains a later commit. A deletion also
-/// deletes the commits of open transactions.
+/// The rule of Apache Kafka: a transactional commit takes effect at its marker, unless the log contains a later commit.
+/// A deletion also deletes the commits of open transactions.
 fn expected(events: &[Event]) -> Option<i64> {
-    let (mut in_force, mut pending) = (None, BTreeMap::new());
+    let mut in_force = None;
+    let mut pending = BTreeMap::new();
     for (position, event) in (0..).zip(events) {
         match event {
             Event::Commit => in_force = Some(position),

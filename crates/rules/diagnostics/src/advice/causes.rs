@@ -150,7 +150,9 @@ impl Case<'_> {
 
     fn rewind(self, author: &Client, by_member: bool, at_ms: i64, [messages, left]: [u64; 2]) -> Advice {
         let headline = say!("{group} was rewound, and reads old messages again", group = self.name());
-        let (author, time, messages) = (client(author), self.since(at_ms), count(messages));
+        let author = client(author);
+        let time = self.since(at_ms);
+        let messages = count(messages);
         let cause = say!(
             "Client {author} moved the offsets back by {messages}, {time} ago.",
             author = author,
@@ -246,7 +248,8 @@ impl Case<'_> {
     /// An assignor that does not know which partitions are withheld can give a member only these.
     fn idle_members(self, read: &Arc<str>) -> Option<Sentence> {
         let busy: BTreeSet<_> = self.group.partitions().filter_map(|(_, read)| read.member).collect();
-        let (members, partitions) = (self.group.members.len(), self.sample.topic(read)?.partitions.len());
+        let members = self.group.members.len();
+        let partitions = self.sample.topic(read)?.partitions.len();
         (self.has_plain_consumers() && busy.len() < members && members < partitions).then(|| {
             say!(
                 "Some members have only withheld partitions, and are idle. To spread the old partitions, run {count} members.",
@@ -427,7 +430,8 @@ impl Case<'_> {
     }
 
     fn hot_key(self, cause: Sentence, read: &Arc<str>, partition: i32, hot: &HotKey) -> Advice {
-        let (messages, counted) = (count(hot.messages), count(hot.counted));
+        let messages = count(hot.messages);
+        let counted = count(hot.counted);
         let frequency = match &hot.key {
             Some(key) => say!(
                 "{messages} of its last {counted} messages have the key {key}.",

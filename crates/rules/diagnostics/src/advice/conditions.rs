@@ -1,4 +1,5 @@
-//! The advice for groups without a diagnosis, for invalid offsets, for group id collisions, and for the loss of messages.
+//! The advice for groups without a diagnosis, for invalid offsets, for group id collisions, and for the loss of
+//! messages.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ impl Group {
 impl Case<'_> {
     /// Explains a group that is not behind, or whose figures show no cause.
     pub(super) fn undiagnosed(self) -> Advice {
-        let (group, progress) = (self.name(), self.group.progress);
+        let group = self.name();
+        let progress = self.group.progress;
         if let Some(advice) = self.uncommitted_partition().filter(|_| progress.lag.ms().is_some()) {
             return advice;
         }
@@ -183,7 +185,8 @@ impl Case<'_> {
             return advice;
         };
         let advice = if collision.is_warning { advice } else { self.foreign_assignment() };
-        let (first, second) = (|| name(collision.first.label()), || name(collision.second.label()));
+        let first = || name(collision.first.label());
+        let second = || name(collision.second.label());
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());

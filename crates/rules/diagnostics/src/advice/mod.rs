@@ -1,5 +1,5 @@
-//! The words for a group's condition or a cluster's problem: a headline, the evidence, and the steps that help. The console, `yeoul lag`
-//! and `yeoul status` show the same advice.
+//! The words for a group's condition or a cluster's problem: a headline, the evidence, and the steps that help. The
+//! console, `yeoul lag` and `yeoul status` show the same advice.
 //!
 //! | module | task |
 //! |---|---|

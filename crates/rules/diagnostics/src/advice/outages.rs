@@ -41,7 +41,8 @@ pub(super) fn no_controller(
             "No active controller answers, and {n} partitions do not work"
         ),
     });
-    let (running, majority) = (voters - controllers.len(), voters / 2 + 1);
+    let running = voters - controllers.len();
+    let majority = voters / 2 + 1;
     let cause = (voters > 0).then(|| match running < majority {
         true => say!(
             "Controllers that answer: {some} of {all}. The cluster needs {majority}.",

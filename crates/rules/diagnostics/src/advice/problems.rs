@@ -1,4 +1,5 @@
-//! The advice for each problem. The headline says what is wrong, the evidence gives the cause and the effect, and the steps help.
+//! The advice for each problem. The headline says what is wrong, the evidence gives the cause and the effect, and the
+//! steps help.
 
 use super::outages::{self, restart};
 use super::{Advice, Command, Sentence, Value, count, name, number, say, say_n, witness};
@@ -9,7 +10,8 @@ use crate::{GrowingTopic, Lag, LowMinimum, Problem, Sample, Shortage};
 const COMMANDS_MAX: usize = 10;
 
 impl Sample {
-    /// Returns the advice for a problem of this sample. `connection` has the words that connect a command to the cluster.
+    /// Returns the advice for a problem of this sample.
+    /// `connection` has the words that connect a command to the cluster.
     pub fn explain(&self, problem: &Problem, connection: &[String]) -> Advice {
         match problem {
             Problem::NoController { voters, controllers, brokers, partitions, isolated } => {
@@ -110,7 +112,8 @@ impl Sample {
     /// The headline names the cause of the lag, if it is known.
     fn loses_messages(&self, id: &str, in_ms: i64) -> Advice {
         let diagnosed = self.group(id).map(|group| self.advice(group, &[])).filter(|advice| advice.cause.is_some());
-        let (group, time) = (name(id), Value::Duration(in_ms));
+        let group = name(id);
+        let time = Value::Duration(in_ms);
         match (diagnosed.map(|advice| Advice::new(advice.headline)), in_ms) {
             (None, ..1000) => Advice::new(say!("{group} can lose unread messages at any moment", group = group)),
             (None, _) => Advice::new(say!("{group} loses unread messages in {time}", group = group, time = time)),
@@ -160,7 +163,8 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
 
 fn tier_fails(id: i32, error: &str) -> Advice {
     // A long name loses its end, but a store's error has its cause and its remedy there, after long paths.
-    let (head, tail) = (error.floor_char_boundary(70), error.floor_char_boundary(error.len().saturating_sub(170)));
+    let head = error.floor_char_boundary(70);
+    let tail = error.floor_char_boundary(error.len().saturating_sub(170));
     let error = if head < tail { format!("{}…{}", &error[..head], &error[tail..]) } else { error.to_owned() };
     Advice::new(say!("Tiered storage fails on broker {id}", id = number(id)))
         .because(say!("Error: {error}.", error = name(error.trim_end_matches('.'))))
@@ -191,7 +195,8 @@ fn disk_nearly_full(id: i32, path: &str, free_bytes: u64) -> Advice {
 }
 
 fn disk_fills(id: i32, path: &str, in_ms: i64, growth: Sentence, spare: Option<&(String, u64)>) -> Advice {
-    let (path, time) = (name(path), Value::Duration(in_ms));
+    let path = name(path);
+    let time = Value::Duration(in_ms);
     let spare =
         spare.map(|(path, free)| say!("Disk {path} has {size} free.", path = name(path), size = Value::Bytes(*free)));
     Advice::new(say!("Disk {path} of broker {id} is full in {time}", path = path, id = number(id), time = time))
@@ -203,7 +208,8 @@ fn growth(bytes_per_day: i64, topic: Option<&GrowingTopic>) -> Sentence {
     let Some(GrowingTopic { topic, bytes_per_day: of_topic, never_deletes }) = topic else {
         return say!("Its used space grows by {size} a day.", size = Value::Bytes(bytes_per_day.unsigned_abs()));
     };
-    let (topic, size) = (name(topic), Value::Bytes(*of_topic));
+    let topic = name(topic);
+    let size = Value::Bytes(*of_topic);
     if *never_deletes {
         say!("{topic} adds {size} a day and never deletes messages.", topic = topic, size = size)
     } else {

@@ -10,7 +10,8 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 const GROWTH_FACTOR_MAX: usize = 16;
 
 impl Case<'_> {
-    /// Returns the steps that show and skip the record at an offset. The target is an offset, so a second call skips nothing more.
+    /// Returns the steps that show and skip the record at an offset.
+    /// The target is an offset, so a second call skips nothing more.
     pub(super) fn skip_record(self, read: &Arc<str>, partition: i32, offset: i64) -> Vec<Step> {
         let url = Value::Link(Page::Messages(Arc::clone(read), partition, Some(offset)));
         let consume = self.command("consume").option("--topic", read).option("--partition", partition);
@@ -18,7 +19,8 @@ impl Case<'_> {
             "Look at [the record](url). If the consumer commits batches, the failing record can also be a later record of the batch:",
             url = url
         );
-        let (saved, next) = (derived_topic(read, "skipped"), offset.saturating_add(1));
+        let saved = derived_topic(read, "skipped");
+        let next = offset.saturating_add(1);
         let skip = if self.has_plain_consumers() {
             let command = self.on_group("--skip").option("--topic", format!("{read}:{partition}"));
             say!(

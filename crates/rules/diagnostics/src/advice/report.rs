@@ -166,7 +166,9 @@ impl Sample {
 
 impl Case<'_> {
     fn entry(self, problem: Option<&Problem>) -> GroupLag {
-        let (group, diagnosis, trend) = (self.group, self.sample.diagnosis(self.group), self.group.trend());
+        let group = self.group;
+        let diagnosis = self.sample.diagnosis(self.group);
+        let trend = self.group.trend();
         let advice = self.advice(diagnosis.as_ref(), problem);
         let lacks_trend =
             trend == Trend::Unknown && group.progress.messages_behind > Some(0) && !group.members.is_empty();
@@ -203,7 +205,8 @@ fn sides(collision: &GroupIdCollision) -> [String; 3] {
 }
 
 pub(super) fn step(step: &Step) -> ReportedStep {
-    let (command, note) = (step.command.as_ref().map(ToString::to_string), step.note().map(|note| note.to_string()));
+    let command = step.command.as_ref().map(ToString::to_string);
+    let note = step.note().map(|note| note.to_string());
     ReportedStep { text: step.text.to_string(), command, note }
 }
 

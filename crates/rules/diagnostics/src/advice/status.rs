@@ -20,7 +20,8 @@ const PROBLEMS_MAX: usize = 100;
 pub struct StatusReport {
     /// Whether each partition has a leader that accepts messages with acks=all, and no damage stops its consumers.
     pub clients_work: bool,
-    /// Whether all nodes run and all replicas are in sync, also those of hidden topics. `None` without `Describe` on the cluster.
+    /// Whether all nodes run and all replicas are in sync, also those of hidden topics.
+    /// `None` without `Describe` on the cluster.
     pub can_stop_node: Option<bool>,
     /// `None` if the answering broker cannot know it.
     pub has_active_controller: Option<bool>,
@@ -108,7 +109,8 @@ pub struct ReportedProblem {
 }
 
 impl Sample {
-    /// Returns the report without `can_stop_node`, or `None` if `connection` is too long. `address` returns the address of a broker.
+    /// Returns the report without `can_stop_node`, or `None` if `connection` is too long.
+    /// `address` returns the address of a broker.
     pub fn status_report(
         &self,
         connection: &[String],
@@ -120,7 +122,8 @@ impl Sample {
         let voters = self.voters();
         let ids: BTreeSet<i32> = self.nodes().map(|it| it.id).chain(voters.iter().map(|it| it.0)).collect();
         let node = |id| {
-            let (broker, voter) = (self.broker(id), voters.iter().find(|voter| voter.0 == id));
+            let broker = self.broker(id);
+            let voter = voters.iter().find(|voter| voter.0 == id);
             NodeStatus {
                 id,
                 address: address(id).map(|address| printable(&address)),
@@ -179,7 +182,8 @@ impl Sample {
 
     /// Whether all nodes work and all replicas are in sync, so that an operator can stop a node.
     pub fn can_stop_node(&self) -> bool {
-        let (quorum, health) = (&self.contact.quorum, self.totals.health);
+        let quorum = &self.contact.quorum;
+        let health = self.totals.health;
         let works = |broker: &Broker| {
             let Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, .. } =
                 broker.condition;

@@ -1,7 +1,7 @@
 //! Sentences and commands as data, and their English text.
 //!
-//! A sentence is an English template with values. The template is also the key of the console's translation. It can contain
-//! `{name}` for a value, `[label](name)` for a link to a [`Page`], and code in backticks.
+//! A sentence is an English template with values. The template is also the key of the console's translation. It can
+//! contain `{name}` for a value, `[label](name)` for a link to a [`Page`], and code in backticks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -143,10 +143,12 @@ pub fn rate(rate: f64) -> String {
 /// Formats a size in decimal units: `20.4 GB`.
 pub fn sized(bytes: f64) -> String {
     let sign = if bytes <= -0.5 { "−" } else { "" };
-    let (mut size, mut unit) = (bytes.abs(), "B");
+    let mut size = bytes.abs();
+    let mut unit = "B";
     for larger in ["kB", "MB", "GB", "TB", "PB", "EB"] {
         if size >= 999.5 {
-            (size, unit) = (size / 1000.0, larger);
+            size /= 1000.0;
+            unit = larger;
         }
     }
     let decimals = usize::from(unit != "B" && size < 99.95);
@@ -187,9 +189,11 @@ pub fn is_hidden(character: char) -> bool {
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
 }
 
-/// Shows a name on one line. Hidden characters become escapes, a long name is cut, and a blank name gets quotation marks.
+/// Shows a name on one line. Hidden characters become escapes, a long name is cut, and a blank name gets quotation
+/// marks.
 pub fn printable(name: &str) -> String {
-    let (mut shown, mut characters) = (String::new(), name.chars());
+    let mut shown = String::new();
+    let mut characters = name.chars();
     for character in characters.by_ref().take(NAME_CHARACTERS_MAX) {
         if is_hidden(character) { shown.extend(character.escape_default()) } else { shown.push(character) }
     }
@@ -202,7 +206,8 @@ pub fn printable(name: &str) -> String {
 pub struct Command(String);
 
 impl Command {
-    /// Starts a command. `connection` has the words that connect the tool to the cluster, such as `--bootstrap-server` and its value.
+    /// Starts a command. `connection` has the words that connect the tool to the cluster, such as `--bootstrap-server`
+    /// and its value.
     pub fn new(tool: &str, connection: &[String]) -> Command {
         connection.iter().fold(Command(format!("yeoul {tool}")), |command, word| command.flag(word))
     }
@@ -234,7 +239,8 @@ impl fmt::Display for Command {
     }
 }
 
-/// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell receives.
+/// Quotes a word for a POSIX shell. Hidden characters become escapes, so that the reader sees all that the shell
+/// receives.
 fn quoted(word: &str) -> String {
     if word.contains(is_hidden) {
         // A shell without `$'…'`, such as dash, would end the word at an escaped apostrophe and run the rest.

@@ -4,7 +4,8 @@ use super::{Advice, Sentence, Value, name, number, say, say_n};
 use crate::{DAY_MS, Sample, Witness, WitnessRole, WitnessState};
 
 impl Sample {
-    /// Says what the witness does, how long its disk lasts, and which topics it does not protect. Empty without a witness.
+    /// Says what the witness does, how long its disk lasts, and which topics it does not protect.
+    /// Empty without a witness.
     pub fn witness_summary(&self) -> Vec<Sentence> {
         let Some(witness) = &self.witness else { return Vec::new() };
         [Some(state(witness)), stored(witness), room(witness), self.unprotected()].into_iter().flatten().collect()

@@ -25,7 +25,8 @@ struct Behind<'a> {
 }
 
 impl Sample {
-    /// Returns the reason why a group is behind. `None` if the group keeps up or catches up, or if the figures show no reason.
+    /// Returns the reason why a group is behind. `None` if the group keeps up or catches up, or if the figures show no
+    /// reason.
     pub fn diagnosis(&self, group: &Group) -> Option<Diagnosis> {
         let is_at_risk =
             matches!(group.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. });
@@ -35,7 +36,8 @@ impl Sample {
         if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
         }
-        // A withheld partition waits for another partition, and the last message of a partition may be processed already.
+        // A withheld partition waits for another partition, and the last message of a partition may be processed
+        // already.
         let rank = |(topic, read): &(&GroupTopic, &GroupPartition)| {
             let matters = read.lag.is_behind() && group.find_withheld(topic, read).is_none();
             (matters, matters && !read.is_at_last_message(), read.lag.ms())
@@ -111,7 +113,8 @@ impl Behind<'_> {
 
     /// Finds the offsets at which a healthy consumer can stand still too.
     fn harmless_standstill(self) -> Option<Diagnosis> {
-        let (topic, partition) = (self.topic.topic.clone(), self.worst.partition);
+        let topic = self.topic.topic.clone();
+        let partition = self.worst.partition;
         let is_lost = matches!(self.topic.progress.forecast, Forecast::LostMessages { .. });
         if is_lost && self.worst.committed_offset < Some(self.worst.position) {
             return Some(Diagnosis::DeletedOffset { topic, partition });
@@ -137,7 +140,8 @@ impl Behind<'_> {
         if let Some(withheld) = topic.partitions.iter().find_map(|read| Behind { worst: read, ..self }.withheld()) {
             return Some(withheld);
         }
-        // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
+        // Without its rate, the partition may still turn out to be stalled.
+        // Without the rate of another partition, its member seems slower.
         let lacks_rate = |read: &GroupPartition| read.messages_behind.is_some() && read.consumed_per_second.is_none();
         if group.partitions().any(|(_, read)| lacks_rate(read))
             || worst.consumed_per_second.is_none()
@@ -164,7 +168,8 @@ impl Sample {
     fn too_slow(&self, group: &Group, read: &GroupTopic) -> Option<Diagnosis> {
         let (consumed_per_second, produced_per_second) =
             group.progress.consumed_per_second.zip(group.progress.produced_per_second)?;
-        let (members, member_per_second) = (group.members.len(), group.member_per_second()?);
+        let members = group.members.len();
+        let member_per_second = group.member_per_second()?;
         if consumed_per_second >= produced_per_second {
             return None;
         }
@@ -227,7 +232,8 @@ impl GroupPartition {
         self.committed_offset.map(|offset| offset.max(self.position).max(found))
     }
 
-    /// Returns the latest time at which the group can have reached its committed offset. Some clients commit the same offset again.
+    /// Returns the latest time at which the group can have reached its committed offset.
+    /// Some clients commit the same offset again.
     fn reached_ms(&self) -> Option<i64> {
         self.commit_rate.map(|commit_rate| commit_rate.reached_ms)
     }

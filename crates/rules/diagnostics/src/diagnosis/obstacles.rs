@@ -1,4 +1,5 @@
-//! The causes that offsets and rates alone do not show. They need the [`Obstacles`](crate::Obstacles) of a group, or the clues of a sample.
+//! The causes that offsets and rates alone do not show.
+//! They need the [`Obstacles`](crate::Obstacles) of a group, or the clues of a sample.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,9 @@ impl Behind<'_> {
         let is_record = !last.exceeds_poll_interval && dropouts >= DROPOUTS_MIN && !worst.advances();
         Some(match worst.next_offset() {
             Some(offset) if is_record && !worst.lookup.is_unstable() => {
-                let (topic, partition, since_ms) = (topic.topic.clone(), worst.partition, worst.reached_ms());
+                let topic = topic.topic.clone();
+                let partition = worst.partition;
+                let since_ms = worst.reached_ms();
                 Diagnosis::FailingRecord { topic, partition, offset, dropouts, since_ms }
             }
             _ => Diagnosis::RebalanceLoop {

@@ -99,7 +99,9 @@ impl BrokerHistory {
 
     fn note_disks(&mut self, reading: &Reading, now_ms: i64) {
         self.disks.retain(|path, _| reading.disks.iter().any(|disk| disk.path == *path));
-        reading.disks.iter().for_each(|disk| self.disks.entry(disk.path.clone()).or_default().note(disk, now_ms));
+        for disk in &reading.disks {
+            self.disks.entry(disk.path.clone()).or_default().note(disk, now_ms);
+        }
     }
 
     fn next_window(&mut self, reading: &Reading) -> Window {

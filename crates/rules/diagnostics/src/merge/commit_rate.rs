@@ -1,7 +1,7 @@
 //! The rate at which a committed offset advances.
 //!
-//! Consumers commit every few seconds, so the difference between two samples would jump between 0 and twice the real rate.
-//! The rate therefore uses the times of the commits, and stays valid until the next commit is overdue.
+//! Consumers commit every few seconds, so the difference between two samples would jump between 0 and twice the real
+//! rate. The rate therefore uses the times of the commits, and stays valid until the next commit is overdue.
 
 use super::WINDOW_MS_MIN;
 use crate::topic::distance;
@@ -40,8 +40,8 @@ pub(super) struct Observation {
 }
 
 impl CommitRate {
-    /// Returns the new baseline and the messages a second. `before` has both from the previous sample, and `was_idle` says whether that
-    /// sample found no unread messages.
+    /// Returns the new baseline and the messages a second. `before` has both from the previous sample, and `was_idle`
+    /// says whether that sample found no unread messages.
     pub(super) fn next(
         before: Option<(CommitRate, Option<f64>)>,
         commit: Commit,

@@ -27,11 +27,15 @@ impl DiskHistory {
             self.failed_since_ms = self.failed_since_ms.or(self.working_partitions.map(|_| now_ms));
             return;
         }
-        (self.working_partitions, self.failed_since_ms) = (Some(reading.partitions), None);
+        self.working_partitions = Some(reading.partitions);
+        self.failed_since_ms = None;
         let Some((total, free)) = reading.space else { return };
-        // A replaced or enlarged disk starts a new history. Some file systems change their total size a little all the time.
+        // A replaced or enlarged disk starts a new history.
+        // Some file systems change their total size a little all the time.
         if total.abs_diff(self.total_bytes) > total / 20 {
-            (self.used, self.topics, self.total_bytes) = (VecDeque::new(), VecDeque::new(), total);
+            self.used = VecDeque::new();
+            self.topics = VecDeque::new();
+            self.total_bytes = total;
         }
         push_each(&mut self.used, HOUR_MS, HOURS, now_ms, || total.saturating_sub(free));
         push_each(&mut self.topics, DAY_MS, 2, now_ms, || reading.largest_topics.clone());
@@ -67,7 +71,8 @@ impl DiskHistory {
         per_day(*used, total.saturating_sub(free), now_ms - at_ms)
     }
 
-    /// Names no topic that explains less than a tenth of the growth, because other programs can use the same file system.
+    /// Names no topic that explains less than a tenth of the growth, because other programs can use the same file
+    /// system.
     fn growing_topic(&self, reading: &DiskReading, disk_growth: f64, sample: &Sample) -> Option<GrowingTopic> {
         let (at_ms, before) = self.topics.front()?;
         let smallest = before.iter().map(|(_, bytes)| *bytes).min().filter(|_| before.len() >= LARGEST_TOPICS);

@@ -229,7 +229,8 @@ fn draft_partition(
 }
 
 /// A timestamp stays valid until the group moves. The absence of messages stays valid until the log grows.
-/// So does a timestamp near the end, because a new marker can abort the transaction of that message. An open transaction can end at any time.
+/// So does a timestamp near the end, because a new marker can abort the transaction of that message. An open
+/// transaction can end at any time.
 fn known_lookup(read: &GroupPartition, before: Option<&GroupPartition>) -> Lookup {
     let is_valid = |before: &&GroupPartition| {
         let is_same_end =

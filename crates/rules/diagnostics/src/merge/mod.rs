@@ -29,7 +29,8 @@ const HOT_PARTITIONS_MAX: usize = 16;
 /// A sample asks for this many transactions at most.
 const TRANSACTIONS_MAX: usize = 100;
 
-/// Builds a series of samples. Each sample needs a draft first, because the questions to the leaders depend on the merged offsets.
+/// Builds a series of samples. Each sample needs a draft first, because the questions to the leaders depend on the
+/// merged offsets.
 #[derive(Default)]
 pub struct Merger {
     previous: Arc<Sample>,
@@ -67,7 +68,8 @@ impl Merger {
     /// Completes a sample with the answers that its draft has received.
     pub fn finish(&mut self, draft: Draft) -> Arc<Sample> {
         let Draft { mut sample, groups, .. } = draft;
-        let (before_ms, now_ms) = (self.previous.at_ms, sample.at_ms);
+        let before_ms = self.previous.at_ms;
+        let now_ms = sample.at_ms;
         let finish = |group| Arc::new(progress::finish(group, &sample.topics, before_ms, now_ms));
         sample.groups = groups.into_iter().map(finish).collect();
         let mut sample = sample.summed();
@@ -116,8 +118,9 @@ impl Draft {
         self.sample.clues.transactions = transactions;
     }
 
-    /// Returns the ends of the partitions whose keys each leader must count. They are the hot partitions of the topics in which a group
-    /// was behind in the last sample. For a share group with key order, it is the partition with the largest lag.
+    /// Returns the ends of the partitions whose keys each leader must count. They are the hot partitions of the topics
+    /// in which a group was behind in the last sample.
+    /// For a share group with key order, it is the partition with the largest lag.
     pub fn hot_partitions(&self) -> BTreeMap<i32, Vec<Position>> {
         let earlier = || self.groups.iter().filter_map(|draft| draft.before.as_deref());
         let is_behind = |read: &&GroupTopic| read.progress.lag.is_behind();
@@ -135,7 +138,9 @@ impl Draft {
             Some((hot.leader?, Position { topic_id: topic.id, partition: number, offset: hot.log?.next_offset }))
         });
         let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
-        hot.take(HOT_PARTITIONS_MAX).for_each(|(leader, position)| by_leader.entry(leader).or_default().push(position));
+        for (leader, position) in hot.take(HOT_PARTITIONS_MAX) {
+            by_leader.entry(leader).or_default().push(position);
+        }
         by_leader
     }
 
@@ -146,7 +151,8 @@ impl Draft {
     }
 }
 
-/// Finds ascending names in a list that is ordered by name. It misses the processor's cache less often than binary searches do.
+/// Finds ascending names in a list that is ordered by name.
+/// It misses the processor's cache less often than binary searches do.
 struct Cursor<'a, T> {
     rest: &'a [Arc<T>],
     name_of: fn(&T) -> &str,

@@ -30,7 +30,8 @@ impl Question {
     }
 }
 
-/// Returns the questions by leader. A leader limits its reads from disk, so each group's worst partition precedes all second worst.
+/// Returns the questions by leader. A leader limits its reads from disk, so each group's worst partition precedes all
+/// second worst.
 pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMap<i32, Vec<Question>> {
     let mut by_leader = BTreeMap::<i32, Vec<Question>>::new();
     let mut open = Vec::new();
@@ -50,7 +51,9 @@ pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMa
             });
         }
     }
-    by_leader.values_mut().for_each(|questions| questions.sort_by_key(|question| question.priority));
+    for questions in by_leader.values_mut() {
+        questions.sort_by_key(|question| question.priority);
+    }
     by_leader
 }
 
@@ -113,7 +116,8 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
     }
 }
 
-/// Most consumers commit the offset after their last message, which can be a transaction marker. Its deletion is no loss.
+/// Most consumers commit the offset after their last message, which can be a transaction marker.
+/// Its deletion is no loss.
 fn first_unread(read: &GroupPartition, log: Option<&LogExtent>, unmoved: Option<&GroupPartition>) -> Option<i64> {
     let earlier = unmoved.and_then(|before| before.first_unread);
     let has_gap = earlier.max(read.committed_offset) < Some(read.position);
@@ -124,7 +128,8 @@ fn first_unread(read: &GroupPartition, log: Option<&LogExtent>, unmoved: Option<
     }
 }
 
-/// Scales the previous lag, or divides the unread messages by the rate. The next message is never younger than the last append.
+/// Scales the previous lag, or divides the unread messages by the rate.
+/// The next message is never younger than the last append.
 fn estimate_ms(
     read: &GroupPartition,
     log: &LogExtent,

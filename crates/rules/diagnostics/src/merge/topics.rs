@@ -34,7 +34,8 @@ pub(super) fn merge(
             by_id.entry(reading.id).or_default().push(Led { broker, window, reading });
         }
     }
-    let (mut earlier, mut partitions) = (Cursor::new(&previous.topics, |topic| &topic.name), Vec::new());
+    let mut earlier = Cursor::new(&previous.topics, |topic| &topic.name);
+    let mut partitions = Vec::new();
     let unreachable = &layout.contact.unreachable;
     let merge = |layout: &TopicLayout| {
         let stalling = layout.in_sync_replicas.iter().filter(|(_, broker)| unreachable.contains(broker));
@@ -127,7 +128,8 @@ fn merge_partition(
             (baseline.and_then(|baseline| rates(baseline, log.counters, seconds)).or(earlier), Some(log.counters))
         }
     };
-    let (memory_offset, read_source) = (log.memory_offset, log.read_source);
+    let memory_offset = log.memory_offset;
+    let read_source = log.read_source;
     Partition { log: Some(log.extent), traffic, baseline, memory_offset, read_source, ..unreported }
 }
 

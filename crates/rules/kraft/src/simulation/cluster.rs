@@ -105,7 +105,9 @@ impl Cluster {
             events: Vec::new(),
             has_trace,
         };
-        (0..size).for_each(|index| cluster.settle(index));
+        for index in 0..size {
+            cluster.settle(index);
+        }
         cluster
     }
 
@@ -135,7 +137,9 @@ impl Cluster {
             self.times.pop();
             self.now_ms = at_ms;
             let event = self.events[number].take();
-            event.into_iter().for_each(|event| self.process(event));
+            if let Some(event) = event {
+                self.process(event);
+            }
         }
         self.now_ms = end_ms;
     }
@@ -169,7 +173,8 @@ impl Cluster {
                 self.flush(node);
             }
             Event::Installed(node, incarnation, snapshot) if self.is_running(node, incarnation) => {
-                let (id, voters) = (snapshot.id, snapshot.voters.clone());
+                let id = snapshot.id;
+                let voters = snapshot.voters.clone();
                 self.nodes[node].disk.install(snapshot);
                 self.input(node, Input::SnapshotInstalled(id, voters));
             }
@@ -215,7 +220,8 @@ impl Cluster {
     pub fn restart(&mut self, node: usize) {
         let local_ms = self.local_ms(node);
         self.nodes[node].restart(local_ms, &mut self.random);
-        (self.is_up[node], self.is_flushing[node]) = (true, false);
+        self.is_up[node] = true;
+        self.is_flushing[node] = false;
         self.trace(|| format!("{node} starts: {:?}", self.nodes[node].machine.role));
         self.settle(node);
     }
@@ -232,7 +238,9 @@ impl Cluster {
         let tick_ms = machine.next_tick_ms().map(|local_ms| self.clocks[node].time_of(local_ms));
         if self.ticks[node] != tick_ms {
             self.ticks[node] = tick_ms;
-            tick_ms.into_iter().for_each(|tick_ms| self.schedule(tick_ms - self.now_ms, Event::Tick(node)));
+            if let Some(tick_ms) = tick_ms {
+                self.schedule(tick_ms - self.now_ms, Event::Tick(node));
+            }
         }
     }
 
@@ -269,7 +277,9 @@ impl Cluster {
     /// Flushes the log, unless a flush is running. The next one begins when it ends.
     fn flush(&mut self, node: usize) {
         let Node { disk, incarnation, .. } = &self.nodes[node];
-        let (changes, end_offset, incarnation) = (disk.changes(), disk.log.last(), *incarnation);
+        let changes = disk.changes();
+        let end_offset = disk.log.last();
+        let incarnation = *incarnation;
         if !disk.is_flushed() && !self.is_flushing[node] {
             self.is_flushing[node] = true;
             let delay_ms = self.flush_delay_ms();

@@ -74,7 +74,8 @@ impl LogImage {
             Change::Truncate(offset) => self.batches.retain(|batch| batch.header.base_offset < offset),
             Change::Install(snapshot) => {
                 self.batches.clear();
-                (self.start, self.start_digest) = (snapshot.id.offset, snapshot.digest);
+                self.start = snapshot.id.offset;
+                self.start_digest = snapshot.digest;
                 self.snapshots = vec![snapshot];
             }
             Change::RaiseStart(id) => {
@@ -171,7 +172,9 @@ impl Disk {
     /// The first changes are on disk.
     pub fn flush(&mut self, changes: usize) {
         let new = changes.saturating_sub(self.flushed);
-        self.unflushed.drain(..new).for_each(|change| self.durable.apply(change));
+        for change in self.unflushed.drain(..new) {
+            self.durable.apply(change);
+        }
         self.flushed += new;
     }
 

@@ -1,11 +1,13 @@
-//! Visits all states of a small cluster: requests arrive in any order, requests and responses get lost, timeouts expire at any time, nodes
-//! crash or lose their disks, and leaders append records. The epochs, the log and the faults are limited. Disks are fast, a response arrives at once
-//! or never, and a request is lost when its sender no longer waits. The random schedules test delays.
+//! Visits all states of a small cluster: requests arrive in any order, requests and responses get lost, timeouts expire
+//! at any time, nodes crash or lose their disks, and leaders append records. The epochs, the log and the faults are
+//! limited. Disks are fast, a response arrives at once or never, and a request is lost when its sender no longer waits.
+//! The random schedules test delays.
 //!
 //! Time stands still. A timeout is a step, so every order of timeouts occurs.
 //!
-//! `KRAFT_EPOCHS`, `KRAFT_RECORDS`, `KRAFT_CRASHES` and `KRAFT_STATES` set other limits. One epoch with two records has 34,791 states, and
-//! 100,980 with a crash. That search is complete. With two epochs, the search stops after 60,000 states, at about 10,000 per second.
+//! `KRAFT_EPOCHS`, `KRAFT_RECORDS`, `KRAFT_CRASHES` and `KRAFT_STATES` set other limits. One epoch with two records has
+//! 34,791 states, and 100,980 with a crash. That search is complete. With two epochs, the search stops after 60,000
+//! states, at about 10,000 per second.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -96,8 +98,8 @@ fn expire(machine: &mut Machine) {
 }
 
 impl State {
-    /// Three voters with empty logs, of which the first has started an election. They are equal until then. Unless they are `recovering`, a
-    /// majority suffices, so the first epoch already shows the rules of later epochs.
+    /// Three voters with empty logs, of which the first has started an election. They are equal until then. Unless they
+    /// are `recovering`, a majority suffices, so the first epoch already shows the rules of later epochs.
     fn first(recovering: bool, fault: Option<Fault>) -> State {
         let voters = configured_voters(0..3);
         let node = |index| {
@@ -189,7 +191,8 @@ impl State {
     fn with(&mut self, index: usize, change: impl FnOnce(&mut Node)) {
         let mut node = (*self.nodes[index]).clone();
         change(&mut node);
-        // Failed requests only hasten an election, and timeouts expire at any time here. Their count would multiply the states.
+        // Failed requests only hasten an election, and timeouts expire at any time here.
+        // Their count would multiply the states.
         if let Role::Follower(follower) = &mut node.machine.role {
             follower.failures = 0;
         }
@@ -226,15 +229,17 @@ impl State {
         }
     }
 
-    /// Lets one node decide on a pre-vote. The third one rejects it, so that the pre-election ends at once. An empty log needs both.
+    /// Lets one node decide on a pre-vote. The third one rejects it, so that the pre-election ends at once.
+    /// An empty log needs both.
     fn hold_pre_election(&mut self, node: usize, other: usize) {
         let asks_one = !self.nodes[node].machine.needs_all_voters();
         let is_rejected =
             |envelope: &mut Rc<Envelope>| envelope.is_pre_vote() && envelope.receiver != other && asks_one;
         let rejected: Vec<_> = self.requests.extract_if(.., is_rejected).collect();
         self.deliver_pre_votes();
-        let (error, epoch, body) =
-            (ErrorCode::None, self.nodes[node].machine.election().epoch, ResponseBody::Vote { granted: false });
+        let error = ErrorCode::None;
+        let epoch = self.nodes[node].machine.election().epoch;
+        let body = ResponseBody::Vote { granted: false };
         let response = Response { error, epoch, leader_id: None, body };
         for envelope in rejected {
             let answer = Answer { response: response.clone(), batches: Vec::new(), snapshot: None };
@@ -267,7 +272,9 @@ impl State {
                 Role::Leader(leader) => leader.hash_progress(&mut hasher),
                 role => role.hash(&mut hasher),
             }
-            connections.busy_destinations().for_each(|to| to.hash(&mut hasher));
+            for to in connections.busy_destinations() {
+                to.hash(&mut hasher);
+            }
         }
         let requests = self.requests.iter().map(|envelope| envelope.fingerprint());
         requests.fold(0_u64, u64::wrapping_add).hash(&mut hasher);
@@ -328,7 +335,8 @@ fn three_voters_agree_in_the_first_states_of_several_epochs() {
 }
 
 fn lost_disk_limits(records: i64) -> Limits {
-    let (crashes, states) = (limit("KRAFT_CRASHES", 0), limit("KRAFT_STATES", 30_000));
+    let crashes = limit("KRAFT_CRASHES", 0);
+    let states = limit("KRAFT_STATES", 30_000);
     Limits { epochs: limit("KRAFT_EPOCHS", 2) as i32, records, crashes, wipes: 1, states }
 }
 

@@ -32,7 +32,9 @@ impl Invariants {
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.leaders.hash(&mut hasher);
-        self.committed.iter().for_each(|committed| (committed.epoch, committed.digest).hash(&mut hasher));
+        for committed in &self.committed {
+            (committed.epoch, committed.digest).hash(&mut hasher);
+        }
         hasher.finish()
     }
 

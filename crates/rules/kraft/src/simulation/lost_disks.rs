@@ -21,7 +21,9 @@ fn cluster(voters: usize, seed: u64) -> Cluster {
 /// Returns a cluster whose voters have the same records, and the nodes with the leader first.
 fn running<const VOTERS: usize>(fault: Option<Fault>) -> (Cluster, [usize; VOTERS]) {
     let mut cluster = cluster(VOTERS, 5);
-    cluster.nodes.iter_mut().for_each(|node| node.machine.fault = fault);
+    for node in cluster.nodes.iter_mut() {
+        node.machine.fault = fault;
+    }
     let (leader, _) = commit(&mut cluster);
     cluster.run_until(cluster.now_ms + 1_000);
     (cluster, std::array::from_fn(|place| (leader + place) % VOTERS))
@@ -56,7 +58,9 @@ fn a_first_start_completes_although_any_node_crashes_at_any_step() {
         until(&mut cluster, |cluster| cluster.nodes.iter().any(|node| node.machine.election().epoch > 0));
         let step_ms = cluster.random.below(4 * cluster.weather.latency_ms + 20);
         cluster.run_until(cluster.now_ms + step_ms);
-        (0..3).filter(|node| (seed / 2 % 7 + 1) >> node & 1 == 1).for_each(|node| cluster.crash(node, 100));
+        for node in (0..3).filter(|node| (seed / 2 % 7 + 1) >> node & 1 == 1) {
+            cluster.crash(node, 100);
+        }
         commit(&mut cluster);
     }
 }
@@ -78,7 +82,9 @@ fn an_empty_voter_and_an_outdated_voter_wait_for_the_third() {
 fn two_empty_voters_never_serve_with_or_without_the_third() {
     let (mut cluster, [survivor, first, second]) = running(None);
     cluster.crash(survivor, FOR_EVER_MS);
-    [first, second].into_iter().for_each(|node| cluster.wipe(node, 100));
+    for node in [first, second] {
+        cluster.wipe(node, 100);
+    }
     assert_no_leader(&mut cluster);
     cluster.restart(survivor);
     assert_no_leader(&mut cluster);
@@ -98,7 +104,8 @@ fn a_candidate_of_the_first_election_does_not_resume_it_after_a_restart() {
     assert!(cluster.nodes[(candidate + 1) % 3].machine.is_recovering());
 }
 
-/// The empty voter has elected a new leader before, and now reaches only the deposed leader, whose quorum check is slow.
+/// The empty voter has elected a new leader before, and now reaches only the deposed leader, whose quorum check is
+/// slow.
 fn return_to_deposed_leader(fault: Option<Fault>) {
     let (mut cluster, [deposed, first, second]) = running(fault);
     cluster.nodes[deposed].machine.settings.fetch_timeout_ms = 60_000;
@@ -128,7 +135,9 @@ fn a_deposed_leader_commits_nothing_with_an_empty_voter() {
 #[test]
 fn two_of_five_voters_can_lose_their_disks_at_once() {
     let (mut cluster, [leader, first, second, ..]) = running::<5>(None);
-    [first, second].into_iter().for_each(|node| cluster.wipe(node, 100));
+    for node in [first, second] {
+        cluster.wipe(node, 100);
+    }
     cluster.run_until(cluster.now_ms + 200);
     until(&mut cluster, |cluster| cluster.nodes.iter().all(|node| !node.machine.is_recovering()));
     cluster.crash(leader, FOR_EVER_MS);
@@ -139,7 +148,9 @@ fn two_of_five_voters_can_lose_their_disks_at_once() {
 #[should_panic(expected = "CommittedRecordsLost")]
 fn a_restarted_node_reports_a_leader_that_lacks_its_committed_records() {
     let (mut cluster, [survivor, first, second]) = running(None);
-    (0..5).for_each(|_| _ = commit(&mut cluster));
+    for _ in 0..5 {
+        _ = commit(&mut cluster);
+    }
     cluster.crash(survivor, FOR_EVER_MS);
     cluster.invariants = Default::default();
     for node in [first, second] {

@@ -89,7 +89,8 @@ impl Node {
 
     pub fn handle_answer(&mut self, now_ms: u64, id: RequestId, answer: Option<Answer>) {
         let response = answer.map(|answer| {
-            (self.batches, self.snapshot) = (answer.batches, answer.snapshot);
+            self.batches = answer.batches;
+            self.snapshot = answer.snapshot;
             answer.response
         });
         self.machine.handle(now_ms, Input::Answered(id, response));
@@ -153,7 +154,8 @@ impl Node {
     }
 
     fn read(&self, mut response: Response, read: Option<Read>) -> Answer {
-        let (mut batches, mut snapshot) = (Vec::new(), None);
+        let mut batches = Vec::new();
+        let mut snapshot = None;
         match (read, &mut response.body) {
             (Some(Read::Batches(offset)), ResponseBody::Fetch(fetched)) => {
                 let log = self.disk.log.batches.iter().filter(|batch| batch.header.base_offset >= offset);
@@ -163,7 +165,8 @@ impl Node {
             }
             (Some(Read::Snapshot(id, position)), ResponseBody::FetchSnapshot(part)) => {
                 snapshot = self.disk.log.snapshots.iter().find(|snapshot| snapshot.id == id).cloned();
-                (part.size, part.len) = (SNAPSHOT_PARTS, 1);
+                part.size = SNAPSHOT_PARTS;
+                part.len = 1;
                 if position >= SNAPSHOT_PARTS {
                     response.error = ErrorCode::PositionOutOfRange;
                 }

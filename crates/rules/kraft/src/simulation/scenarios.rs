@@ -24,7 +24,8 @@ fn cluster_with_observers(observers: usize) -> Cluster {
 
 /// Waits until a record is committed. Returns the leader and the waiting time in milliseconds.
 pub fn commit(cluster: &mut Cluster) -> (usize, u64) {
-    let (begin_ms, end) = (cluster.now_ms, cluster.invariants.end());
+    let begin_ms = cluster.now_ms;
+    let end = cluster.invariants.end();
     while cluster.invariants.end() == end {
         assert!(cluster.now_ms < begin_ms + 60_000, "no record is committed");
         cluster.write();
@@ -125,7 +126,8 @@ fn an_observer_with_the_newest_log_ends_the_deadlock_after_its_uncommitted_addit
     until(&mut cluster, |cluster| cluster.nodes[OBSERVER].machine.log_end() == cluster.nodes[second].machine.log_end());
     cluster.crash(second, FOR_EVER_MS);
 
-    // The third voter needs the vote of the first leader, which needs the vote of the observer. Each log is older than the next.
+    // The third voter needs the vote of the first leader, which needs the vote of the observer.
+    // Each log is older than the next.
     cluster.restart(first);
     until(&mut cluster, |cluster| cluster.any_leader().is_some_and(|leader| leader != OBSERVER));
     let (leader, _) = commit(&mut cluster);
@@ -136,7 +138,8 @@ fn an_observer_with_the_newest_log_ends_the_deadlock_after_its_uncommitted_addit
 fn a_removed_controller_joins_again_only_after_its_restart() {
     let mut cluster = cluster();
     for node in &mut cluster.nodes {
-        (node.settings.auto_join, node.machine.settings.auto_join) = (true, true);
+        node.settings.auto_join = true;
+        node.machine.settings.auto_join = true;
     }
     for distance_from_leader in [0, 1] {
         cluster.run_until(cluster.now_ms + 10_000);

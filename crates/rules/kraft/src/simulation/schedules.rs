@@ -1,5 +1,6 @@
-//! Random schedules. Each seed gives one cluster and one sequence of events: crashes that lose what was not flushed, partitions, slow
-//! disks, lost disks, changes of voters, and snapshots. Then the faults end, and the cluster must elect a leader and commit a record on all nodes.
+//! Random schedules. Each seed gives one cluster and one sequence of events: crashes that lose what was not flushed,
+//! partitions, slow disks, lost disks, changes of voters, and snapshots. Then the faults end, and the cluster must
+//! elect a leader and commit a record on all nodes.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -37,7 +38,8 @@ enum Changes {
     DiskReplaced,
 }
 
-/// Time for which a node without a disk stays down. A request that was sent to the previous process does not arrive that late.
+/// Time for which a node without a disk stays down.
+/// A request that was sent to the previous process does not arrive that late.
 const WIPE_MS: u64 = 700;
 
 /// The cluster of a schedule.
@@ -112,7 +114,8 @@ impl Schedule {
         let plan = Plan::new(&mut random);
         let create = |index, now_ms, seed| {
             let mut node = plan.node(index, now_ms, seed);
-            (node.machine.fault, node.batches_max) = (fault, plan.batches_max);
+            node.machine.fault = fault;
+            node.batches_max = plan.batches_max;
             node
         };
         let cluster = Cluster::new(plan.nodes, random, has_trace, create);
@@ -290,7 +293,8 @@ fn random_schedules_keep_all_committed_records_and_recover() {
     if let Some(seed) = variable("KRAFT_SEED") {
         return Schedule::new(seed, None, true).run();
     }
-    let (first, count) = (variable("SEED").unwrap_or(0), variable("KRAFT_SCHEDULES").unwrap_or(5_000));
+    let first = variable("SEED").unwrap_or(0);
+    let count = variable("KRAFT_SCHEDULES").unwrap_or(5_000);
     let begin = Instant::now();
     for seed in first..first + count {
         let _named = Named(seed);

@@ -19,7 +19,9 @@ fn fail_fetch(node: &mut Node) {
 fn voters_start_elections_one_after_the_other_if_the_leader_refuses_connections() {
     for (id, delay_ms) in [(0, 50), (2, 150)] {
         let mut node = follower(id);
-        (0..2).for_each(|_| fail_fetch(&mut node));
+        for _ in 0..2 {
+            fail_fetch(&mut node);
+        }
         assert!(node.grants(vote(2 - id, 5, end(0, 0), true)));
         node.wait(delay_ms - 21);
         assert!(!node.asks_for_votes());
@@ -31,7 +33,9 @@ fn voters_start_elections_one_after_the_other_if_the_leader_refuses_connections(
 #[test]
 fn a_voter_keeps_a_leader_that_responds_again() {
     let mut node = follower(0);
-    (0..2).for_each(|_| fail_fetch(&mut node));
+    for _ in 0..2 {
+        fail_fetch(&mut node);
+    }
     node.fetched(0, FetchedContent::Batches(Vec::new()));
     fail_fetch(&mut node);
     node.wait(1_000);

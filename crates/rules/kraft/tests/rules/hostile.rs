@@ -24,7 +24,8 @@ fn invented_observers_do_not_exhaust_the_leaders_memory() {
 
 #[test]
 fn voters_can_elect_a_leader_after_a_request_with_the_largest_epoch() {
-    let (mut candidate, mut other) = (Node::formatted(0, &[0, 1, 2]), Node::formatted(1, &[0, 1, 2]));
+    let mut candidate = Node::formatted(0, &[0, 1, 2]);
+    let mut other = Node::formatted(1, &[0, 1, 2]);
     assert!(candidate.grants(vote(2, i32::MAX / 2, end(0, 0), false)));
     for _ in 0..5 {
         candidate.wait(500);
@@ -52,7 +53,8 @@ fn a_batch_cannot_overflow_offsets_or_remove_all_voters() {
 
 #[test]
 fn a_part_beyond_the_size_of_its_snapshot_does_not_replace_the_log() {
-    let (mut node, snapshot) = (follower(), end(5, 9));
+    let mut node = follower();
+    let snapshot = end(5, 9);
     node.fetched(9, FetchedContent::Snapshot(snapshot));
     let (id, ..) = node.sent().pop().expect("the node fetches the snapshot");
     node.respond_to(id, None, ResponseBody::FetchSnapshot(SnapshotPart { snapshot, size: -1, position: 0, len: 1 }));
@@ -101,7 +103,9 @@ fn execute_slowly(machine: &mut Machine, disk: &mut Vec<Input>, sent: &mut Vec<(
 #[test]
 fn no_late_message_stops_a_node_with_a_slow_disk() {
     for seed in 1..3_000 {
-        let (mut liar, mut disk, mut sent) = (Liar(seed << 20), Vec::new(), Vec::new());
+        let mut liar = Liar(seed << 20);
+        let mut disk = Vec::new();
+        let mut sent = Vec::new();
         let settings =
             Settings { request_timeout_ms: 200, auto_join: true, ..Settings::new(voter(0), VoterSet::default(), 2) };
         let mut node = Node::with_settings(settings, formatted(liar.pick(&[&[0][..], &[0, 1], &[0, 1, 2], &[1, 2]])));

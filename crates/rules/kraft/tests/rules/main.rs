@@ -65,7 +65,9 @@ impl Node {
                 _ => None,
             };
             self.effects.push(effect);
-            input.into_iter().for_each(|input| self.machine.handle(self.now_ms, input));
+            if let Some(input) = input {
+                self.machine.handle(self.now_ms, input);
+            }
         }
     }
 
@@ -214,8 +216,12 @@ impl Liar {
     }
 
     fn request(&mut self, node: &Node) -> Request {
-        let (epoch, leader_id, voter, end) = (self.epoch(node), self.id(), Some(self.key()), self.end(node));
-        let (replica, described) = (self.key(), Voter { key: self.key(), ..voter_0() });
+        let epoch = self.epoch(node);
+        let leader_id = self.id();
+        let voter = Some(self.key());
+        let end = self.end(node);
+        let replica = self.key();
+        let described = Voter { key: self.key(), ..voter_0() };
         match self.below(9) {
             0 | 1 => {
                 let pre_vote = self.below(2) == 0;
@@ -227,7 +233,8 @@ impl Liar {
                 Request::EndQuorumEpoch(EndQuorumEpochRequest { epoch, leader_id, preferred_successors })
             }
             4 | 5 => {
-                let (high_watermark, max_wait_ms) = (self.number(end.offset), self.pick(&[0, 500, u64::MAX]));
+                let high_watermark = self.number(end.offset);
+                let max_wait_ms = self.pick(&[0, 500, u64::MAX]);
                 Request::Fetch(FetchRequest { epoch, replica, end, high_watermark, max_wait_ms })
             }
             6 => {
@@ -273,7 +280,8 @@ impl Liar {
             0 => FetchedContent::Diverging(self.end(node)),
             1 => FetchedContent::Snapshot(self.end(node)),
             _ => {
-                let (base_offset, epoch) = (self.number(node.machine.log_end().offset), self.epoch(node));
+                let base_offset = self.number(node.machine.log_end().offset);
+                let epoch = self.epoch(node);
                 let end_offset = base_offset.saturating_add(self.pick(&[1, 3, 0, -1]));
                 let voters = Some(voters(&[0, 1, 2][..self.below(4) as usize])).filter(|_| self.below(4) == 0);
                 FetchedContent::Batches(vec![Batch { base_offset, end_offset, epoch, voters }])
@@ -290,7 +298,8 @@ fn voter_0() -> Voter {
 #[test]
 fn no_message_stops_a_node() {
     for seed in 1..3_000 {
-        let (mut node, mut liar) = (Node::formatted(0, &[0, 1, 2]), Liar(seed << 20));
+        let mut node = Node::formatted(0, &[0, 1, 2]);
+        let mut liar = Liar(seed << 20);
         for _ in 0..200 {
             match liar.below(5) {
                 0 if node.machine.next_tick_ms().is_some() => node.tick(),

@@ -1,4 +1,5 @@
-//! Scenarios from public bug reports of other implementations. `KAFKA-N` is an issue of Apache Kafka, and `owner/name#N` is on GitHub.
+//! Scenarios from public bug reports of other implementations. `KAFKA-N` is an issue of Apache Kafka, and
+//! `owner/name#N` is on GitHub.
 
 use super::*;
 
@@ -41,7 +42,8 @@ fn a_voter_that_lost_its_log_can_fetch_it_again() {
 /// KAFKA-15489: the quorum check must count both kinds of fetches.
 #[test]
 fn a_voter_that_fetches_a_snapshot_keeps_its_leader_from_resigning() {
-    let (mut node, snapshot) = (leader(), end(1, 3));
+    let mut node = leader();
+    let snapshot = end(1, 3);
     node.handle(Input::SnapshotCreated(snapshot));
     for position in 0..10 {
         node.request(Request::FetchSnapshot(FetchSnapshotRequest {
@@ -85,13 +87,15 @@ fn a_follower_appends_no_batch_of_a_newer_epoch_than_its_own() {
     assert_eq!((node.machine.log_end(), node.machine.high_watermark()), (end(5, 1), 1));
 }
 
-/// etcd-io/etcd#8501, databendlabs/openraft#1796: the voter with the longest log stayed in an old epoch, so no voter could win.
+/// etcd-io/etcd#8501, databendlabs/openraft#1796: the voter with the longest log stayed in an old epoch, so no voter
+/// could win.
 #[test]
 fn a_rejected_pre_vote_brings_the_newer_epoch() {
     let mut node = Node::formatted(0, &[0, 1, 2]);
     node.tick();
     let (id, ..) = node.sent().pop().expect("the node asks for votes");
-    let (error, body) = (ErrorCode::FencedLeaderEpoch, ResponseBody::Vote { granted: false });
+    let error = ErrorCode::FencedLeaderEpoch;
+    let body = ResponseBody::Vote { granted: false };
     node.handle(Input::Answered(id, Some(Response { error, epoch: 7, leader_id: None, body })));
     node.win_election();
     assert_eq!(node.machine.election().epoch, 8);
@@ -128,7 +132,8 @@ fn an_observer_that_has_voted_starts_no_election() {
 #[test]
 fn an_election_waits_for_the_snapshot_and_uses_its_voters() {
     for (before, after) in [([1, 2, 3], [0, 1, 2]), ([0, 1, 2], [1, 2, 3])] {
-        let (mut node, snapshot) = (Node::formatted(0, &before), end(5, 9));
+        let mut node = Node::formatted(0, &before);
+        let snapshot = end(5, 9);
         node.follow(1, 5);
         node.fetched(9, FetchedContent::Snapshot(snapshot));
         let (id, ..) = node.sent().pop().expect("the node fetches the snapshot");
@@ -195,7 +200,8 @@ fn several_observers_without_a_node_id_can_wait_for_records() {
     assert_eq!(node.request(waiting_fetch(-1)), None);
 }
 
-/// The only voter in the newer epoch can lose its disk. The observer would then reject the leader of the other voters for ever.
+/// The only voter in the newer epoch can lose its disk.
+/// The observer would then reject the leader of the other voters for ever.
 #[test]
 fn an_observer_enters_no_epoch_without_a_leader() {
     let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), Loaded::default());

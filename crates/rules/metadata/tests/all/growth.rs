@@ -97,7 +97,8 @@ impl Model {
     }
 
     fn grow(&mut self, factor: usize) {
-        let (growth, from) = (self.growth(), self.logs.len());
+        let growth = self.growth();
+        let from = self.logs.len();
         if from <= 12 && growth.all_parents().all(|parent| parent.end.is_some()) {
             let step = Step { from: from as i32, to: (from * factor) as i32, at_ms: self.now_ms, delay_ms: 3 };
             [self.steps, self.ends] = growth.settings_with(ID, step).map(|(_, value)| value.unwrap_or_default());

@@ -25,7 +25,8 @@ fn partition(partition_id: i32) -> MetadataRecord {
 }
 
 fn config(name: &str, value: Option<&str>) -> MetadataRecord {
-    let (resource_type, resource_name) = (2, "flights".into());
+    let resource_type = 2;
+    let resource_name = "flights".into();
     ConfigRecord { resource_type, resource_name, name: name.into(), value: value.map(str::to_owned) }.into()
 }
 

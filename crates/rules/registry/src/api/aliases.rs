@@ -44,7 +44,8 @@ impl Call<'_> {
         self.require(Permission::Write(topic_of(&target)))
     }
 
-    /// Clients fetch a reference by its subject and version. An alias must not change the schemas that have this reference.
+    /// Clients fetch a reference by its subject and version.
+    /// An alias must not change the schemas that have this reference.
     fn is_referenced(&self, name: &str, path: &[&str]) -> bool {
         let ["versions", number, ..] = path else { return false };
         let number = number.parse::<i32>().ok().filter(|number| *number > 0);

@@ -34,7 +34,8 @@ impl Call<'_> {
             Some(LATEST) => self.state.version(subject, LATEST).into_iter().collect(),
             Some(number) => vec![self.find_version(subject, number, false).map_err(|_| no_version(number))?],
         };
-        let (proposal, verbose) = (self.proposal(subject)?, self.flag("verbose"));
+        let proposal = self.proposal(subject)?;
+        let verbose = self.flag("verbose");
         let messages = match self.validate(subject, &proposal).await {
             Ok(()) => self.conflict(&proposal, versions).await?.map(|(_, reasons)| reasons).unwrap_or_default(),
             Err(ParserError::Invalid(reason)) if verbose => vec![format!("Invalid schema: {reason}")],
@@ -89,7 +90,8 @@ impl Call<'_> {
         let old = &self.state.resolve(version.context(), &version.schema).map_err(ParserError::Invalid)?;
         let new = &proposal.source;
         if old.format != new.format {
-            let (old, new) = (old.format.name(), new.format.name());
+            let old = old.format.name();
+            let new = new.format.name();
             return Err(ParserError::Invalid(format!("`schemaType` changes from {old} to {new}")));
         }
         let (reader, writer) = if role == Role::Reader { (new, old) } else { (old, new) };

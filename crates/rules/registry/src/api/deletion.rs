@@ -83,7 +83,8 @@ impl Call<'_> {
     /// Reserves a new id if the topic would lose the highest id of a context.
     fn reservation(&self, purged: &[&Version]) -> Vec<Record> {
         let Some(top) = purged.iter().max_by_key(|version| version.id) else { return Vec::new() };
-        let (context, is_purged) = (top.context(), membership(purged));
+        let context = top.context();
+        let is_purged = membership(purged);
         let reserved = self.state.reservations.get(context);
         let covered = reserved.is_some_and(|&id| id > top.id)
             || self.state.with_id_from(top.id).any(|other| other.context() == context && !is_purged(other));
@@ -103,7 +104,8 @@ impl Call<'_> {
         for version in versions {
             let mut referrers = self.state.referrers(version).iter();
             if let Some(referrer) = referrers.find(|by| (version.deleted || !by.deleted) && !is_included(by)) {
-                let (Version { subject, number, .. }, id) = (version, referrer.id);
+                let Version { subject, number, .. } = version;
+                let id = referrer.id;
                 return Err(Code::Referenced.because(format!(
                     "Schema {id} references version {number} of subject '{subject}'. Delete that schema in the same way \
                      first. GET /schemas/ids/{id}/versions?deleted=true lists its subjects."

@@ -259,7 +259,9 @@ fn decode(text: &str) -> String {
 
 /// An upper bound for the values inside a JSON text.
 fn count_values(json: &str) -> usize {
-    let (mut bytes, mut quoted, mut count) = (json.bytes(), false, 0);
+    let mut bytes = json.bytes();
+    let mut quoted = false;
+    let mut count = 0;
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),

@@ -17,13 +17,15 @@ const ANY_CONTEXT: &str = ":*:";
 
 impl<'a> Call<'a> {
     pub(super) fn list_subjects(&self) -> Answer {
-        let (deleted, only) = (self.flag("deleted"), self.flag("deletedOnly"));
+        let deleted = self.flag("deleted");
+        let only = self.flag("deletedOnly");
         let listed = |all: &&[Arc<Version>]| if all.iter().all(|v| v.deleted) { deleted || only } else { !only };
         self.page(self.subjects().filter(listed), |versions| json!(versions[0].subject))
     }
 
     pub(super) fn list_schemas(&self) -> Answer {
-        let (selected, latest_only) = (self.selection(), self.flag("latestOnly"));
+        let selected = self.selection();
+        let latest_only = self.flag("latestOnly");
         let versions = self.subjects().flat_map(|versions| {
             let latest = versions.iter().rposition(|version| selected(version)).filter(|_| latest_only);
             &versions[latest.unwrap_or(0)..]
@@ -143,7 +145,8 @@ impl<'a> Call<'a> {
     }
 
     fn selection(&self) -> impl Fn(&Version) -> bool + use<> {
-        let (deleted, only) = (self.flag("deleted"), self.flag("deletedOnly"));
+        let deleted = self.flag("deleted");
+        let only = self.flag("deletedOnly");
         move |version| if version.deleted { deleted || only } else { !only }
     }
 

@@ -29,7 +29,8 @@ fn each_level_checks_its_directions_and_versions() {
     ];
     for (level, verdicts) in levels {
         for (text, verdict) in ["k a", "k a c", "k a b", "a", "k"].into_iter().zip(verdicts.chars()) {
-            let (mut r, text) = (Registry::default(), format!("{text} z?"));
+            let mut r = Registry::default();
+            let text = format!("{text} z?");
             assert_eq!([r.register("s", "k a"), r.register("s", "k a? b?")], [1, 2]);
             r.send("PUT /config/s", json!({"compatibility": level}));
             let test = r.send("POST /compatibility/subjects/s/versions", json!({"schema": text}));
@@ -197,7 +198,8 @@ fn a_new_version_inherits_metadata_and_rules() {
 
 #[test]
 fn a_header_wins_over_a_prefix() {
-    let (data, guid) = ([0, 0, 0, 1, 2, 9], SchemaId::Guid([7; 16]));
+    let data = [0, 0, 0, 1, 2, 9];
+    let guid = SchemaId::Guid([7; 16]);
     assert_eq!(wire::read(None, &data), Some((SchemaId::Number(258), vec![9].into())));
     assert_eq!(
         wire::read(Some(&[guid.prefix(), vec![5]].concat()), &data),

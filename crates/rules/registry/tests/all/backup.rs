@@ -18,9 +18,9 @@ fn schema(subject: &str, id: i32, text: &str) -> (String, Option<String>) {
 
 fn topic(records: &[(String, Option<String>)]) -> Compacted {
     let mut topic = Compacted::default();
-    (0..)
-        .zip(records.to_vec())
-        .for_each(|(offset, (key, value))| topic.apply(offset, key.into(), value.map(Into::into)));
+    for (offset, (key, value)) in (0..).zip(records.to_vec()) {
+        topic.apply(offset, key.into(), value.map(Into::into));
+    }
     topic
 }
 
@@ -58,7 +58,8 @@ fn a_restore_adds_only_missing_records_and_refuses_another_meaning_of_an_id_or_a
 
 #[test]
 fn a_reservation_raises_the_next_id_and_leaves_no_schema() {
-    let (mut state, mut copy) = (State::default(), Compacted::default());
+    let mut state = State::default();
+    let mut copy = Compacted::default();
     for (offset, record) in (0..).zip(topic(&[]).reservations(highest_lost_id(5))) {
         state.apply(offset, &record.key, record.value.as_deref()).unwrap();
         copy.apply(offset, record.key, record.value);

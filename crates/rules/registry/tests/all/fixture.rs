@@ -78,7 +78,9 @@ impl Registry {
         let outcome = finish(registry::answer(&self.state, &request, caller, &self.parser));
         assert!(outcome.records.is_empty() || (request.is_write() && outcome.response.status < 300), "{line}");
         self.saved_id = outcome.highest_id.unwrap_or(self.saved_id);
-        outcome.records.into_iter().for_each(|record| assert!(self.append(record)));
+        for record in outcome.records {
+            assert!(self.append(record));
+        }
         serde_json::from_str(&outcome.response.body).unwrap_or(outcome.response.body.into())
     }
 

@@ -22,7 +22,8 @@ impl Model {
             None => assert!(id > self.highest_id, "the id {id} was reused"),
         }
         self.highest_id = self.highest_id.max(id);
-        let (mut own, new) = (self.versions.range((subject, 0)..(subject, u64::MAX)), (id, text, false));
+        let mut own = self.versions.range((subject, 0)..(subject, u64::MAX));
+        let new = (id, text, false);
         if own.clone().all(|(_, old)| *old != new) {
             let number = own.next_back().map_or(1, |((_, last), _)| last + 1);
             self.versions.insert((subject, number), new);
@@ -34,7 +35,9 @@ impl Model {
         r.call(&format!("DELETE /subjects/{subject}{version}?permanent={permanent}"));
         let is_target = |key: &(&str, u64)| key.0 == subject && number.is_none_or(|number| number == key.1);
         if !permanent {
-            self.versions.iter_mut().for_each(|(key, version)| version.2 |= is_target(key));
+            for (key, version) in &mut self.versions {
+                version.2 |= is_target(key);
+            }
         } else if self.versions.iter().all(|(key, version)| version.2 || !is_target(key)) {
             self.versions.retain(|key, _| !is_target(key));
         }
@@ -44,7 +47,9 @@ impl Model {
 #[test]
 fn no_id_is_lost_or_reused_even_by_a_registry_that_has_only_the_compacted_topic() {
     for seed in 0..30_u64 {
-        let (mut r, mut model, mut random) = (Registry::default(), Model::default(), seed);
+        let mut r = Registry::default();
+        let mut model = Model::default();
+        let mut random = seed;
         let mut below = |limit: u64| {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (random >> 33) % limit

@@ -49,7 +49,8 @@ fn neither_a_reference_nor_an_alias_opens_another_subject() {
 
 #[test]
 fn each_change_needs_its_permission() {
-    let (mut r, body) = (tenant(), json!({"mode": "IMPORT", "compatibility": "NONE"}));
+    let mut r = tenant();
+    let body = json!({"mode": "IMPORT", "compatibility": "NONE"});
     for line in ["PUT /config", "PUT /config/:.x:", "DELETE /mode", "PUT /mode/mine-key", "DELETE /contexts/x"] {
         assert_eq!(r.send(line, body.clone()), 40301, "{line}");
     }

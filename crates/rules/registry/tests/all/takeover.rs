@@ -87,7 +87,9 @@ fn an_id_that_has_two_schemas_is_shared_only_for_the_first() {
 #[test]
 fn another_spelling_keeps_its_id_among_50_000_schemas_without_parsing_them() {
     let mut r = Registry::default();
-    (1..=50_000).for_each(|id| assert!(r.append(schema(&format!("s{id}"), id, &format!(" a   f{id}"), ""))));
+    for id in 1..=50_000 {
+        assert!(r.append(schema(&format!("s{id}"), id, &format!(" a   f{id}"), "")));
+    }
     assert_eq!(r.send("POST /subjects/s7", json!({"schema": "a f7"}))["id"], 7);
     assert_eq!([r.register("s7", "a f7"), r.register("new", "a g"), r.register("other", "a f9")], [7, 50_001, 9]);
     assert_eq!(last_value(&r)["schema"], " a   f9");

@@ -43,11 +43,12 @@ type Verdict = (Range<i64>, AcknowledgeType);
 impl SharePartition {
     /// Returns the number of affected records for each [`AcknowledgeType`]. Offsets below the start offset affect none.
     ///
-    /// Unless all were renewals, the response must wait for the next write. The time is independent of the size of the offset ranges.
+    /// Unless all were renewals, the response must wait for the next write.
+    /// The time is independent of the size of the offset ranges.
     ///
     /// # Errors
-    /// If the member does not hold the lock of one of the records, acknowledges one twice, or renews one although the group forbids that.
-    /// None of the acknowledgements applies then, but locks may have expired.
+    /// If the member does not hold the lock of one of the records, acknowledges one twice, or renews one although the
+    /// group forbids that. None of the acknowledgements applies then, but locks may have expired.
     pub fn acknowledge(
         &mut self,
         member_id: &str,
@@ -73,12 +74,15 @@ impl SharePartition {
         acknowledgements: &Acknowledgements,
         settings: &Settings,
     ) -> Result<Vec<Verdict>, AcknowledgeError> {
-        let (start_offset, mut verdicts) = (self.start_offset(), Vec::<Verdict>::new());
+        let start_offset = self.start_offset();
+        let mut verdicts = Vec::<Verdict>::new();
         for batch in acknowledgements.0.iter().filter(|batch| batch.last_offset >= start_offset) {
             self.check_delivered(batch)?;
             for (first, last, kind) in batch.ranges().filter(|(_, last, _)| *last >= start_offset) {
                 let offsets = first.max(start_offset)..last + 1;
-                self.runs.overlapping(&offsets).iter().try_for_each(|run| check_owner(run, member_id))?;
+                for run in self.runs.overlapping(&offsets).iter() {
+                    check_owner(run, member_id)?;
+                }
                 if verdicts.last().is_some_and(|(previous, _)| previous.end > offsets.start) {
                     return Err(OFFSET_NOT_ACQUIRED);
                 }

@@ -56,8 +56,8 @@ pub struct Acquisition {
     pub ranges: Vec<Acquired>,
     /// The number of their offsets.
     pub count: i64,
-    /// Whether records near the delivery limit, or the member's fair share, have ended the acquisition. The response must contain no
-    /// further records of the partition.
+    /// Whether records near the delivery limit, or the member's fair share, have ended the acquisition. The response
+    /// must contain no further records of the partition.
     pub is_throttled: bool,
 }
 
@@ -76,7 +76,8 @@ impl Acquisition {
 }
 
 impl SharePartition {
-    /// Returns the first offset at or after `floor` that a member can acquire. Returns `None` if the limit of locks permits none.
+    /// Returns the first offset at or after `floor` that a member can acquire.
+    /// Returns `None` if the limit of locks permits none.
     ///
     /// With key order, this can also be the first offset with a missing key.
     pub fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
@@ -129,13 +130,17 @@ impl SharePartition {
         let mut acquisition = self.choose_available(demand, read_offset..last.offsets.end, batches, settings);
         let chosen: Vec<_> =
             acquisition.ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count)).collect();
-        self.runs.edit(&chosen, |run, count| (run.state, run.deliveries) = (State::Acquired(lock.clone()), *count));
+        self.runs.edit(&chosen, |run, count| {
+            run.state = State::Acquired(lock.clone());
+            run.deliveries = *count;
+        });
         if settings.orders_keys {
             acquisition.is_throttled |= acquisition.count > 0;
         } else if !acquisition.is_throttled {
             self.acquire_new(demand, batches, &lock, settings, &mut acquisition);
         }
-        // Without a stored start offset, the next leader would apply share.auto.offset.reset again and could skip these records.
+        // Without a stored start offset, the next leader would apply share.auto.offset.reset again and could skip these
+        // records.
         let lacks_start = self.stored_start_offset.is_none() && !self.is_writing && acquisition.count > 0;
         self.must_write |= lacks_start || self.start_offset() > start_offset;
         acquisition
@@ -147,7 +152,9 @@ impl SharePartition {
 
     /// Archives the available offsets in flight for which the log has no deliverable batch.
     fn archive_missing(&mut self, read_offset: i64, batches: &[LogBatch]) {
-        let (mut next, end_offset, mut missing) = (read_offset, self.runs.end_offset(), Vec::new());
+        let mut next = read_offset;
+        let end_offset = self.runs.end_offset();
+        let mut missing = Vec::new();
         for LogBatch { offsets, is_deliverable } in batches {
             let gap = next..if *is_deliverable { offsets.start } else { offsets.end };
             if self.runs.overlapping(&gap).iter().any(Run::is_acquirable) {
@@ -161,10 +168,11 @@ impl SharePartition {
         self.archive_gaps(&missing);
     }
 
-    /// With key order, the next write stores the gaps. The next leader may not have compacted its log yet, and would deliver an old
-    /// record after its successor.
+    /// With key order, the next write stores the gaps. The next leader may not have compacted its log yet, and would
+    /// deliver an old record after its successor.
     pub(super) fn archive_gaps(&mut self, gaps: &[(Range<i64>, ())]) {
-        let (start_offset, is_ordered) = (self.start_offset(), self.keys.is_some());
+        let start_offset = self.start_offset();
+        let is_ordered = self.keys.is_some();
         self.runs.edit(gaps, |run, ()| {
             if run.is_acquirable() {
                 run.state = State::Archived;
@@ -186,7 +194,9 @@ impl SharePartition {
         settings: &Settings,
     ) -> Acquisition {
         let mut acquisition = Acquisition::default();
-        let (mut records_max, mut mode, mut previous) = (demand.records_max, demand.mode, None);
+        let mut records_max = demand.records_max;
+        let mut mode = demand.mode;
+        let mut previous = None;
         for (offsets, run) in self.acquirable(read, settings) {
             let is_same_batch = previous.replace(&run.batch) == Some(&run.batch);
             let throttle = throttled_size(run, settings);
@@ -197,7 +207,8 @@ impl SharePartition {
                 break;
             }
             if let Some(size) = throttle.filter(|_| acquisition.count == 0) {
-                (records_max, mode) = (records_max.min(size), AcquireMode::RecordLimit);
+                records_max = records_max.min(size);
+                mode = AcquireMode::RecordLimit;
             }
             let end = rounded(offsets.start.saturating_add(records_max - acquisition.count), mode, batches);
             acquisition.add(offsets.start..end.min(offsets.end), run.deliveries.saturating_add(1), is_same_batch);
@@ -258,11 +269,14 @@ fn deliverable_end(batches: &[LogBatch], limit: i64) -> i64 {
     end.min(limit)
 }
 
-/// Returns the number of records that a member may receive together with this run, if the run has used half of its deliveries.
+/// Returns the number of records that a member may receive together with this run, if the run has used half of its
+/// deliveries.
 ///
-/// One bad record can fail its whole batch. Each further delivery halves the number, and the last delivery contains a single record.
+/// One bad record can fail its whole batch. Each further delivery halves the number, and the last delivery contains a
+/// single record.
 fn throttled_size(run: &Run, settings: &Settings) -> Option<i64> {
-    let (deliveries, limit) = (i32::from(run.deliveries), i32::from(settings.deliveries_max));
+    let deliveries = i32::from(run.deliveries);
+    let limit = i32::from(settings.deliveries_max);
     let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;
     let size = (run.batch.end - run.batch.start).checked_shr(halvings).unwrap_or(0);
     Some(if deliveries + 1 >= limit { 1 } else { size.max(1) })

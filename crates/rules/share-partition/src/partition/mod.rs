@@ -56,7 +56,8 @@ pub struct DeadRecords {
 
 /// The delivery state of a partition for one group, at the partition's leader.
 ///
-/// After each change, the caller stores [`begin_write`](Self::begin_write) and reports the result to [`end_write`](Self::end_write).
+/// After each change, the caller stores [`begin_write`](Self::begin_write) and reports the result to
+/// [`end_write`](Self::end_write).
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     runs: Runs,
@@ -115,7 +116,8 @@ impl SharePartition {
         !self.must_write && !self.is_writing && !self.runs.all().iter().any(is_open)
     }
 
-    /// Forgets the records that retention or DeleteRecords has removed. Acknowledgements of such records succeed without effect.
+    /// Forgets the records that retention or DeleteRecords has removed.
+    /// Acknowledgements of such records succeed without effect.
     pub fn set_log_start(&mut self, log_start_offset: i64) {
         if log_start_offset > self.start_offset() {
             self.runs.start_at(log_start_offset);
@@ -140,7 +142,9 @@ impl SharePartition {
         self.release_if(settings, |lock| *lock.member_id == *member_id);
         // If a write fails, nobody would use the restored lock.
         let rollbacks = self.runs.all_mut().iter_mut().filter_map(|run| run.unstored.as_mut()?.rollback.as_mut());
-        rollbacks.filter(|lock| *lock.member_id == *member_id).for_each(|lock| lock.expires_ms = i64::MIN);
+        for lock in rollbacks.filter(|lock| *lock.member_id == *member_id) {
+            lock.expires_ms = i64::MIN;
+        }
     }
 
     /// Returns the number of released records.
@@ -154,11 +158,13 @@ impl SharePartition {
         count
     }
 
-    /// Returns the records in Archiving whose write has ended. The caller writes their dead letters, then calls [`archive`](Self::archive).
+    /// Returns the records in Archiving whose write has ended. The caller writes their dead letters, then calls
+    /// [`archive`](Self::archive).
     pub fn dead_records(&self) -> Vec<DeadRecords> {
         let dead = |run: &Run| match run.state {
             State::Archiving(cause) if run.unstored.is_none() => {
-                let (first_offset, last_offset) = (run.offsets.start, run.offsets.end - 1);
+                let first_offset = run.offsets.start;
+                let last_offset = run.offsets.end - 1;
                 Some(DeadRecords { first_offset, last_offset, delivery_count: run.deliveries, cause })
             }
             _ => None,

@@ -1,7 +1,9 @@
-//! The order of each key (`yeoul.share.order=key`): a record is *blocked* while an earlier record with its key is unfinished.
+//! The order of each key (`yeoul.share.order=key`): a record is *blocked* while an earlier record with its key is
+//! unfinished.
 //!
-//! A record is finished when it is complete and the share coordinator has stored that. Otherwise a new leader could deliver it again
-//! after its successor. The keys are not stored: each leader reads them from the log, from the start offset on.
+//! A record is finished when it is complete and the share coordinator has stored that. Otherwise a new leader could
+//! deliver it again after its successor. The keys are not stored: each leader reads them from the log, from the start
+//! offset on.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,7 +11,8 @@ use std::ops::Range;
 use super::{AcquireMode, Demand, Run, SharePartition, State};
 use crate::Settings;
 
-/// The most records of a partition in one response. The start offset waits for the slowest member, and the limit of locks then stops all.
+/// The most records of a partition in one response.
+/// The start offset waits for the slowest member, and the limit of locks then stops all.
 const SHARE_RECORDS_MAX: i64 = 64;
 /// The shortest wait of a fetch, so that a client that fetches ahead does not spin.
 const WAIT_MIN_MS: i64 = 5;
@@ -47,7 +50,9 @@ pub(super) struct Keys {
 
 impl Keys {
     fn find_unblocked(&mut self, start_offset: i64) {
-        let (mut hashes, mut follows_unknown, mut next) = (BTreeSet::new(), false, start_offset);
+        let mut hashes = BTreeSet::new();
+        let mut follows_unknown = false;
+        let mut next = start_offset;
         self.unblocked.clear();
         for (index, (offset, key)) in self.unfinished.iter().enumerate() {
             let is_blocked = match key {
@@ -87,7 +92,8 @@ impl SharePartition {
     ///
     /// The state can have changed since [`missing_keys`](Self::missing_keys) returned their offsets.
     pub fn add_keys(&mut self, read: &LogKeys) {
-        let (mut next, end_offset) = (self.keys_end_offset(), read.offsets.end);
+        let mut next = self.keys_end_offset();
+        let end_offset = read.offsets.end;
         if !read.offsets.contains(&next) {
             return;
         }
@@ -114,9 +120,11 @@ impl SharePartition {
         Demand { mode: AcquireMode::RecordLimit, records_max: demand.records_max.min(share), ..demand.clone() }
     }
 
-    /// Returns the longest wait for a fetch of a member that holds locks: a quarter of the age of its newest lock. `None` without locks.
+    /// Returns the longest wait for a fetch of a member that holds locks: a quarter of the age of its newest lock.
+    /// `None` without locks.
     ///
-    /// A client that fetches ahead, such as franz-go, cannot acknowledge during its fetch. The fetch would wait for keys that it blocks itself.
+    /// A client that fetches ahead, such as franz-go, cannot acknowledge during its fetch. The fetch would wait for
+    /// keys that it blocks itself.
     pub fn wait_max_ms(&self, member_id: &str, settings: &Settings, now_ms: i64) -> Option<i64> {
         let locks = self.runs.all().iter().filter_map(Run::lock).filter(|lock| *lock.member_id == *member_id);
         let locked_ms = locks.map(|lock| lock.expires_ms).max()?.saturating_sub(settings.lock_duration_ms.into());

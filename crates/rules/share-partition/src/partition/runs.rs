@@ -40,7 +40,8 @@ pub(super) struct Unstored {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) offsets: Range<i64>,
-    /// The offsets that were first delivered together with this run. Their number scales the throttle near the delivery limit.
+    /// The offsets that were first delivered together with this run.
+    /// Their number scales the throttle near the delivery limit.
     pub(super) batch: Range<i64>,
     pub(super) state: State,
     pub(super) deliveries: i16,
@@ -73,7 +74,8 @@ impl Run {
 
     /// Sets a state that the next write must contain.
     pub(super) fn change(&mut self, state: State, rollback: Option<Lock>) {
-        (self.state, self.unstored) = (state, Some(Unstored { is_sent: false, rollback }));
+        self.state = state;
+        self.unstored = Some(Unstored { is_sent: false, rollback });
     }
 
     fn can_merge(&self, next: &Run) -> bool {
@@ -129,7 +131,8 @@ impl Runs {
         }
     }
 
-    /// Calls `edit` for exactly the offsets of each range. The ranges ascend and do not overlap. The time is linear in runs and ranges.
+    /// Calls `edit` for exactly the offsets of each range. The ranges ascend and do not overlap.
+    /// The time is linear in runs and ranges.
     pub(super) fn edit<T>(&mut self, ranges: &[(Range<i64>, T)], mut edit: impl FnMut(&mut Run, &T)) {
         if ranges.is_empty() {
             return;
@@ -137,7 +140,9 @@ impl Runs {
         self.split(ranges.iter().flat_map(|(offsets, _)| [offsets.start, offsets.end]));
         for (offsets, value) in ranges {
             let indexes = self.indexes(offsets);
-            self.list[indexes].iter_mut().for_each(|run| edit(run, value));
+            for run in self.list[indexes].iter_mut() {
+                edit(run, value);
+            }
         }
     }
 

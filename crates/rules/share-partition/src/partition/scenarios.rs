@@ -201,7 +201,8 @@ fn a_record_becomes_available_if_its_lock_or_its_session_ends_during_a_failing_w
 #[test]
 fn the_next_leader_resumes_the_dead_letters() {
     let mut leader = Leader::new();
-    (leader.settings.has_dead_letters, leader.settings.deliveries_max) = (true, 2);
+    leader.settings.has_dead_letters = true;
+    leader.settings.deliveries_max = 2;
     leader.fetch("a", 10);
     leader.settle(5..10, Release);
     leader.fetch("a", 5);
@@ -213,7 +214,9 @@ fn the_next_leader_resumes_the_dead_letters() {
 
     leader.partition = SharePartition::restore(write.start_offset, &write.batches, &leader.settings);
     assert_eq!((leader.partition.dead_records(), leader.partition.is_idle()), (dead.clone(), false));
-    dead.iter().for_each(|dead| leader.partition.archive(dead));
+    for dead in dead.iter() {
+        leader.partition.archive(dead);
+    }
     assert_eq!(states(&leader.write(true)), [(0, 4, 4, 1), (5, 9, 4, 2)]);
     assert_eq!((leader.partition.start_offset(), leader.partition.is_idle()), (10, true));
 }
@@ -253,7 +256,9 @@ fn the_leader_tells_its_own_writes_from_a_reset() {
 fn aborted_and_compacted_records_are_archived_without_delivery() {
     let mut leader = Leader::new();
     leader.settings.locks_max = 100;
-    leader.log[..50].iter_mut().for_each(|batch| batch.is_deliverable = false);
+    for batch in leader.log[..50].iter_mut() {
+        batch.is_deliverable = false;
+    }
     leader.log.remove(51);
     assert_eq!(leader.fetch("a", 20), [(500..510, 1), (520..530, 1)]);
     leader.settle(500..510, Release);

@@ -6,9 +6,10 @@
 //! - `counted`: delivery counts stay within the limit, and grow by one under one leader.
 //! - `in_order`: no start offset passes an unfinished record.
 //! - `no_false_reset`: the leader never takes the result of its own writes for a reset.
-//! - `key_order`: with key order, a member receives a record only if no leader can deliver an earlier record with its key again.
-//! - `growth`: after a growth, a new partition waits for the stored start offset of its parent. No member holds or receives a record
-//!   before that offset, and it reaches the end of a quiet parent.
+//! - `key_order`: with key order, a member receives a record only if no leader can deliver an earlier record with its
+//!   key again.
+//! - `growth`: after a growth, a new partition waits for the stored start offset of its parent. No member holds or
+//!   receives a record before that offset, and it reaches the end of a quiet parent.
 //! - `nothing_lost`: after the faults stop, each record is finished, and each dead record has its letter.
 
 use std::collections::BTreeMap;
@@ -80,16 +81,20 @@ impl World {
             orders_keys: dice.below(2) == 0,
             ..Settings::default()
         };
-        let (mut log, mut offsets) = (Vec::new(), Vec::new());
+        let mut log = Vec::new();
+        let mut offsets = Vec::new();
         while offsets.len() < 80 {
             let gap = if dice.below(8) == 0 { dice.below(9) as usize } else { 0 };
-            let (start, is_deliverable) = (offsets.len() + gap, dice.below(8) > 0);
+            let start = offsets.len() + gap;
+            let is_deliverable = dice.below(8) > 0;
             offsets.resize(start, Offset::default());
             offsets.resize(start + 1 + dice.below(8) as usize, Offset { is_deliverable, ..Offset::default() });
             log.push(LogBatch { offsets: start as i64..offsets.len() as i64, is_deliverable });
         }
         let keys = 2 + dice.below(12);
-        offsets.iter_mut().for_each(|model| model.key = dice.below(keys).unsigned_abs().checked_sub(1));
+        for model in offsets.iter_mut() {
+            model.key = dice.below(keys).unsigned_abs().checked_sub(1);
+        }
         let partition = SharePartition::restore(0, &[], &settings);
         World {
             dice,
@@ -194,7 +199,8 @@ impl World {
                 assert!(model.is_deliverable && !is_locked && !model.is_confirmed, "one_lock");
                 assert!(delivery_count <= self.settings.deliveries_max, "counted");
                 assert!(model.deliveries.is_none_or(|before| delivery_count == before + 1), "counted");
-                (model.lock, model.deliveries) = (Some((member, self.now_ms + 100)), Some(delivery_count));
+                model.lock = Some((member, self.now_ms + 100));
+                model.deliveries = Some(delivery_count);
                 model.may_be_dead |= delivery_count == self.settings.deliveries_max;
             }
         }
@@ -300,7 +306,10 @@ impl World {
         self.partition = SharePartition::restore(self.stored_start, &self.stored_batches(), &self.settings);
         self.partition.set_log_start(self.log_start);
         self.queued.clear();
-        self.offsets.iter_mut().for_each(|model| (model.lock, model.deliveries) = (None, None));
+        for model in &mut self.offsets {
+            model.lock = None;
+            model.deliveries = None;
+        }
     }
 
     fn stored_batches(&self) -> Vec<StateBatch> {
@@ -313,7 +322,9 @@ impl World {
     fn compact(&mut self) {
         let index = self.dice.below(self.log.len() as i64) as usize;
         if index + 1 < self.log.len() {
-            self.log.remove(index).offsets.for_each(|offset| self.offsets[offset as usize].is_deliverable = false);
+            for offset in self.log.remove(index).offsets {
+                self.offsets[offset as usize].is_deliverable = false;
+            }
         }
     }
 
@@ -354,7 +365,9 @@ fn random_schedules_keep_the_invariants() {
     for seed in first..first + number("SHARE_SCHEDULES", 200) {
         let run = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);
-            (0..STEPS).for_each(|_| world.step());
+            for _ in 0..STEPS {
+                world.step();
+            }
             world.finish();
         });
         assert!(run.is_ok(), "replay with SEED={seed} SHARE_SCHEDULES=1");

@@ -1,4 +1,5 @@
-//! The state that the share coordinator stores. One write is in progress at a time, and the next one contains all changes since.
+//! The state that the share coordinator stores. One write is in progress at a time, and the next one contains all
+//! changes since.
 
 use super::{Cause, Run, SharePartition, State};
 use crate::Settings;
@@ -33,7 +34,8 @@ pub struct StateWrite {
 }
 
 impl SharePartition {
-    /// Continues from the stored state. The batches ascend. Offsets between them were never acknowledged, and are available.
+    /// Continues from the stored state. The batches ascend.
+    /// Offsets between them were never acknowledged, and are available.
     pub fn restore(start_offset: i64, batches: &[StateBatch], settings: &Settings) -> SharePartition {
         let mut partition = SharePartition::new(start_offset);
         for batch in batches {
@@ -42,7 +44,8 @@ impl SharePartition {
             partition.runs.extend_to(end, restored(batch, settings), batch.delivery_count.max(0));
         }
         partition.runs.advance();
-        let (start, stored_end_offset) = (Some(start_offset), end_offset(batches));
+        let start = Some(start_offset);
+        let stored_end_offset = end_offset(batches);
         SharePartition { stored_start_offset: start, sent_start_offset: start, stored_end_offset, ..partition }
     }
 
@@ -69,7 +72,8 @@ impl SharePartition {
         if self.is_writing || !self.must_write {
             return None;
         }
-        (self.is_writing, self.must_write) = (true, false);
+        self.is_writing = true;
+        self.must_write = false;
         self.sent_start_offset = Some(self.start_offset());
         let mut batches = Vec::new();
         for run in self.runs.all_mut() {
@@ -82,7 +86,8 @@ impl SharePartition {
         Some(StateWrite { start_offset: self.start_offset(), delivery_complete_count, batches })
     }
 
-    /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the original locks expire.
+    /// Reports the result of the write. After a failure, members hold their acknowledged records again, until the
+    /// original locks expire.
     pub fn end_write(&mut self, write: &StateWrite, is_stored: bool) {
         self.is_writing = false;
         if is_stored {
@@ -129,7 +134,9 @@ fn append(batches: &mut Vec<StateBatch>, run: &Run) {
         State::Archiving(_) => ARCHIVING,
         State::Archived => ARCHIVED,
     };
-    let (first_offset, last_offset, delivery_count) = (run.offsets.start, run.offsets.end - 1, run.deliveries);
+    let first_offset = run.offsets.start;
+    let last_offset = run.offsets.end - 1;
+    let delivery_count = run.deliveries;
     let is_continued = |last: &&mut StateBatch| {
         (last.last_offset + 1, last.delivery_state, last.delivery_count)
             == (first_offset, delivery_state, delivery_count)

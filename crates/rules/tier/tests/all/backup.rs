@@ -49,7 +49,8 @@ fn an_interval_and_the_loss_of_a_leader_that_is_also_the_controller_fit_into_70_
     use config::keys::broker::*;
     let config = defaults();
     let waits = [CONTROLLER_QUORUM_FETCH_TIMEOUT_MS, CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS];
-    let (failover_ms, upload_ms) = (waits.map(|key| config.get(key) as u64).iter().sum::<u64>(), 5_000);
+    let failover_ms = waits.map(|key| config.get(key) as u64).iter().sum::<u64>();
+    let upload_ms = 5_000;
     assert!(config.tier.backup_interval_ms + failover_ms + upload_ms <= 70_000);
 }
 
@@ -90,12 +91,15 @@ fn the_late_backup_of_a_former_writer_is_garbage() {
 }
 
 fn with(mut image: Image, records: impl IntoIterator<Item = MetadataRecord>) -> Image {
-    records.into_iter().for_each(|record| image.apply(&record, &mut Delta::default()).expect("a valid record"));
+    for record in records {
+        image.apply(&record, &mut Delta::default()).expect("a valid record");
+    }
     image
 }
 
 fn setting(name: &str) -> MetadataRecord {
-    let (resource_type, value) = (ResourceType::BROKER.0, Some("1".into()));
+    let resource_type = ResourceType::BROKER.0;
+    let value = Some("1".into());
     ConfigRecord { resource_type, resource_name: String::new(), name: name.into(), value }.into()
 }
 

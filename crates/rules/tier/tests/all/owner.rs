@@ -29,7 +29,9 @@ fn incarnation(id: u8) -> Uuid {
 impl World {
     fn owned_by(cluster: &[u8]) -> World {
         let mut world = World::default();
-        cluster.iter().for_each(|id| world.start(*id, cluster));
+        for id in cluster.iter() {
+            world.start(*id, cluster);
+        }
         assert_eq!(world.run(30), cluster);
         world
     }
@@ -153,7 +155,8 @@ fn the_interval_of_the_owner_decides_how_long_a_copy_waits() {
 
 #[test]
 fn after_a_restore_only_a_store_with_a_restored_folder_gets_the_identity() {
-    let (mut image, topic_id) = (Image::default(), Uuid([2; 16]));
+    let mut image = Image::default();
+    let topic_id = Uuid([2; 16]);
     let pointer = TierPointer { manifest: "first".into(), ..Default::default() };
     let records: [MetadataRecord; 4] = [
         TopicRecord { name: "t".into(), topic_id }.into(),

@@ -35,7 +35,9 @@ fn a_download_waits_until_a_reader_has_finished_or_left_its_chunk() {
 fn readers_cannot_hold_the_cache_for_ever() {
     let mut cache = full_cache();
     let admitted_ms = (0..20_000).step_by(100).find(|now_ms| {
-        (0..4).for_each(|key| cache.note_read(&key, *now_ms));
+        for key in 0..4 {
+            cache.note_read(&key, *now_ms);
+        }
         load(&mut cache, 4, Need::Awaited, *now_ms)
     });
     assert_eq!(admitted_ms, Some(5_000));
@@ -46,7 +48,9 @@ fn the_read_ahead_leaves_room_and_is_short_for_slow_readers() {
     let mut cache = Cache::default();
     assert_eq!([0, 1, 2, 3].map(|key| load(&mut cache, key, Need::Optional, 0)), [true, true, true, false]);
     assert!(load(&mut cache, 3, Need::Awaited, 0));
-    (0..2).for_each(|key| cache.note_read(&key, 0));
+    for key in 0..2 {
+        cache.note_read(&key, 0);
+    }
     assert_eq!([cache.note_finished(&0, 50), cache.note_finished(&1, 60_000)], [8, 1]);
 }
 
@@ -90,7 +94,9 @@ fn a_tiered_epoch_ends_where_the_next_starts_but_not_below_the_log_start() {
 fn a_search_finds_the_first_match_and_ignores_deleted_records() {
     let find = |from_ms| {
         let mut search = TimeSearch { from_ms, offsets: 1..6, found: None };
-        [99, 10, 30, 20, 50, 50].into_iter().zip(0..).for_each(|(time, offset)| search.offer(time, offset, 0));
+        for (time, offset) in [99, 10, 30, 20, 50, 50].into_iter().zip(0..) {
+            search.offer(time, offset, 0);
+        }
         assert!(!search.wants(50, 5..6));
         search.found.map(|(_, offset, _)| offset)
     };

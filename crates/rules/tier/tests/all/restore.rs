@@ -6,7 +6,8 @@ fn object(base_offset: i64, end_offset: i64) -> TierObject {
     TierObject { base_offset, end_offset, ..Default::default() }
 }
 
-/// Takes the number, the leader epoch and the end of each manifest. Leader epoch 2 began at `began`. Returns the chosen end.
+/// Takes the number, the leader epoch and the end of each manifest. Leader epoch 2 began at `began`.
+/// Returns the chosen end.
 fn chosen(manifests: &[(u64, i32, i64)], began: i64, missing_end: i64) -> i64 {
     let manifest = |&(number, leader_epoch, end)| {
         (

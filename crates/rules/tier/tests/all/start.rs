@@ -45,7 +45,8 @@ fn only_a_follower_that_nobody_can_elect_copies_while_it_waits_for_the_store() {
 
 #[test]
 fn a_log_differs_from_the_first_offset_with_another_epoch() {
-    let (tier, log) = ([(1, 2), (3, 6)].map(epoch), [(0, 0), (1, 1), (2, 8)].map(epoch));
+    let tier = [(1, 2), (3, 6)].map(epoch);
+    let log = [(0, 0), (1, 1), (2, 8)].map(epoch);
     assert_eq!([0..6, 0..10, 7..10].map(|offsets| first_difference(&tier, &log, offsets)), [None, Some(6), Some(7)]);
 }
 
@@ -71,7 +72,8 @@ fn a_transaction_that_the_uploader_may_not_have_known_stays_open() {
 #[test]
 fn a_log_that_contradicts_the_tier_loses_only_its_committed_records() {
     let pointer = TierPointer { end: 10, last_epoch: 3, ..TierPointer::default() };
-    let (tier, log) = ([(1, 0), (3, 6)].map(epoch), [epoch((1, 0))]);
+    let tier = [(1, 0), (3, 6)].map(epoch);
+    let log = [epoch((1, 0))];
     let replaced = |committed| first_replaced(&pointer, &tier, &log, committed);
     assert_eq!([0..4, 0..6, 0..7, 12..12, 12..15].map(replaced), [None, None, Some(6), None, Some(12)]);
 

@@ -17,7 +17,8 @@ fn name(number: u64) -> ManifestName {
 
 /// It has 10 offsets and 100 bytes. Its timestamp is its end offset.
 fn object(name: ManifestName, base_offset: i64) -> TierObject {
-    let (name, end_offset) = (name.object(base_offset).to_string(), base_offset + 10);
+    let name = name.object(base_offset).to_string();
+    let end_offset = base_offset + 10;
     TierObject { name, base_offset, end_offset, bytes: 100, max_timestamp: end_offset }
 }
 
@@ -84,10 +85,12 @@ fn a_valid_batch_ends_a_gap() {
 
 #[test]
 fn a_failed_upload_is_garbage_only_after_the_commit_of_its_number() {
-    let (folder, failed) = (folder(), ManifestName { random: 9, ..name(4) });
+    let folder = folder();
+    let failed = ManifestName { random: 9, ..name(4) };
     let leftovers = vec![folder.key(failed), folder.log_key(&object(failed, 20)) + "#1"];
     let others = vec![folder.key("pieces/30.40.1.1.piece"), folder.key("notes.txt")];
-    let (before, after) = (pointer(3), pointer(4));
+    let before = pointer(3);
+    let after = pointer(4);
     let listing = Listing::new(&folder, &before, [keys(3), leftovers.clone(), others.clone()].concat());
     assert!(listing.has_leftovers() && !listing.contradicts_pointer());
     assert!(listing.garbage(&manifest(3)).concat().is_empty());
@@ -110,7 +113,8 @@ fn a_listing_reveals_lost_commits_and_another_store() {
 
 #[test]
 fn an_outdated_pointer_adopts_only_a_complete_manifest_and_keeps_its_start() {
-    let (folder, outdated) = (folder(), TierPointer { start: 5, ..pointer(2) });
+    let folder = folder();
+    let outdated = TierPointer { start: 5, ..pointer(2) };
     let listing = Listing::new(&folder, &outdated, [keys(2), keys(4), vec![folder.key(name(5))]].concat());
     assert_eq!(listing.newer_manifests(), [name(5), name(4)]);
     assert_eq!(listing.adoption(&manifest(5), name(5)), None);
@@ -129,7 +133,8 @@ fn the_size_counts_the_remaining_objects_and_the_untiered_bytes() {
 
 #[test]
 fn without_the_store_only_the_whole_tier_expires_and_committed_segments_follow() {
-    let (tier, untiered) = (Extent::of_tier(&pointer(4)), Untiered { high_watermark: 45, ..untiered() });
+    let tier = Extent::of_tier(&pointer(4));
+    let untiered = Untiered { high_watermark: 45, ..untiered() };
     let expired = |now_ms| untiered.expired_below(tier.as_slice(), by_age(100), now_ms);
     assert_eq!([130, 131, 141, 999].map(expired), [None, Some(30), Some(40), Some(40)]);
 }
@@ -155,7 +160,8 @@ fn either_copy_lag_starts_an_upload() {
 
 #[test]
 fn an_idle_leader_repeats_its_listing_ever_more_rarely_until_a_failure() {
-    let (mut schedule, mut sweeps) = (Schedule::default(), Vec::new());
+    let mut schedule = Schedule::default();
+    let mut sweeps = Vec::new();
     for now_ms in 0..120 {
         if now_ms == 100 {
             schedule.note_failure();

@@ -75,8 +75,8 @@ pub struct AclsArgs {
     /// IP address or CIDR range for --deny-principal [default: *]
     #[arg(long, value_name = "HOST", help_heading = PERMISSIONS)]
     deny_host: Vec<String>,
-    /// Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite, CreateTokens,
-    /// DescribeTokens, TwoPhaseCommit or All [default: All]
+    /// Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite,
+    /// CreateTokens, DescribeTokens, TwoPhaseCommit or All [default: All]
     #[arg(long, value_name = "NAME", help_heading = PERMISSIONS)]
     operation: Vec<String>,
     /// Write, Describe and Create on the topics; Write and Describe on the transactional ids
@@ -112,8 +112,8 @@ fn usage<T>(words: impl Into<String>) -> Result<T, Failure> {
 impl AclsArgs {
     /// Rejects invalid combinations of flags.
     pub fn check(&self) -> Result<(), Failure> {
-        let (has_server, has_controller) =
-            (!self.nodes.bootstrap_server.is_empty(), !self.nodes.bootstrap_controller.is_empty());
+        let has_server = !self.nodes.bootstrap_server.is_empty();
+        let has_controller = !self.nodes.bootstrap_controller.is_empty();
         let is_more_than_consumer = !self.producer && (self.cluster || !self.transactional_id.is_empty());
         let faults = [
             (
@@ -140,11 +140,12 @@ impl AclsArgs {
     /// Returns the message for the first two flags that exclude each other.
     fn conflict(&self) -> Option<String> {
         let has = |flag: &'static str, values: &[String]| (flag, !values.is_empty());
-        let (producer, consumer) = (("producer", self.producer), ("consumer", self.consumer));
-        let (deny_host, deny_principal) =
-            (has("deny-host", &self.deny_host), has("deny-principal", &self.deny_principal));
-        let (allow_host, allow_principal) =
-            (has("allow-host", &self.allow_host), has("allow-principal", &self.allow_principal));
+        let producer = ("producer", self.producer);
+        let consumer = ("consumer", self.consumer);
+        let deny_host = has("deny-host", &self.deny_host);
+        let deny_principal = has("deny-principal", &self.deny_principal);
+        let allow_host = has("allow-host", &self.allow_host);
+        let allow_principal = has("allow-principal", &self.allow_principal);
         let of_list = [producer, consumer, allow_host, allow_principal, deny_host, deny_principal];
         let of_role = [has("operation", &self.operation), deny_principal, deny_host];
         let rules = [(("list", self.list), &of_list[..]), (producer, &of_role), (consumer, &of_role)];
@@ -217,7 +218,8 @@ impl AclsArgs {
             .collect()
     }
 
-    /// Returns the operations for a resource type. They are empty if `--producer` and `--consumer` do not concern the type.
+    /// Returns the operations for a resource type.
+    /// They are empty if `--producer` and `--consumer` do not concern the type.
     fn operations(&self, resource: ResourceType) -> Vec<Operation> {
         use Operation::*;
         if !self.producer && !self.consumer {

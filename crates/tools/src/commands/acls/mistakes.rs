@@ -30,7 +30,8 @@ mod tests {
 
     fn count(name: &str, principal: &str, host: &str) -> usize {
         let pattern = Pattern { resource: ResourceType::Topic, name: name.into(), pattern: PatternType::Literal };
-        let (operation, permission) = (Operation::All, Permission::Deny);
+        let operation = Operation::All;
+        let permission = Permission::Deny;
         mistakes(&pattern, &Entry { principal: principal.into(), host: host.into(), operation, permission }).count()
     }
 

@@ -124,7 +124,8 @@ impl ConfigsArgs {
             return Err(usage(ONE_ACTION));
         }
         self.check_conflicts()?;
-        let (kinds, names) = (self.kinds()?, self.names());
+        let kinds = self.kinds()?;
+        let names = self.names();
         check_broker_ids(&kinds, &names)?;
         match self.describe {
             true => self.description(&kinds, names),

@@ -100,5 +100,6 @@ impl Name {
     }
 }
 
-/// An entity with quotas: a user, a client, a client of a user, or an IP address. `None` means all entities of the type.
+/// An entity with quotas: a user, a client, a client of a user, or an IP address.
+/// `None` means all entities of the type.
 pub type ClientEntity = Vec<(EntityType, Option<Name>)>;

@@ -98,8 +98,9 @@ pub struct LimitFlags {
 /// The flags for the output of a console consumer.
 #[derive(Args, Debug, Default)]
 pub struct FormatFlags {
-    /// Output of a record: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, print.value,
-    /// key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer
+    /// Output of a record: print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key,
+    /// print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer,
+    /// value.deserializer, headers.deserializer
     #[arg(long, alias = "property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub formatter_property: Vec<String>,
     /// Properties file with formatter properties
@@ -197,7 +198,8 @@ impl ConsoleConsumerArgs {
         let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
         settings.flag(ISOLATION_LEVEL, self.isolation_level.as_ref(), None);
         let reset = self.reset(&settings)?;
-        let (source, writer) = (self.source(&settings, reset)?, self.format.writer()?);
+        let source = self.source(&settings, reset)?;
+        let writer = self.format.writer()?;
         Ok(Plan {
             source,
             decoding: self.format.decoding(&writer, &settings),
@@ -304,7 +306,8 @@ pub fn group_id(
 }
 
 impl LimitFlags {
-    /// Returns the limit on printed records. Like in Kafka's tool, -1 means no limit, and other negative numbers allow no records.
+    /// Returns the limit on printed records. Like in Kafka's tool, -1 means no limit, and other negative numbers allow
+    /// no records.
     pub fn max_messages(&self) -> Option<u64> {
         let count = self.max_messages.filter(|count| *count != -1)?;
         Some(u64::try_from(count).unwrap_or(0))
@@ -320,7 +323,8 @@ impl FormatFlags {
     /// Returns the writer that the flags select.
     pub fn writer(&self) -> Result<Writer, Failure> {
         if self.output == Output::Json {
-            let (key_type, value_type) = (self.key_format.unwrap_or_default(), self.value_format.unwrap_or_default());
+            let key_type = self.key_format.unwrap_or_default();
+            let value_type = self.value_format.unwrap_or_default();
             return Ok(Writer::Json(JsonWriter { key_type, value_type }));
         }
         match self.formatter.as_deref() {
@@ -334,7 +338,8 @@ impl FormatFlags {
         }
     }
 
-    /// Decides what the command decodes. Under the names of Kafka's tool, it prints the same bytes unless a flag asks for more.
+    /// Decides what the command decodes. Under the names of Kafka's tool, it prints the same bytes unless a flag asks
+    /// for more.
     pub fn decoding(&self, writer: &Writer, settings: &Settings) -> DecodingPlan {
         let name = std::env::args_os().skip(1).find(|word| word.to_string_lossy().contains("consume"));
         let default = match self.registry.schema_registry.as_deref() {
@@ -371,7 +376,9 @@ impl FormatFlags {
         }
         let (writer, missing) =
             LineWriter::new(&properties, self.key_format.unwrap_or_default(), self.value_format.unwrap_or_default());
-        missing.iter().for_each(|reason| tracing::error!("{reason}"));
+        for reason in missing.iter() {
+            tracing::error!("{reason}");
+        }
         Ok(writer)
     }
 }

@@ -71,10 +71,13 @@ impl Decoding {
 
     /// See [`Decoder::next_poll`].
     pub fn next_poll(&mut self) {
-        self.decoders.values_mut().for_each(Decoder::next_poll);
+        for decoder in self.decoders.values_mut() {
+            decoder.next_poll();
+        }
     }
 
-    /// The outer error is about the registry, so the command must not skip the record. The inner error is about the record.
+    /// The outer error is about the registry, so the command must not skip the record.
+    /// The inner error is about the record.
     pub async fn decode(&mut self, record: &ConsumerRecord) -> Result<Result<Texts, String>, Failure> {
         let key = self.decode_part(record, Part::Key, &record.key).await?;
         let value = self.decode_part(record, Part::Value, &record.value).await?;

@@ -38,9 +38,9 @@ fn put(out: &mut Vec<u8>, value: impl Display) {
 }
 
 impl LineWriter {
-    /// Creates the writer from the properties and ignores unknown ones. `key_type` and `value_type` apply if no property sets a
-    /// deserializer. Like in Kafka's tool, fields with an unsupported deserializer are printed as bytes. The second result contains a
-    /// message for each.
+    /// Creates the writer from the properties and ignores unknown ones. `key_type` and `value_type` apply if no
+    /// property sets a deserializer. Like in Kafka's tool, fields with an unsupported deserializer are printed as
+    /// bytes. The second result contains a message for each.
     pub fn new(
         properties: &[(String, String)],
         key_type: FieldType,
@@ -161,8 +161,9 @@ impl LineWriter {
     }
 }
 
-/// Returns the data type for the deserializer of a field, if a property sets it. The character set of a string deserializer is set by a
-/// property such as `key.deserializer.key.deserializer.encoding` or `key.deserializer.deserializer.encoding`.
+/// Returns the data type for the deserializer of a field, if a property sets it. The character set of a string
+/// deserializer is set by a property such as `key.deserializer.key.deserializer.encoding` or
+/// `key.deserializer.deserializer.encoding`.
 fn deserializer(properties: &[(String, String)], field: &str, encoding: &str) -> Option<Result<FieldType, String>> {
     let text = |key: &str| properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value);
     let class = text(&format!("{field}.deserializer"))?;

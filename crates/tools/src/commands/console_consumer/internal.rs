@@ -1,5 +1,5 @@
-//! Formats records of internal topics, like Kafka's formatters for them: as JSON without separators, or as lines for the metadata of remote
-//! storage.
+//! Formats records of internal topics, like Kafka's formatters for them: as JSON without separators, or as lines for
+//! the metadata of remote storage.
 
 use client::ConsumerRecord;
 use decoder::{Coordinator, CoordinatorRecord, Members, Unreadable, remote_log_record};

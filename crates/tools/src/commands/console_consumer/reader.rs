@@ -39,8 +39,8 @@ impl Reader {
         }
     }
 
-    /// Finishes the records of a poll. The first ones are done, and `was_printed` says for each whether it was printed or skipped. The
-    /// group delivers the others again.
+    /// Finishes the records of a poll. The first ones are done, and `was_printed` says for each whether it was printed
+    /// or skipped. The group delivers the others again.
     pub fn finish(&mut self, records: &[ConsumerRecord], was_printed: &[bool]) {
         match self {
             // Seek from the last record to the first, so that each partition ends at its first unprinted record.

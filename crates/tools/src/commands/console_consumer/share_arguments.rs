@@ -30,7 +30,8 @@ pub struct ConsoleShareConsumerArgs {
     /// Topic to consume
     #[arg(long)]
     topic: Option<String>,
-    /// Share group; a new group starts at the position in its config share.auto.offset.reset [default: console-share-consumer]
+    /// Share group; a new group starts at the position in its config share.auto.offset.reset
+    /// [default: console-share-consumer]
     #[arg(long)]
     group: Option<String>,
     /// Reject each printed record instead of accepting it

@@ -37,8 +37,8 @@ pub struct ConsoleProducerArgs {
     /// Topic for the records
     #[arg(long)]
     pub topic: Option<String>,
-    /// Input format: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator, headers.key.separator, ignore.error,
-    /// null.marker
+    /// Input format: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
+    /// headers.key.separator, ignore.error, null.marker
     #[arg(long, alias = "property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub reader_property: Vec<String>,
     /// Properties file with reader properties
@@ -50,7 +50,8 @@ pub struct ConsoleProducerArgs {
     /// Data type of the values
     #[arg(long, value_name = "TYPE", default_value = "string")]
     pub value_format: FieldType,
-    /// Encode the JSON of each value with Avro, Protobuf or JSON Schema: a file or a text to register, an id, or `latest`
+    /// Encode the JSON of each value with Avro, Protobuf or JSON Schema: a file or a text to register, an id, or
+    /// `latest`
     #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
     pub value_schema: Option<SchemaChoice>,
     /// Like --value-schema, for the keys; it implies parse.key=true
@@ -194,7 +195,8 @@ impl ConsoleProducerArgs {
     }
 }
 
-/// Returns how long a shutdown waits for the records that were read, because an unavailable cluster may become available again.
+/// Returns how long a shutdown waits for the records that were read, because an unavailable cluster may become
+/// available again.
 pub fn shutdown_timeout(plan: &Plan) -> Duration {
     plan.producer.delivery_timeout.max(plan.client.retry_for)
 }

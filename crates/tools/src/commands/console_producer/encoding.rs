@@ -77,7 +77,8 @@ impl Encoder {
         Ok(Encoder { id, part, schema: Schema::parse(&registered.source)? })
     }
 
-    /// Returns the id and the encoded JSON. A key that is a string needs no quotation marks. `number` is the line number.
+    /// Returns the id and the encoded JSON. A key that is a string needs no quotation marks.
+    /// `number` is the line number.
     pub fn encode(&self, text: &[u8], number: u64) -> Result<Bytes, String> {
         let Encoder { id, part, schema } = self;
         let invalid = |why| format!("Invalid {part} on line number {number} for schema {id}: {why}");

@@ -35,9 +35,11 @@ fn read(lines: &mpsc::Sender<io::Result<Vec<Bytes>>>, is_interactive: bool) {
         if is_interactive {
             prompt();
         }
-        // Ctrl-C discards a terminal's input. If the wait for room came after `poll`, `read` could then block with a permit.
+        // Ctrl-C discards a terminal's input. If the wait for room came after `poll`, `read` could then block with a
+        // permit.
         drop(block_on(lines.reserve()));
-        // A closed channel waits for its permits, so a signal drops no line that was read. `read` reports an unusable input.
+        // A closed channel waits for its permits, so a signal drops no line that was read.
+        // `read` reports an unusable input.
         let _ = retry_on_intr(|| poll(&mut [PollFd::new(&input, PollFlags::IN)], None));
         let Ok(permit) = lines.try_reserve() else { return };
         let found = match input.read(&mut chunk) {

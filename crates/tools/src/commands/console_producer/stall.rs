@@ -22,9 +22,13 @@ pub struct Counts {
     pub results: Cell<u64>,
 }
 
-/// Returns only if a signal has arrived while records wait for a stalled cluster. `describe` is the command that shows the topic.
+/// Returns only if a signal has arrived while records wait for a stalled cluster.
+/// `describe` is the command that shows the topic.
 pub async fn watch(counts: &Counts, linger: Duration, describe: &str, mut interrupt: Interrupt) -> Failure {
-    let (mut results, mut waited, mut exit_code, mut has_warned) = (0, Duration::ZERO, None, false);
+    let mut results = 0;
+    let mut waited = Duration::ZERO;
+    let mut exit_code = None;
+    let mut has_warned = false;
     loop {
         tokio::select! {
             code = interrupt.exit_code() => exit_code = Some(code),
@@ -32,7 +36,9 @@ pub async fn watch(counts: &Counts, linger: Duration, describe: &str, mut interr
         }
         let waiting = (counts.lines.get() - counts.results.get()) as usize;
         if waiting == 0 || counts.results.get() != results {
-            (results, waited, has_warned) = (counts.results.get(), Duration::ZERO, false);
+            results = counts.results.get();
+            waited = Duration::ZERO;
+            has_warned = false;
         }
         if waited < linger + PATIENCE {
             continue;

@@ -129,8 +129,8 @@ pub enum View {
 }
 
 impl ConsumerGroupsArgs {
-    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid combinations of flags with
-    /// Kafka's messages.
+    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid
+    /// combinations of flags with Kafka's messages.
     pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
         if self.validate_regex.is_none() {
             self.general.check()?;

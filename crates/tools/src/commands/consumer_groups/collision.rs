@@ -1,4 +1,5 @@
-//! The lines that `--describe` adds on standard error: a second application with its remedy, and the reservation of the group.
+//! The lines that `--describe` adds on standard error: a second application with its remedy, and the reservation of the
+//! group.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use super::flags::General;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::say;
 
-/// Prints the findings and the reservations of some groups. A failure prints nothing, because the description is complete without them.
+/// Prints the findings and the reservations of some groups.
+/// A failure prints nothing, because the description is complete without them.
 pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &General) {
     if is_called_as_script() {
         return;
@@ -23,7 +25,9 @@ pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &Ge
         None => return,
     };
     for report in reports.unwrap_or_default().iter().filter(|report| ids.contains(&report.group)) {
-        lines(report, &general.broker_flags()).iter().for_each(|line| say(format_args!("{line}")));
+        for line in lines(report, &general.broker_flags()).iter() {
+            say(format_args!("{line}"));
+        }
     }
 }
 

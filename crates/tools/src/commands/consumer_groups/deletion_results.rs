@@ -10,13 +10,16 @@ use crate::terminal::table::{Output, Table};
 
 /// A group, and the error if it was not deleted.
 pub type GroupResult = (String, Option<String>);
-/// A topic, a partition, and the error if its offset was not deleted. The partition is `None` if the topic could not be described.
+/// A topic, a partition, and the error if its offset was not deleted.
+/// The partition is `None` if the topic could not be described.
 pub type OffsetResult = (String, Option<i32>, Option<String>);
 
 /// Returns a table with a row for each group.
 pub fn group_table(results: &[GroupResult]) -> Table {
     let mut table = Table::new(&["Group", "Error"]);
-    results.iter().for_each(|(group, error)| table.add([json!(group), json!(error)]));
+    for (group, error) in results.iter() {
+        table.add([json!(group), json!(error)]);
+    }
     table
 }
 
@@ -24,7 +27,9 @@ pub fn group_table(results: &[GroupResult]) -> Table {
 pub fn offset_table(results: &[OffsetResult]) -> Table {
     let mut table = Table::new(&["Topic", "Partition", "Error"]);
     let row = |(topic, partition, error): &OffsetResult| [json!(topic), json!(partition), json!(error)];
-    results.iter().for_each(|result| table.add(row(result)));
+    for result in results.iter() {
+        table.add(row(result));
+    }
     table
 }
 

@@ -30,8 +30,8 @@ impl Progress {
     }
 }
 
-/// Returns the progress in all assigned or committed partitions. Members with the most partitions come first, and partitions without a
-/// member last.
+/// Returns the progress in all assigned or committed partitions. Members with the most partitions come first, and
+/// partitions without a member last.
 pub fn progress(
     group: &DescribedGroup,
     committed: &BTreeMap<TopicPartition, CommittedOffset>,

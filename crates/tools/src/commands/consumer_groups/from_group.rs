@@ -1,4 +1,5 @@
-//! `--reset-offsets --from-group`: a share group or another consumer group continues at the offsets of a consumer group.
+//! `--reset-offsets --from-group`: a share group or another consumer group continues at the offsets of a consumer
+//! group.
 
 use clap::Args;
 use client::Cluster;
@@ -36,11 +37,13 @@ impl FromGroup {
         Ok(Reset { goal: Goal::File(FilePlan::default()), topics, execute: reset.execute, export: reset.export })
     }
 
-    /// Adds the offsets of the source to a reset, if the command line has the flag. Warns if the source still has members.
+    /// Adds the offsets of the source to a reset, if the command line has the flag.
+    /// Warns if the source still has members.
     pub async fn look_up(&self, cluster: &mut Cluster, reset: Reset) -> Result<Reset, Failure> {
         let Some(source) = &self.from_group else { return Ok(reset) };
         let has_members = if_found(cluster.describe_group(source).await)?.is_some_and(|it| !it.members.is_empty());
-        let (committed, name) = (new_offsets::committed(cluster, source).await?, shell_word(source));
+        let committed = new_offsets::committed(cluster, source).await?;
+        let name = shell_word(source);
         let mut topics: Vec<_> =
             committed.keys().map(|(topic, _)| TopicChoice { topic: topic.clone(), partitions: None }).collect();
         topics.dedup();

@@ -19,7 +19,8 @@ pub async fn committed(cluster: &mut Cluster, group: &str) -> Result<Offsets, Cl
     Ok(offsets.map(|(partition, committed)| (partition, committed.offset)).collect())
 }
 
-/// Returns the rule for each partition of a group. A file replaces `partitions`. `is_only` is true if no other group is selected.
+/// Returns the rule for each partition of a group. A file replaces `partitions`.
+/// `is_only` is true if no other group is selected.
 pub fn wanted(
     goal: &Goal,
     group: &str,
@@ -138,7 +139,8 @@ pub async fn all_offsets(
     }
 }
 
-/// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order of Kafka's tool.
+/// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order
+/// of Kafka's tool.
 pub async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result<Vec<TopicPartition>, ClientError> {
     let (chosen, mut whole): (Vec<&TopicChoice>, Vec<&TopicChoice>) =
         topics.iter().partition(|choice| choice.partitions.is_some());

@@ -1,4 +1,5 @@
-//! `--reserve`, `--adopt` and `--release`: keeps other applications out of a group. `docs/shared-groups.md` describes them.
+//! `--reserve`, `--adopt` and `--release`: keeps other applications out of a group.
+//! `docs/shared-groups.md` describes them.
 
 use std::io::Write;
 
@@ -126,7 +127,9 @@ pub async fn run(
         return Err(Failure::failed("Only Yeoul has reservations. On Apache Kafka, protect the group with ACLs."));
     };
     change.check(&group, &general.broker_flags()).map_err(Failure::Failed)?;
-    change.hints().for_each(|hint| say(format_args!("{hint}")));
+    for hint in change.hints() {
+        say(format_args!("{hint}"));
+    }
     let rejected = change.rejected(&group.members);
     let executes = !change.dry_run && (change.execute || rejected.is_empty());
     if executes {
@@ -146,7 +149,8 @@ impl Change {
         Reservation::new(self.values.each_ref().map(Option::as_deref))
     }
 
-    /// Warns of names that look like regular expressions or patterns. They are valid, because a name can contain any character.
+    /// Warns of names that look like regular expressions or patterns.
+    /// They are valid, because a name can contain any character.
     fn hints(&self) -> impl Iterator<Item = String> {
         let is_regex = |list: &&String| list.contains(".*") || list.contains(['^', '$', '[', '|', '+', '?']);
         let of_pattern = |list: &String| {
@@ -164,7 +168,9 @@ impl Change {
 
     /// Returns the reason why the change must not happen.
     fn check(&self, group: &NameReport, broker_flags: &str) -> Result<(), String> {
-        let (id, current, wanted) = (printable(&self.group), collision::reservation_of(group), self.wanted());
+        let id = printable(&self.group);
+        let current = collision::reservation_of(group);
+        let wanted = self.wanted();
         if let Some(current) = current.filter(|current| wanted.is_some_and(|wanted| wanted.owner != current.owner)) {
             let release = format!("yeoul consumer-groups{broker_flags} --release --group={}", shell_word(&self.group));
             let conditions = collision::conditions(current);
@@ -197,7 +203,8 @@ impl Change {
     }
 
     fn lines(&self, rejected: &[(&Member, String)], is_executed: bool) -> Vec<String> {
-        let (id, verb) = (printable(&self.group), if is_executed { "is" } else { "would be" });
+        let id = printable(&self.group);
+        let verb = if is_executed { "is" } else { "would be" };
         let heading = (!rejected.is_empty()).then(|| "The reservation rejects these members:".to_owned());
         let members = rejected.iter().map(|(member, reason)| format!("  {}: {reason}", member_text(member)));
         let result = match self.wanted().filter(|_| !self.is_release) {

@@ -134,7 +134,8 @@ impl Plan {
         })
     }
 
-    /// Formats the plan as JSON or as the table of `lines`. For `--export`, `export` says whether each line starts with the group.
+    /// Formats the plan as JSON or as the table of `lines`.
+    /// For `--export`, `export` says whether each line starts with the group.
     pub fn show(&self, output: Output, export: Option<bool>, lines: impl Fn(&Plan) -> Vec<String>) -> String {
         match (export, output) {
             (Some(with_groups), _) => format!("{}\n", self.csv(with_groups)),

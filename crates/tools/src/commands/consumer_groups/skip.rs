@@ -1,6 +1,8 @@
-//! `--skip`: saves the next records of a group in another topic, and then moves the group behind them while its members run.
+//! `--skip`: saves the next records of a group in another topic, and then moves the group behind them while its members
+//! run.
 //!
-//! The coordinator learns the new offsets only after the brokers have acknowledged the whole copy. Any earlier failure skips nothing.
+//! The coordinator learns the new offsets only after the brokers have acknowledged the whole copy.
+//! Any earlier failure skips nothing.
 
 mod copy;
 mod range;
@@ -69,7 +71,8 @@ struct Plan {
     group: DescribedGroup,
     /// The records to save and skip. No range is empty.
     ranges: Vec<Range>,
-    /// The ends of the empty partitions that the rebalance would otherwise reset. The group gets them as its first offsets.
+    /// The ends of the empty partitions that the rebalance would otherwise reset.
+    /// The group gets them as its first offsets.
     first_offsets: Vec<(TopicPartition, i64)>,
 }
 
@@ -77,7 +80,8 @@ impl Skip {
     /// Checks the flags of a command line with `--skip`.
     pub fn parse(args: &ConsumerGroupsArgs) -> Result<Skip, Failure> {
         args.general.check()?;
-        let (own, reset) = (&args.skip, &args.reset);
+        let own = &args.skip;
+        let reset = &args.reset;
         let actions = [
             args.list,
             args.describe,
@@ -108,7 +112,8 @@ impl Skip {
             (None, _, true) => Extent::ToLatest,
             _ => return usage("--skip needs one of --records N, --to-offset N (0 or more) and --to-latest"),
         };
-        let (group, topics) = (group.clone(), flags::topics(&args.topic)?);
+        let group = group.clone();
+        let topics = flags::topics(&args.topic)?;
         Ok(Skip {
             group,
             topics,
@@ -120,7 +125,8 @@ impl Skip {
         })
     }
 
-    /// The command that executes a preview. For a single partition it names the offset, so that a second run skips nothing.
+    /// The command that executes a preview. For a single partition it names the offset, so that a second run skips
+    /// nothing.
     fn command(&self, ranges: &[Range], general: &General) -> Option<String> {
         let [Range { partition, end, .. }] = ranges else { return None };
         let [group, topic, save_to] = [&self.group, &name(partition), &self.save_to].map(|word| shell_word(word));
@@ -135,7 +141,8 @@ impl Skip {
 
 /// Previews or executes a skip.
 pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result<(), Failure> {
-    let (mut cluster, form) = (general.connect().await?, general.form);
+    let mut cluster = general.connect().await?;
+    let form = general.form;
     let unchanged = |failure| match failure {
         Failure::Failed(reason) => Failure::Failed(format!("{reason}\nNothing was skipped.")),
         other => other,
@@ -146,7 +153,9 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         return Ok(write!(out, "{}", table(skip, &ranges).show(form.output))?);
     }
     let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
-    ranges.iter().filter_map(Range::warning).for_each(|warning| say(format_args!("{warning}")));
+    for warning in ranges.iter().filter_map(Range::warning) {
+        say(format_args!("{warning}"));
+    }
     if group.members.is_empty() {
         say(format_args!(
             "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip."
@@ -173,7 +182,9 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
     })?;
     let skips = recent_skips(&mut cluster, &skip.group).await.unwrap_or_default();
     let overlaps = ranges.iter().filter_map(|range| range.overlap(committed.get(&range.partition).copied(), &skips));
-    overlaps.for_each(|overlap| say(format_args!("{overlap}")));
+    for overlap in overlaps {
+        say(format_args!("{overlap}"));
+    }
     if !waiting("waiting for the rebalance", has_settled(&mut cluster, &skip.group)).await {
         let moved = ranges.iter().map(|range| range.partition.clone()).collect();
         say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
@@ -185,7 +196,8 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
 fn table(skip: &Skip, ranges: &[Range]) -> Table {
     let mut table = Table::new(&["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "RECORDS"]);
     for Range { partition: (topic, number), committed, end, records, .. } in ranges {
-        let (group, topic) = (skip.group.as_str(), topic.as_str());
+        let group = skip.group.as_str();
+        let topic = topic.as_str();
         table.add([
             group.into(),
             topic.into(),
@@ -285,7 +297,8 @@ async fn check_undisturbed(
 
 /// Repeats the request until the group has moved, because a new coordinator does not know it.
 async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartition, i64)]) -> Result<(), ClientError> {
-    let (mut work, mut explain_at) = (Work::new("moving the group"), Some(Instant::now() + PATIENCE));
+    let mut work = Work::new("moving the group");
+    let mut explain_at = Some(Instant::now() + PATIENCE);
     loop {
         let waiting: BTreeSet<TopicPartition> = cluster.skip_offsets(&skip.group, SKIP_MEMBER_ID, offsets).await?;
         if waiting.is_empty() {
@@ -302,8 +315,8 @@ async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartiti
     }
 }
 
-/// Whether the members get their partitions back in time. A cooperative librdkafka accepts the first rebalance of a skip also while its
-/// application hangs, but not the second.
+/// Whether the members get their partitions back in time. A cooperative librdkafka accepts the first rebalance of a
+/// skip also while its application hangs, but not the second.
 async fn has_settled(cluster: &mut Cluster, group_id: &str) -> bool {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {

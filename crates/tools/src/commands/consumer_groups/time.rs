@@ -15,7 +15,8 @@ pub fn parse_datetime(text: &str) -> Result<i64, String> {
     Ok(parsed.timestamp_millis())
 }
 
-/// Parses `PnDTnHnMnS` as milliseconds. Seconds can have a fraction. The numbers and the whole duration can be negative.
+/// Parses `PnDTnHnMnS` as milliseconds. Seconds can have a fraction.
+/// The numbers and the whole duration can be negative.
 ///
 /// # Errors
 /// A message about an invalid duration.

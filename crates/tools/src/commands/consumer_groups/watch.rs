@@ -17,14 +17,16 @@ pub struct Rates {
     pub caught_up_in: Option<f64>,
 }
 
-/// Returns the rates between two measurements. `None` if an offset is unknown or the group was reset to an earlier offset.
+/// Returns the rates between two measurements. `None` if an offset is unknown or the group was reset to an earlier
+/// offset.
 pub fn rates(before: &Progress, now: &Progress, seconds: f64) -> Option<Rates> {
     let arrived = now.end? - before.end?;
     let consumed = now.committed?.offset - before.committed?.offset;
     if consumed < 0 || seconds <= 0.0 {
         return None;
     }
-    let (arriving, consumed) = (arrived as f64 / seconds, consumed as f64 / seconds);
+    let arriving = arrived as f64 / seconds;
+    let consumed = consumed as f64 / seconds;
     let caught_up_in = match now.lag()? {
         ..=0 => Some(0.0),
         lag if consumed > arriving => Some(lag as f64 / (consumed - arriving)),

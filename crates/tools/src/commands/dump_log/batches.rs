@@ -28,13 +28,15 @@ impl Batch<'_> {
     }
 }
 
-/// Returns whether the rest of a file is space that a broker has reserved for later batches. Apache Kafka's tool fails there, even on its own
-/// segments with `log.preallocate=true`. A rest that is too short for a batch does not count, because that tool reports it.
+/// Returns whether the rest of a file is space that a broker has reserved for later batches. Apache Kafka's tool fails
+/// there, even on its own segments with `log.preallocate=true`. A rest that is too short for a batch does not count,
+/// because that tool reports it.
 pub fn is_reserved_space(rest: &[u8]) -> bool {
     rest.len() > PREFIX_BYTES && rest.iter().all(|byte| *byte == 0)
 }
 
-/// Returns the batch at this position, or `None` if the file ends before the batch does or continues with reserved space.
+/// Returns the batch at this position, or `None` if the file ends before the batch does or continues with reserved
+/// space.
 ///
 /// # Errors
 /// A message about an invalid length or format.

@@ -13,7 +13,9 @@ use crate::terminal::failure::Failure;
 pub fn dump(file: &Path, out: &mut impl Write) -> Result<Vec<String>, Failure> {
     match producer_snapshot::decode(&read(file)?) {
         Ok(entries) => {
-            entries.iter().try_for_each(|entry| writeln!(out, "{}", producer(entry)))?;
+            for entry in entries.iter() {
+                writeln!(out, "{}", producer(entry))?;
+            }
             Ok(Vec::new())
         }
         Err(reason) => Ok(vec![format!("Snapshot {} is corrupt: {reason}", file.display())]),

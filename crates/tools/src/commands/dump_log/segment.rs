@@ -123,7 +123,8 @@ fn write_records(batch: &Batch<'_>, contents: &Contents, gaps: &mut Gaps, out: &
     Ok(())
 }
 
-/// Prints a batch as a line. If its compression type is unknown, the first part of the line is still printed, like in Kafka's tool.
+/// Prints a batch as a line. If its compression type is unknown, the first part of the line is still printed, like in
+/// Kafka's tool.
 fn write_batch(batch: &Batch<'_>, position: usize, out: &mut impl Write) -> Result<(), Failure> {
     let header = &batch.header;
     if header.is_legacy() {
@@ -209,7 +210,8 @@ fn words_of(
     Ok(())
 }
 
-/// Formats the metadata of a record. A record of format 0 or 1 has its own checksum, later formats have a sequence and headers.
+/// Formats the metadata of a record. A record of format 0 or 1 has its own checksum, later formats have a sequence and
+/// headers.
 fn metadata(header: &BatchHeader, record: &Record, checksum: Option<(u32, bool)>) -> String {
     let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
     let rest = match checksum {

@@ -107,7 +107,8 @@ mod tests {
     fn missing_settings_are_reported_with_kafkas_messages() {
         let only =
             |pairs: &[(&str, &str)]| NewController::of(&pairs.iter().copied().collect()).map(|it| it.id).unwrap_err();
-        let (id, role) = (("node.id", "2"), ("process.roles", "controller"));
+        let id = ("node.id", "2");
+        let role = ("process.roles", "controller");
         assert_eq!(only(&[role]), format!("node.id not found in configuration file. {INVALID}"));
         assert_eq!(only(&[("node.id", "-2")]), format!("node.id was negative in configuration file. {INVALID}"));
         let roles = format!("process.roles did not contain 'controller' in configuration file. {INVALID}");

@@ -95,7 +95,8 @@ impl ConsumerPerfArgs {
 async fn consume(plan: Plan) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(CLOSE_TIMEOUT * 2)?;
-    let (started, begin) = (Local::now().fixed_offset(), Instant::now());
+    let started = Local::now().fixed_offset();
+    let begin = Instant::now();
     let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
     let consumer = Consumer::subscribe(cluster, plan.consumer.clone(), plan.group.clone(), plan.topics.clone());
     let mut reader = Reader { consumer, plan, begin, consumed: Consumed::default(), reported: Consumed::default() };
@@ -148,7 +149,8 @@ impl Reader {
 
     /// Prints the total. Text output omits it if periodic statistics were printed.
     fn print_total(&self, started: DateTime<FixedOffset>) -> Result<(), Failure> {
-        let (start, end) = (self.plan.flags.date(started)?, self.now()?);
+        let start = self.plan.flags.date(started)?;
+        let end = self.now()?;
         let mut out = io::stdout();
         match self.plan.flags.form.output {
             Output::Json => writeln!(out, "{}", json!([self.consumed.json(&start, &end)]))?,

@@ -48,9 +48,11 @@ impl Consumed {
 
     /// Formats the columns after the first two: the amounts of the whole run and the rates of this interval.
     pub fn columns(&self, total: &Consumed) -> String {
-        let (time, rebalancing) = (whole_millis(self.time), whole_millis(self.rebalancing));
+        let time = whole_millis(self.time);
+        let rebalancing = whole_millis(self.rebalancing);
         let fetching = time.saturating_sub(rebalancing);
-        let (mb, records) = (self.bytes as f64 / MB, self.records as f64);
+        let mb = self.bytes as f64 / MB;
+        let records = self.records as f64;
         format!(
             "{:.4}, {}, {}, {}, {}, {}, {}, {}",
             total.bytes as f64 / MB,
@@ -68,7 +70,8 @@ impl Consumed {
     pub fn share_columns(&self, total: &Consumed) -> String {
         let time = whole_millis(self.time);
         let rate = |amount| decimal(per_second(amount, time), 4);
-        let (mb_rate, record_rate) = (rate(self.bytes as f64 / MB), rate(self.records as f64));
+        let mb_rate = rate(self.bytes as f64 / MB);
+        let record_rate = rate(self.records as f64);
         format!("{:.4}, {mb_rate}, {record_rate}, {}, {}", total.bytes as f64 / MB, total.records, time.as_millis())
     }
 
@@ -85,9 +88,11 @@ impl Consumed {
 
     /// Returns the statistics as JSON, with the start and end time. Rates that are not a number are null.
     pub fn json(&self, start: &str, end: &str) -> Value {
-        let (time, rebalancing) = (whole_millis(self.time), whole_millis(self.rebalancing));
+        let time = whole_millis(self.time);
+        let rebalancing = whole_millis(self.rebalancing);
         let fetching = time.saturating_sub(rebalancing);
-        let (mb, records) = (self.bytes as f64 / MB, self.records as f64);
+        let mb = self.bytes as f64 / MB;
+        let records = self.records as f64;
         json!({
             "startTime": start,
             "endTime": end,
@@ -113,7 +118,8 @@ mod tests {
     use super::*;
 
     fn consumed(records: u64, bytes: u64, time: u64, rebalancing: u64) -> Consumed {
-        let (time, rebalancing) = (Duration::from_millis(time), Duration::from_millis(rebalancing));
+        let time = Duration::from_millis(time);
+        let rebalancing = Duration::from_millis(rebalancing);
         Consumed { records, bytes, time, rebalancing }
     }
 

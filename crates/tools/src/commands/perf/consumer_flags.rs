@@ -1,4 +1,5 @@
-//! The flags that `consumer-perf-test` and `share-consumer-perf-test` have in common, and the output that depends only on them.
+//! The flags that `consumer-perf-test` and `share-consumer-perf-test` have in common, and the output that depends only
+//! on them.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -105,7 +106,8 @@ impl ConsumerFlags {
         formatted(&self.date_format, &time).map_err(Failure::Failed)
     }
 
-    /// Prints the warnings about deprecated flags and the column titles. Like Kafka's tools, it checks the time format only afterwards.
+    /// Prints the warnings about deprecated flags and the column titles.
+    /// Like Kafka's tools, it checks the time format only afterwards.
     pub fn begin_output(&self, header: &str) -> Result<(), Failure> {
         self.warn_of_deprecated_flags()?;
         if !self.hide_header && self.form.output == Output::Text {

@@ -1,7 +1,7 @@
 //! Formats times with the patterns of Java's `SimpleDateFormat`, in English. Pure.
 //!
-//! Time zones are printed as an offset from UTC, because their names are unknown. Letters for week numbers are rejected, because their
-//! meaning depends on the country.
+//! Time zones are printed as an offset from UTC, because their names are unknown. Letters for week numbers are
+//! rejected, because their meaning depends on the country.
 
 use chrono::{DateTime, Datelike, FixedOffset, Timelike};
 
@@ -44,7 +44,8 @@ pub fn formatted(pattern: &str, time: &DateTime<FixedOffset>) -> Result<String, 
     Ok(text)
 }
 
-/// Appends quoted text, whose opening quote was already read, and returns the rest of the pattern. Two quotes stand for one.
+/// Appends quoted text, whose opening quote was already read, and returns the rest of the pattern.
+/// Two quotes stand for one.
 fn quoted<'a>(rest: &'a str, text: &mut String) -> Result<&'a str, String> {
     let (inside, mut remaining) = rest.split_once('\'').ok_or("Unterminated quote")?;
     text.push_str(if inside.is_empty() { "'" } else { inside });

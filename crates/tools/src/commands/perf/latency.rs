@@ -121,7 +121,8 @@ async fn partitions(cluster: &mut Cluster, args: &LatencyArgs) -> Result<i32, Fa
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
             let words = "Will create topic with 1 partition(s) and replication factor = 1";
             args.form.remark(format_args!("Topic \"{topic}\" does not exist. {words}"))?;
-            let (name, one) = (topic.to_owned(), NewTopic::default());
+            let name = topic.to_owned();
+            let one = NewTopic::default();
             let new = NewTopic { name, partitions: Some(1), replication_factor: Some(1), ..one };
             cluster.create_topic(&new).await?;
             cluster.partitions(topic, false).await?
@@ -151,7 +152,8 @@ async fn measure_each(
     for number in 0..args.num_records {
         let value = values.value(u64::from(number.unsigned_abs()), &OsRandom);
         let record = shape.record(&args.topic, value);
-        let (key, value) = (record.key.clone(), record.value.clone());
+        let key = record.key.clone();
+        let value = record.value.clone();
         let begin = Instant::now();
         producer.send(record).await.result().await.map_err(Failure::failed)?;
         let read = timeout(READ_WITHIN, next(consumer)).await.map_err(|_| {

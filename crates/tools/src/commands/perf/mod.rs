@@ -1,5 +1,5 @@
-//! The tools for performance tests: producer throughput, consumer throughput and end-to-end latency. Their output equals that of Kafka's
-//! tools, because scripts parse it.
+//! The tools for performance tests: producer throughput, consumer throughput and end-to-end latency. Their output
+//! equals that of Kafka's tools, because scripts parse it.
 
 pub mod consumer;
 mod consumer_figures;

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use host::Random;
 
-/// The minimum number of random letters. Each record uses the next part of them, so that a batch does not repeat its contents.
+/// The minimum number of random letters. Each record uses the next part of them, so that a batch does not repeat its
+/// contents.
 const LETTERS_MIN: usize = 4 << 20;
 
 /// The source of the record values.
@@ -106,7 +107,8 @@ mod tests {
     #[test]
     fn values_have_the_requested_size_and_differ() {
         let payload = Payload::letters(100, &OsRandom);
-        let (first, second) = (payload.value(0, &OsRandom), payload.value(1, &OsRandom));
+        let first = payload.value(0, &OsRandom);
+        let second = payload.value(1, &OsRandom);
         assert!(first.len() == 100 && first.iter().all(u8::is_ascii_uppercase));
         assert_ne!(first, second);
         assert_eq!(payload.value(u64::MAX, &OsRandom).len(), 100);

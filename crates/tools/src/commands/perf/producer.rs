@@ -274,8 +274,10 @@ struct Run {
 
 impl Run {
     fn new(plan: &Plan) -> Run {
-        let (begin, begin_ms) = (Instant::now(), now_ms());
-        let (pending, figures) = (VecDeque::new(), Figures::new(plan));
+        let begin = Instant::now();
+        let begin_ms = now_ms();
+        let pending = VecDeque::new();
+        let figures = Figures::new(plan);
         Run { begin, begin_ms, pending, figures, failed: 0, form: plan.form }
     }
 
@@ -286,7 +288,8 @@ impl Run {
                 self.count_until(self.begin + after).await?;
             }
             let value = payload.value(number, &random);
-            let (since, bytes) = (Instant::now(), value.len());
+            let since = Instant::now();
+            let bytes = value.len();
             let receipt = producer.send(self.record(&plan.topic, value, since), since).await;
             self.pending.push_back(Pending { since, bytes, receipt });
             producer.commit_after(since).await?;
@@ -327,7 +330,8 @@ impl Run {
     fn count(&mut self, since: Instant, bytes: usize, result: DeliveryResult) -> Result<(), Failure> {
         match result {
             Ok(delivery) => {
-                let (now, latency) = (delivery.at - self.begin, delivery.at - since);
+                let now = delivery.at - self.begin;
+                let latency = delivery.at - since;
                 match self.figures.add(now, bytes, latency) {
                     Some(line) => Ok(self.form.remark(line)?),
                     None => Ok(()),
@@ -370,8 +374,10 @@ impl Run {
     fn metrics(&self, plan: &Plan) -> Metrics {
         let id = plan.client.client_id.as_str();
         let mut metrics = Metrics::of_client(id, self.begin_ms);
-        let (of_client, of_topic) = ([("client-id", id)], [("client-id", id), ("topic", &plan.topic)]);
-        let (sent, failed) = (self.figures.acknowledged as f64, self.failed as f64);
+        let of_client = [("client-id", id)];
+        let of_topic = [("client-id", id), ("topic", &plan.topic)];
+        let sent = self.figures.acknowledged as f64;
+        let failed = self.failed as f64;
         for (name, count) in [("record-send-total", sent), ("record-error-total", failed)] {
             metrics.add("producer-metrics", name, &of_client, Value::Measured(count));
             metrics.add("producer-topic-metrics", name, &of_topic, Value::Measured(count));
@@ -408,7 +414,8 @@ impl Figures {
         }
     }
 
-    /// Adds a record that was acknowledged at `now`, relative to the start. Returns the periodic statistics when they are due.
+    /// Adds a record that was acknowledged at `now`, relative to the start.
+    /// Returns the periodic statistics when they are due.
     fn add(&mut self, now: Duration, bytes: usize, latency: Duration) -> Option<String> {
         self.acknowledged += 1;
         self.total.add(bytes, latency);

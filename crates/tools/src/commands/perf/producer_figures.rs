@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::{MB, decimal, per_second, percentile};
 
-/// The maximum number of stored latencies. With more records, only every second, third, and so on is used for the percentiles.
+/// The maximum number of stored latencies. With more records, only every second, third, and so on is used for the
+/// percentiles.
 const SAMPLES_MAX: u64 = 500_000;
 
 /// The number of acknowledged records and bytes, and their latencies.
@@ -27,7 +28,8 @@ impl Sum {
         self.latency_max = self.latency_max.max(latency);
     }
 
-    /// Formats the statistics without the percentiles. The parameters are the decimals of the record rate and of the latencies.
+    /// Formats the statistics without the percentiles.
+    /// The parameters are the decimals of the record rate and of the latencies.
     fn line(&self, kind: &str, time: Duration, rate_digits: usize, latency_digits: usize) -> String {
         format!(
             "{} {kind}records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency",

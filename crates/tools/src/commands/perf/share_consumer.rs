@@ -1,4 +1,5 @@
-//! `yeoul share-consumer-perf-test`: measures the throughput of a share group. Replaces `kafka-share-consumer-perf-test`.
+//! `yeoul share-consumer-perf-test`: measures the throughput of a share group. Replaces
+//! `kafka-share-consumer-perf-test`.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -104,7 +105,8 @@ struct Group {
 
 impl Group {
     fn new(flags: ConsumerFlags) -> Group {
-        let (started, begin) = (Local::now().fixed_offset(), Instant::now());
+        let started = Local::now().fixed_offset();
+        let begin = Instant::now();
         Group { flags, started, begin, records: AtomicU64::new(0), stop: watch::Sender::new(false) }
     }
 
@@ -123,10 +125,12 @@ impl Group {
     }
 
     fn print_totals(&self, members: &[Member], shows_members: bool, was_uninterrupted: bool) -> Result<(), Failure> {
-        let (none, form) = (Consumed::default(), self.flags.form);
+        let none = Consumed::default();
+        let form = self.flags.form;
         let mut total = Consumed { time: self.begin.elapsed(), ..none };
         for Member { number, client_id, consumed, .. } in members {
-            (total.records, total.bytes) = (total.records + consumed.records, total.bytes + consumed.bytes);
+            total.records += consumed.records;
+            total.bytes += consumed.bytes;
             if shows_members {
                 let line = self.line(&none, &Consumed { time: total.time, ..*consumed })?;
                 form.remark(format_args!(
@@ -218,7 +222,9 @@ impl Member {
     }
 
     fn accept(&mut self, records: &[ConsumerRecord], group: &Group) {
-        records.iter().for_each(|record| self.consumer.acknowledge(record, AcknowledgeType::Accept));
+        for record in records.iter() {
+            self.consumer.acknowledge(record, AcknowledgeType::Accept);
+        }
         group.records.fetch_add(records.len() as u64, Ordering::Relaxed);
         self.consumed.add(records, group.begin.elapsed());
     }

@@ -193,7 +193,8 @@ impl ReassignPartitionsArgs {
         self.throttle.filter(|bytes| *bytes >= 0)
     }
 
-    /// Returns the maximum replication rate between log directories, in bytes per second. A negative number means no limit.
+    /// Returns the maximum replication rate between log directories, in bytes per second.
+    /// A negative number means no limit.
     pub fn log_dirs_throttle(&self) -> Option<i64> {
         self.replica_alter_log_dirs_throttle.filter(|bytes| *bytes >= 0)
     }

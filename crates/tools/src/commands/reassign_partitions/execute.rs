@@ -78,7 +78,8 @@ fn print_result(outcome: &ByPartition<()>, out: &mut impl Write) -> Result<(), F
             fail(out, &format!("Error reassigning partition(s):\n{}", failures.join("\n")))
         }
         _ => {
-            let (count, names) = (outcome.len(), joined(outcome.keys().map(named), ","));
+            let count = outcome.len();
+            let names = joined(outcome.keys().map(named), ",");
             Ok(writeln!(out, "Successfully started partition reassignment{} for {names}", plural(count))?)
         }
     }
@@ -127,8 +128,8 @@ async fn set_rates(cluster: &mut Cluster, brokers: BTreeSet<i32>, keys: &[&str],
     Ok(())
 }
 
-/// Moves replicas to other log directories of their brokers, and waits until each move has started. A broker creates a new replica only
-/// after some time.
+/// Moves replicas to other log directories of their brokers, and waits until each move has started. A broker creates a
+/// new replica only after some time.
 pub async fn move_replicas(
     cluster: &mut Cluster,
     mut pending: BTreeMap<Replica, String>,
@@ -158,7 +159,8 @@ pub async fn move_replicas(
             return Ok(());
         }
         if start.elapsed() >= limit {
-            let (count, names) = (pending.len(), joined(pending.keys(), ","));
+            let count = pending.len();
+            let names = joined(pending.keys(), ",");
             let moves = format!("move{}", plural(count));
             return fail(out, &format!("Timed out before log directory {moves} could be started for: {names}"));
         }

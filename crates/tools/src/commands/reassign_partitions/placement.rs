@@ -23,10 +23,13 @@ struct Rack {
 }
 
 impl Rack {
-    /// Returns the next broker of a round, or `None` if all were used. Each round starts one broker after the previous round.
+    /// Returns the next broker of a round, or `None` if all were used.
+    /// Each round starts one broker after the previous round.
     fn next(&mut self, round: usize) -> Option<i32> {
         if self.round != round {
-            (self.round, self.used, self.start) = (round, 0, self.start + 1);
+            self.round = round;
+            self.used = 0;
+            self.start += 1;
         }
         if self.used == self.brokers.len() {
             return None;
@@ -50,9 +53,9 @@ struct Racks<R> {
 
 /// Returns the brokers of each partition, the leader first. `random` returns a number below its argument.
 ///
-/// The leaders alternate between the racks, and between the brokers of a rack. The other replicas are on the following racks, and on the
-/// leader's rack only after all others. After each broker had its turn, racks and brokers are shuffled. So if a broker fails, its
-/// partitions do not all get the same new leader.
+/// The leaders alternate between the racks, and between the brokers of a rack. The other replicas are on the following
+/// racks, and on the leader's rack only after all others. After each broker had its turn, racks and brokers are
+/// shuffled. So if a broker fails, its partitions do not all get the same new leader.
 ///
 /// # Errors
 /// Kafka's message if there are fewer brokers than replicas.
@@ -96,7 +99,8 @@ impl<R: FnMut(usize) -> usize> Racks<R> {
         if self.round > 0 && self.round.is_multiple_of(self.brokers) {
             self.shuffle();
         }
-        let (count, first) = (self.racks.len(), self.first % self.racks.len());
+        let count = self.racks.len();
+        let first = self.first % self.racks.len();
         let leader = self.racks[first].next(self.round);
         let mut brokers: Vec<i32> = leader.into_iter().collect();
         // Continue after the leader's rack, which was already used.
@@ -106,7 +110,8 @@ impl<R: FnMut(usize) -> usize> Racks<R> {
             }
             brokers.extend(self.racks[(first + turn) % count].next(self.round));
         }
-        (self.round, self.first) = (self.round + 1, first + 1);
+        self.round += 1;
+        self.first = first + 1;
         brokers
     }
 
@@ -151,7 +156,8 @@ mod tests {
 
     #[test]
     fn the_replicas_of_a_partition_are_on_different_racks() {
-        let (racks, mut seed) = (["a", "b", "c", "a", "b", "c", "a"], 1u64);
+        let racks = ["a", "b", "c", "a", "b", "c", "a"];
+        let mut seed = 1u64;
         let random = |below: usize| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) as usize % below

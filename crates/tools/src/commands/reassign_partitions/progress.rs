@@ -16,7 +16,8 @@ pub fn ongoing(reassignments: &BTreeMap<TopicPartition, PartitionReassignment>) 
         _ => format!(" {label}: {}.", joined(brokers, ",")),
     };
     let line = |(partition, known): (&TopicPartition, &PartitionReassignment)| {
-        let (partition, replicas) = (named(partition), joined(&known.replicas, ","));
+        let partition = named(partition);
+        let replicas = joined(&known.replicas, ",");
         let adding = some("adding", &known.adding_replicas);
         format!("{partition}: replicas: {replicas}.{adding}{}", some("removing", &known.removing_replicas))
     };
@@ -61,7 +62,8 @@ pub fn of_replicas(requested: &BTreeMap<Replica, String>, found: &BTreeMap<Repli
 }
 
 fn of_replica(replica: &Replica, target: &str, found: &ReplicaLogDirs) -> String {
-    let (partition, broker) = (named(&replica.partition), replica.broker);
+    let partition = named(&replica.partition);
+    let broker = replica.broker;
     match (found.current.as_deref(), found.future.as_deref()) {
         (None, _) => format!(
             "Partition {partition} is not found in any live log dir on broker {broker}. There is likely an offline log \

@@ -64,10 +64,12 @@ async fn cancel_reassignments(
     let outcome = cluster.alter_partition_reassignments(&targets, true).await.map_err(exception)?;
     let failures = failures(&outcome);
     if !failures.is_empty() {
-        let (s, lines) = (plural(failures.len()), failures.join("\n"));
+        let s = plural(failures.len());
+        let lines = failures.join("\n");
         return fail(out, &format!("Error cancelling partition reassignment{s} for:\n{lines}"));
     }
-    let (s, names) = (plural(partitions.len()), joined(partitions.iter().map(named), ","));
+    let s = plural(partitions.len());
+    let names = joined(partitions.iter().map(named), ",");
     Ok(writeln!(out, "Successfully cancelled partition reassignment{s} for: {names}")?)
 }
 
@@ -86,7 +88,8 @@ async fn original_log_dirs(cluster: &mut Cluster, plan: &Plan) -> Result<BTreeMa
 /// Removes the throttles from the brokers and from the plan's topics.
 async fn clear_throttles(cluster: &mut Cluster, plan: &Plan, out: &mut impl Write) -> Result<(), Failure> {
     let brokers: BTreeSet<i32> = live(cluster).await?.union(&plan.brokers()).copied().collect();
-    let (s, names) = (plural(brokers.len()), joined(&brokers, ","));
+    let s = plural(brokers.len());
+    let names = joined(&brokers, ",");
     writeln!(out, "Clearing broker-level throttles on broker{s} {names}")?;
     for id in brokers {
         delete(cluster, ConfigResourceType::Broker, id.to_string(), &throttle::BROKER_CONFIGS).await?;

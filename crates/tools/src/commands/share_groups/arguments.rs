@@ -92,8 +92,8 @@ pub enum View {
 }
 
 impl ShareGroupsArgs {
-    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid combinations of flags with
-    /// Kafka's messages.
+    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid
+    /// combinations of flags with Kafka's messages.
     pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
         self.check()?;
         match [self.list, self.describe, self.delete, self.reset_offsets, self.delete_offsets] {
@@ -126,7 +126,8 @@ impl ShareGroupsArgs {
     }
 
     fn check(&self) -> Result<(), Failure> {
-        let (has_group, has_topic) = (!self.group.is_empty(), !self.topic.is_empty());
+        let has_group = !self.group.is_empty();
+        let has_topic = !self.topic.is_empty();
         flags::check_available(&[
             ("members", self.members && !self.describe),
             ("offsets", self.offsets && !self.describe),

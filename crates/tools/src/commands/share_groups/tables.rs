@@ -24,7 +24,8 @@ pub fn offsets(group: &str, offsets: &Offsets, verbose: bool) -> Vec<String> {
         Column::fixed("LAG", 0),
     ];
     let rows = offsets.iter().map(|((topic, partition), it)| {
-        let (epoch, start) = (or_missing(it.leader_epoch), or_missing(it.start_offset));
+        let epoch = or_missing(it.leader_epoch);
+        let start = or_missing(it.start_offset);
         [group.to_owned(), topic.clone(), partition.to_string(), epoch, start, or_missing(it.lag)]
     });
     table(columns, rows)

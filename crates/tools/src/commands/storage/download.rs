@@ -1,4 +1,5 @@
-//! `yeoul storage download`: copies the tiered records into the log directories of a stopped broker, for the way back to Apache Kafka.
+//! `yeoul storage download`: copies the tiered records into the log directories of a stopped broker, for the way back
+//! to Apache Kafka.
 
 mod check;
 
@@ -142,7 +143,9 @@ impl<'a> Download<'a> {
     async fn fill(&self, path: &Path, table: &mut Table) -> Result<(), Failure> {
         let replicas = inspect(self.host, path, |log_dir| self.replicas(log_dir))?;
         let _lock = storage::lock(self.host, path).map_err(Failure::failed)?;
-        replicas.iter().try_for_each(|replica| self.check(replica))?;
+        for replica in replicas.iter() {
+            self.check(replica)?;
+        }
         for replica in &replicas {
             let TopicIdPartition { topic, partition, .. } = &replica.id;
             if replica.offsets.start > replica.pointer.start && replica.pointer.start < replica.pointer.end {
@@ -157,7 +160,8 @@ impl<'a> Download<'a> {
     fn replicas(&self, log_dir: &LogDir) -> Vec<Replica> {
         let logs = log_dir.logs().into_iter().filter(|_| !log_dir.is_of_witness());
         let replicas = logs.filter_map(|log| {
-            let (id, tiers) = (log.id().clone(), &self.image.tiers);
+            let id = log.id().clone();
+            let tiers = &self.image.tiers;
             let folder = Folder::new(&self.cluster_id, id.topic_id, tiers.generation(id.topic_id)?, id.partition);
             let pointer = tiers.pointer(id.topic_id, id.partition)?.clone();
             let epoch = log.epochs().iter().rfind(|it| it.start_offset < pointer.end).map(|it| it.epoch);

@@ -24,8 +24,8 @@ enum DirectoryState {
     Unreadable(String),
 }
 
-/// Prints the metadata and the problems of the log directories. Fails if there are problems. A directory that only needs a recovery has no
-/// problem: scripts use the exit code to decide whether to format.
+/// Prints the metadata and the problems of the log directories. Fails if there are problems. A directory that only
+/// needs a recovery has no problem: scripts use the exit code to decide whether to format.
 pub fn run(host: &Host, config: &BrokerConfig, output: Output, out: &mut impl Write) -> Result<(), Failure> {
     let mut paths = directories(config);
     paths.sort();

@@ -75,7 +75,9 @@ pub(super) fn read_chunks(
     erased: &ErasedRecords,
 ) -> impl Stream<Item = Result<Bytes, Fault>> {
     let reads = chunks.iter().cloned().map(move |chunk| {
-        let (store, key, start) = (Arc::clone(store), key.to_owned(), chunk.position as u64);
+        let store = Arc::clone(store);
+        let key = key.to_owned();
+        let start = chunk.position as u64;
         tokio::spawn(async move {
             let bytes = store.get_range(&key, start..start.saturating_add(chunk.bytes as u64)).await?;
             tier::verify_chunk(&chunk, &bytes).map(|()| bytes).map_err(|error| Fault::damage(&key, error))

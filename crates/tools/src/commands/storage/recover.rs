@@ -1,4 +1,5 @@
-//! `yeoul storage recover`: writes the records that only the journal contains to Kafka's files, so that Apache Kafka can start on them.
+//! `yeoul storage recover`: writes the records that only the journal contains to Kafka's files, so that Apache Kafka
+//! can start on them.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -44,7 +45,9 @@ pub fn run(host: &Host, args: &RecoverArgs, out: &mut impl Write) -> Result<(), 
         None => args.log_dir.clone(),
     };
     // Check all directories before any is changed.
-    paths.iter().try_for_each(|path| check(path))?;
+    for path in paths.iter() {
+        check(path)?;
+    }
     let mut table = Table::new(&[
         "LogDir",
         "Clean",

@@ -54,7 +54,8 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
         return Err(Failure::failed(NO_CONTROLLER));
     }
     let survivor = Work::new("reading the metadata log").busy_step(|| recover(host, &config, args.execute))?;
-    let (id, topics) = (config.node.id, survivor.image().topics.len());
+    let id = config.node.id;
+    let topics = survivor.image().topics.len();
     let Survivor { last_epoch, end_offset, voters, new_epoch, .. } = survivor;
     if args.form.output == Output::Json {
         let mut table = Table::new(&["NodeId", "LastEpoch", "EndOffset", "Voters", "Topics", "Executed"]);
@@ -79,7 +80,8 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
 }
 
 fn recover(host: &Host, config: &BrokerConfig, executes: bool) -> Result<Survivor, Failure> {
-    let (path, node_id) = (&config.node.metadata_log_dir, config.node.id);
+    let path = &config.node.metadata_log_dir;
+    let node_id = config.node.id;
     let loaded = quorum::load_directories(host, &[], path, node_id).map_err(Failure::failed)?;
     let directory_id = loaded.directories.first().map(|directory| directory.directory_id).unwrap_or_default();
     let (log_dir, _) = LogDir::open(host.clone(), path, LogDirOptions::default()).map_err(Failure::failed)?;

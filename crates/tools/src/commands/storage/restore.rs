@@ -1,9 +1,12 @@
 //! `yeoul storage restore`: fills a new cluster from the tier of a lost one.
 //!
-//! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the cluster-wide settings.
+//! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the cluster-wide
+//!    settings.
 //! 2. `schemas` restores the registry, before any record that needs it.
-//! 3. `partition` copies the objects of each partition, and `tail_backups` joins its newest records. Then one request creates the topic.
-//! 4. When the leaders answer, the groups get their offsets. The ACLs come last, because they can lock this command out.
+//! 3. `partition` copies the objects of each partition, and `tail_backups` joins its newest records.
+//!    Then one request creates the topic.
+//! 4. When the leaders answer, the groups get their offsets.
+//!    The ACLs come last, because they can lock this command out.
 //!
 //! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
@@ -60,7 +63,8 @@ pub struct RestoreArgs {
     /// Properties file with the `rsm.config.*` settings for --from, such as credentials [default: the environment]
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
-    /// The same for the new cluster's store. Its `rsm.config.url` replaces the one that the cluster reports [default: as for --from]
+    /// The same for the new cluster's store. Its `rsm.config.url` replaces the one that the cluster reports
+    /// [default: as for --from]
     #[arg(long, value_name = "FILE")]
     to_config: Option<PathBuf>,
     /// If objects are damaged or missing, restore the longest intact range of their partition
@@ -88,7 +92,8 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
     let report = block_on(async {
         let (source, target) = waiting("looking for the backup", open(args)).await?;
         let report = RefCell::new(Report::of(&source, target.is_some()));
-        let (copies, read_bytes) = (Semaphore::new(PARALLEL_COPIES), Cell::new(0));
+        let copies = Semaphore::new(PARALLEL_COPIES);
+        let read_bytes = Cell::new(0);
         let restore = Restore { host, source, target, accepts_loss: args.accept_loss, copies, read_bytes, report };
         let topics = restore.source.topics().count();
         let describe = || {
@@ -188,7 +193,9 @@ impl Restore<'_> {
         stream::iter(others).for_each_concurrent(PARALLEL_COPIES, restore).await;
         // A live source can have registered schemas during the copy.
         self.note_damage(self.schemas().await?.into_iter());
-        registry.iter().for_each(|topic| self.report.borrow_mut().add_registry(topic));
+        for topic in registry.iter() {
+            self.report.borrow_mut().add_registry(topic);
+        }
         self.report.borrow_mut().partitions.sort();
         for group in groups {
             let group = self.report.borrow_mut().limit(group, &self.source.image);
@@ -205,7 +212,8 @@ impl Restore<'_> {
 
     async fn topic(&self, topic: &Topic) -> Result<Vec<PartitionEnd>, Failure> {
         let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
-        let (request, receipt) = (self.source.request(topic), topic.id.to_string());
+        let request = self.source.request(topic);
+        let receipt = topic.id.to_string();
         let found = target.send(RestoreTierRequest { validate_only: true, ..request.clone() }).await?;
         if found.replication_factor < request.replication_factor {
             self.report.borrow_mut().missing.push(format!(

@@ -54,15 +54,16 @@ pub fn wanted(
     }
 }
 
-/// Returns the new offsets, and the warnings about adjusted offsets. Without a committed offset, a shift starts at the end of the log, or
-/// with `starts_early` at its start.
+/// Returns the new offsets, and the warnings about adjusted offsets. Without a committed offset, a shift starts at the
+/// end of the log, or with `starts_early` at its start.
 pub fn determine(
     goal: &Goal,
     wanted: Vec<(TopicPartition, Scenario)>,
     known: &BTreeMap<TopicPartition, PartitionOffsets>,
     starts_early: bool,
 ) -> (Vec<(TopicPartition, i64)>, Vec<String>) {
-    let (mut offsets, mut warnings) = (Vec::new(), Vec::new());
+    let mut offsets = Vec::new();
+    let mut warnings = Vec::new();
     for (partition, scenario) in wanted {
         let (offset, warning) =
             position(&partition, scenario, known.get(&partition).copied().unwrap_or_default(), starts_early);

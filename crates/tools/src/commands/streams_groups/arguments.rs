@@ -103,8 +103,8 @@ pub enum View {
 }
 
 impl StreamsGroupsArgs {
-    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid combinations of flags with
-    /// Kafka's messages.
+    /// Returns the requested action. `now_ms` is the current time in milliseconds since 1970. Rejects invalid
+    /// combinations of flags with Kafka's messages.
     pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
         self.check()?;
         let topics = (!self.all_input_topics).then_some(&self.input_topic[..]);

@@ -21,7 +21,8 @@ pub fn input_topics(group: &DescribedGroup) -> BTreeSet<&str> {
     subtopologies(group).flat_map(|it| &it.source_topics).map(String::as_str).collect()
 }
 
-/// Returns the repartition topics and the changelog topics. An input topic that also serves as a changelog is not internal.
+/// Returns the repartition topics and the changelog topics.
+/// An input topic that also serves as a changelog is not internal.
 pub fn internal_topics(group: &DescribedGroup) -> BTreeSet<&str> {
     let inputs = input_topics(group);
     let topics =

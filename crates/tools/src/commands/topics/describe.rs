@@ -58,7 +58,8 @@ impl Selection {
     }
 
     fn includes(self, topic: &Topic, partition: &DescribedPartition, live: &[i32]) -> bool {
-        let (in_sync, min_isr) = (partition.isr.len(), topic.min_isr);
+        let in_sync = partition.isr.len();
+        let min_isr = topic.min_isr;
         !self.is_about_partitions()
             || self.under_replicated && in_sync < topic.replication_factor(partition)
             || self.unavailable && !live.contains(&partition.leader)
@@ -120,7 +121,8 @@ fn header(topic: &Topic) -> String {
 fn row(topic: &Topic, partition: &DescribedPartition) -> String {
     let name = &topic.described.name;
     let moving = topic.reassignments.get(&partition.partition).map_or_else(String::new, |ongoing| {
-        let (adding, removing) = (list(&ongoing.adding_replicas), list(&ongoing.removing_replicas));
+        let adding = list(&ongoing.adding_replicas);
+        let removing = list(&ongoing.removing_replicas);
         format!("\tAdding Replicas: {adding}\tRemoving Replicas: {removing}")
     });
     let leader = if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() };

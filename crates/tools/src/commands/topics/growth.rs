@@ -1,4 +1,5 @@
-//! `topics --alter --keep-key-order`. The controller applies the rules of [`metadata::growth`], but it does not know the groups.
+//! `topics --alter --keep-key-order`. The controller applies the rules of [`metadata::growth`], but it does not know
+//! the groups.
 
 use std::io::Write;
 
@@ -51,7 +52,8 @@ pub async fn grow(
     refuse_streams_inputs(cluster, topics).await?;
     let mut rows = Vec::new();
     for topic in topics {
-        let (name, old) = (&topic.name, topic.partitions.len());
+        let name = &topic.name;
+        let old = topic.partitions.len();
         if !cluster.create_ordered_partitions(name, count, new(topic), delay_ms, false).await? {
             return Err(Failure::Failed(format!(
                 "Topic {name} has grown, but another controller took over and did not keep the order of keys."

@@ -1,5 +1,5 @@
-//! Finds hanging transactions: a partition has an open transaction that no coordinator will end. Consumers with `read_committed` cannot
-//! read beyond it.
+//! Finds hanging transactions: a partition has an open transaction that no coordinator will end. Consumers with
+//! `read_committed` cannot read beyond it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -24,7 +24,8 @@ fn fatal_code(error: &ClientError) -> Option<ErrorCode> {
     error.code().filter(|code| !code.is_retriable())
 }
 
-/// Like `fatal_code`, for requests to a coordinator. An unsupported version comes from FindCoordinator, whose message is printed instead.
+/// Like `fatal_code`, for requests to a coordinator.
+/// An unsupported version comes from FindCoordinator, whose message is printed instead.
 fn fatal_coordinator_code(error: &ClientError) -> Option<ErrorCode> {
     fatal_code(error).filter(|code| *code != ErrorCode::UnsupportedVersion)
 }

@@ -1,4 +1,5 @@
-//! `yeoul verifiable-consumer`: prints the assignments, records and commits of a consumer as JSON. Replaces `kafka-verifiable-consumer`.
+//! `yeoul verifiable-consumer`: prints the assignments, records and commits of a consumer as JSON. Replaces
+//! `kafka-verifiable-consumer`.
 
 use std::collections::BTreeMap;
 
@@ -185,7 +186,9 @@ impl Reader {
 /// Prints the event with the key and the value of a record.
 pub(super) fn print_record(record: &ConsumerRecord) -> std::io::Result<()> {
     let text = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| java::text::utf8(bytes).into_owned());
-    let (topic, partition, offset) = (&*record.topic, record.partition, record.offset);
+    let topic = &*record.topic;
+    let partition = record.partition;
+    let offset = record.offset;
     print_event(
         "record_data",
         RecordData { key: text(&record.key), value: text(&record.value), topic, partition, offset },
@@ -201,7 +204,9 @@ fn names(places: &[TopicPartition]) -> Partitions<'_> {
 fn runs(records: &[ConsumerRecord]) -> Vec<Run<'_>> {
     let mut runs: BTreeMap<(&str, i32), Run<'_>> = BTreeMap::new();
     for record in records {
-        let (topic, partition, offset) = (&*record.topic, record.partition, record.offset);
+        let topic = &*record.topic;
+        let partition = record.partition;
+        let offset = record.offset;
         let empty = Run { topic, partition, count: 0, min_offset: offset, max_offset: offset };
         let run = runs.entry((topic, partition)).or_insert(empty);
         run.count += 1;

@@ -1,5 +1,5 @@
-//! The tools for automated tests. They print events as lines of JSON on standard output, in the format of Kafka's system tests. Each event
-//! starts with its time and name.
+//! The tools for automated tests. They print events as lines of JSON on standard output, in the format of Kafka's
+//! system tests. Each event starts with its time and name.
 
 mod acknowledge_pattern;
 pub mod consumer;

@@ -1,4 +1,5 @@
-//! `yeoul verifiable-producer`: produces numbered records and prints the result of each. Replaces `kafka-verifiable-producer`.
+//! `yeoul verifiable-producer`: produces numbered records and prints the result of each. Replaces
+//! `kafka-verifiable-producer`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -196,7 +197,8 @@ fn print_result(topic: &str, key: Option<&str>, value: &str, result: DeliveryRes
             Ok(true)
         }
         Err(error) => {
-            let (exception, message) = (class(error.code()), error.to_string());
+            let exception = class(error.code());
+            let message = error.to_string();
             print_event("producer_send_error", NotSent { key, value, topic, exception, message })?;
             Ok(false)
         }

@@ -50,8 +50,8 @@ pub struct VerifiableShareConsumerArgs {
     /// When the consumer sends its acknowledgements
     #[arg(long, value_name = "MODE", default_value = "auto", ignore_case = true)]
     acknowledgement_mode: AcknowledgementMode,
-    /// Cycle of accept, release, reject and renew, separated by commas. The offset selects the entry, and a renewed record takes the next
-    /// entry [default: accept]
+    /// Cycle of accept, release, reject and renew, separated by commas. The offset selects the entry, and a renewed
+    /// record takes the next entry [default: accept]
     #[arg(long, value_name = "TYPES")]
     ack_pattern: Option<String>,
     /// Set the config share.auto.offset.reset of the group first: earliest or latest

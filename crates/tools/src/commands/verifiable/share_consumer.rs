@@ -85,7 +85,8 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     exit_on_second_signal(CLOSE_TIMEOUT)?;
     let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
     print_event("startup_complete", NoFields {})?;
-    let (mut reader, mut consumer) = (Reader { plan, acknowledged: 0 }, None);
+    let mut reader = Reader { plan, acknowledged: 0 };
+    let mut consumer = None;
     let end = tokio::select! {
         end = reader.read(cluster, &mut consumer) => end,
         code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
@@ -112,7 +113,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// Configures the group, joins it and reads. The consumer stays in `joined`, so that the caller can close it after a signal.
+    /// Configures the group, joins it and reads. The consumer stays in `joined`, so that the caller can close it after
+    /// a signal.
     async fn read(&mut self, mut cluster: Cluster, joined: &mut Option<ShareConsumer>) -> Result<(), Failure> {
         if let Some(strategy) = &self.plan.reset_strategy {
             if let Err(error) = set_reset_strategy(&mut cluster, &self.plan.share.group_id, strategy).await {
@@ -198,9 +200,9 @@ fn give_up(error: ClientError) -> Result<(), Failure> {
 
 fn by_partition(records: &[ConsumerRecord]) -> Vec<Offsets<'_>> {
     let mut partitions = BTreeMap::<(&str, i32), Vec<i64>>::new();
-    records
-        .iter()
-        .for_each(|record| partitions.entry((&record.topic, record.partition)).or_default().push(record.offset));
+    for record in records.iter() {
+        partitions.entry((&record.topic, record.partition)).or_default().push(record.offset);
+    }
     let summary =
         |((topic, partition), offsets): (_, Vec<i64>)| Offsets { topic, partition, count: offsets.len(), offsets };
     partitions.into_iter().map(summary).collect()
@@ -208,7 +210,8 @@ fn by_partition(records: &[ConsumerRecord]) -> Vec<Offsets<'_>> {
 
 fn acknowledged(outcome: &AcknowledgeOutcome, counts_types: bool) -> Acknowledged<'_> {
     let offsets: Vec<i64> = outcome.ranges.iter().flat_map(|range| range.offsets.clone()).take(OFFSETS_MAX).collect();
-    let (count, success) = (offsets.len(), outcome.result.is_ok());
+    let count = offsets.len();
+    let success = outcome.result.is_ok();
     Acknowledged {
         count,
         partitions: [Offsets { topic: &outcome.topic, partition: outcome.partition, count, offsets }],

@@ -1,6 +1,7 @@
 //! The temporary directory of a demo.
 //!
-//! A demo holds a lock on its directory. So a directory without a lock belongs to a demo that was killed, and the next demo deletes it.
+//! A demo holds a lock on its directory. So a directory without a lock belongs to a demo that was killed, and the next
+//! demo deletes it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -25,7 +26,8 @@ impl Directory {
     pub fn create(parent: &Path, random: &dyn Random) -> Result<Directory, Failure> {
         // `log.dirs` separates its directories with commas.
         if parent.to_str().is_none_or(|path| path.contains(',')) {
-            let (parent, advice) = (parent.display(), "Set TMPDIR to another directory");
+            let parent = parent.display();
+            let advice = "Set TMPDIR to another directory";
             return Err(Failure::Failed(format!(
                 "cannot use {parent}: a path must be UTF-8 without a comma. {advice}"
             )));

@@ -26,7 +26,8 @@ enum Habit {
     /// Keeps up, but joins after the rightful member. The console advises the later application to leave.
     Intrudes,
     Slow,
-    /// Fails on its first record of [`STUCK_PARTITION`], and keeps up in the other partitions. It continues if that record is skipped.
+    /// Fails on its first record of [`STUCK_PARTITION`], and keeps up in the other partitions.
+    /// It continues if that record is skipped.
     Stuck,
 }
 
@@ -77,7 +78,8 @@ impl Member {
         failing_offset: &OnceCell<i64>,
     ) -> Result<(), ClientError> {
         layouts.mark_unchanged();
-        let (cluster, topics) = (connect(address, self.client_id).await?, Topics::Named(vec![self.topic.to_owned()]));
+        let cluster = connect(address, self.client_id).await?;
+        let topics = Topics::Named(vec![self.topic.to_owned()]);
         let mut consumer = Consumer::subscribe(cluster, self.consumer_options(), self.group_options(), topics);
         let ended = tokio::select! {
             Err(error) = self.consume(&mut consumer, failing_offset) => Err(error),

@@ -72,7 +72,8 @@ impl Shop {
 
     /// Returns the events of the next order, if it is due.
     pub fn next(&mut self, now_ms: i64) -> Option<Vec<Event>> {
-        let (order_id, at_ms) = (self.next_order_id, self.next_order_ms);
+        let order_id = self.next_order_id;
+        let at_ms = self.next_order_ms;
         if at_ms > now_ms {
             return None;
         }
@@ -92,9 +93,12 @@ impl Shop {
     fn order(&mut self, id: i64, at_ms: i64) -> Vec<Event> {
         let (customer, city) = self.customer(id);
         let index = self.popular(PRODUCTS.len());
-        let (sku, (product, category, price)) = (sku(index), PRODUCTS[index]);
-        let (quantity, method) = (QUANTITIES[self.popular(QUANTITIES.len())], METHODS[self.popular(METHODS.len())]);
-        let (total, is_paid) = (quantity * price, self.below(100) >= DECLINED_PERCENT);
+        let sku = sku(index);
+        let (product, category, price) = PRODUCTS[index];
+        let quantity = QUANTITIES[self.popular(QUANTITIES.len())];
+        let method = METHODS[self.popular(METHODS.len())];
+        let total = quantity * price;
+        let is_paid = self.below(100) >= DECLINED_PERCENT;
         let status = if is_paid { "paid" } else { "declined" };
         let order = format!(
             r#"{{"order_id":{id},"customer":"{customer}","city":"{city}","sku":"{sku}","product":"{product}","category":"{category}","quantity":{quantity},"unit_price":{price},"total":{total}}}"#
@@ -115,7 +119,9 @@ impl Shop {
 
     fn change_stock(&mut self, index: usize, change: i64, order_id: Option<i64>, at_ms: i64) -> Event {
         self.in_stock[index] += change;
-        let (sku, product, in_stock) = (sku(index), PRODUCTS[index].0, self.in_stock[index]);
+        let sku = sku(index);
+        let product = PRODUCTS[index].0;
+        let in_stock = self.in_stock[index];
         let (reason, order_id) = order_id.map_or(("delivery", "null".to_owned()), |id| ("sale", id.to_string()));
         let value = format!(
             r#"{{"sku":"{sku}","product":"{product}","change":{change},"in_stock":{in_stock},"reason":"{reason}","order_id":{order_id}}}"#
@@ -123,7 +129,8 @@ impl Shop {
         Event { topic: STOCK, key: sku, value, at_ms }
     }
 
-    /// Returns a customer and their city. The partitions take turns: with so few orders, chance would dominate the console's rates.
+    /// Returns a customer and their city. The partitions take turns: with so few orders, chance would dominate the
+    /// console's rates.
     fn customer(&mut self, order_id: i64) -> (String, &'static str) {
         loop {
             let number = self.below(CUSTOMERS);
@@ -176,7 +183,9 @@ mod tests {
 
     #[test]
     fn each_order_has_a_payment_and_only_a_paid_order_leaves_the_stock() {
-        let (orders, payments, stock) = (records(ORDERS), records(PAYMENTS), records(STOCK));
+        let orders = records(ORDERS);
+        let payments = records(PAYMENTS);
+        let stock = records(STOCK);
         let mut sales = stock.iter().map(|(_, change)| change).filter(|change| change["reason"] == "sale");
         assert_eq!(orders.len(), payments.len());
         for ((event, order), (_, payment)) in orders.iter().zip(&payments) {

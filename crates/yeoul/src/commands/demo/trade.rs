@@ -105,7 +105,8 @@ impl Trade {
     }
 
     async fn send_due(&mut self, producer: &Producer) -> Result<(), Arc<ClientError>> {
-        let (now_ms, mut receipts) = (self.clock.now_ms(), Vec::new());
+        let now_ms = self.clock.now_ms();
+        let mut receipts = Vec::new();
         while let Some(events) = self.shop.next(now_ms) {
             for event in events {
                 receipts.push(producer.send(record(event)).await);
@@ -123,6 +124,7 @@ async fn layout(cluster: &mut Cluster) -> Result<Layout, ClientError> {
 }
 
 fn record(Event { topic, key, value, at_ms }: Event) -> ProducerRecord {
-    let (key, value) = (Some(key.into()), Some(value.into()));
+    let key = Some(key.into());
+    let value = Some(value.into());
     ProducerRecord { topic: topic.into(), key, value, timestamp: at_ms, ..ProducerRecord::default() }
 }

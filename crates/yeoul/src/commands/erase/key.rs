@@ -43,7 +43,8 @@ pub struct Key {
     members: Option<Members>,
     /// The bytes of the matching keys in the log, and under the registered schemas.
     found: BTreeSet<Bytes>,
-    /// For the topic, and for each topic from which it has copies. Empty for `--key-hex`, which selects only its own bytes.
+    /// For the topic, and for each topic from which it has copies.
+    /// Empty for `--key-hex`, which selects only its own bytes.
     decoders: Vec<Decoder>,
     /// The subject of each decoder.
     subjects: Vec<String>,
@@ -109,10 +110,13 @@ impl Key {
         known.map(Bytes::from).chain(self.found.iter().cloned()).collect()
     }
 
-    /// Adds the encodings under all registered schemas, because removed records can have an id that no readable record has.
+    /// Adds the encodings under all registered schemas, because removed records can have an id that no readable record
+    /// has.
     pub async fn end_scan(&mut self, selection: &Selection) {
         if selection.records.iter().any(|it| it.kind == Kind::Unseen) {
-            self.schemas.clone().iter().for_each(|(id, schema)| self.add_encoded(*id, schema));
+            for (id, schema) in self.schemas.clone().iter() {
+                self.add_encoded(*id, schema);
+            }
             self.doubts.registry_error = self.add_registered().await.err();
         }
     }
@@ -165,7 +169,8 @@ impl Key {
         all.map(|text| format!("{WARNING}in `{}`, {text}", self.topic)).collect()
     }
 
-    /// Returns why the search says nothing about the topic. Of random bytes, only one key in 65,536 resembles a schema id.
+    /// Returns why the search says nothing about the topic.
+    /// Of random bytes, only one key in 65,536 resembles a schema id.
     pub fn failure(&self) -> Option<String> {
         let lacks_registry = self.doubts.unknown * 100 > self.doubts.keys && !self.has_schema_id();
         lacks_registry.then(|| format!("Topic `{}`: {UNDECODED}", self.topic))
@@ -260,7 +265,8 @@ fn includes(whole: &Members, part: &Members) -> bool {
     !part.is_empty() && part.iter().all(|(name, value)| whole.get(name) == Some(value))
 }
 
-/// Returns the objects that a consumer with this schema cannot tell from the wanted one, because it fills in the defaults.
+/// Returns the objects that a consumer with this schema cannot tell from the wanted one, because it fills in the
+/// defaults.
 fn versions(schema: &Schema, wanted: &Members) -> Vec<Members> {
     let complete = |it: &Members| members(schema.to_json(&schema.encode(&object(it)).ok()?).ok()?.as_bytes());
     let Some(whole) = complete(wanted).filter(|whole| includes(whole, wanted)) else { return Vec::new() };

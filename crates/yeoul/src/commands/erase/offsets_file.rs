@@ -1,5 +1,5 @@
-//! The file of `--offsets`: CSV with a header, as `yeoul sql` writes it, or plain lines. Errors quote nothing, because a line can contain
-//! the data that must vanish.
+//! The file of `--offsets`: CSV with a header, as `yeoul sql` writes it, or plain lines. Errors quote nothing, because
+//! a line can contain the data that must vanish.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead};
@@ -33,8 +33,11 @@ pub fn parse(mut input: impl BufRead, topic: Option<&str>) -> Result<Offsets, St
     if input.fill_buf().is_ok_and(|start| start.starts_with("\u{feff}".as_bytes())) {
         input.consume(3);
     }
-    let (mut bytes, mut next_line) = (input.bytes().peekable(), 1);
-    let (mut offsets, mut header, mut rows) = (Offsets::new(), None, 0);
+    let mut bytes = input.bytes().peekable();
+    let mut next_line = 1;
+    let mut offsets = Offsets::new();
+    let mut header = None;
+    let mut rows = 0;
     while bytes.peek().is_some() {
         let line = next_line;
         let at_line = |reason: String| format!("line {line}: {reason}");
@@ -57,9 +60,13 @@ pub fn parse(mut input: impl BufRead, topic: Option<&str>) -> Result<Offsets, St
     if rows == 0 && header.is_none() { Err(format!("the input is empty: {FORMS}")) } else { Ok(offsets) }
 }
 
-/// Reads a row of RFC 4180, and counts its lines. The crate `csv` would accept an unclosed quotation mark, and so skip all later rows.
+/// Reads a row of RFC 4180, and counts its lines. The crate `csv` would accept an unclosed quotation mark, and so skip
+/// all later rows.
 fn row(bytes: &mut impl Iterator<Item = io::Result<u8>>, line: &mut u64) -> Result<Vec<String>, String> {
-    let (mut cells, mut cell, mut is_quoted, mut previous) = (Vec::new(), Vec::new(), false, b',');
+    let mut cells = Vec::new();
+    let mut cell = Vec::new();
+    let mut is_quoted = false;
+    let mut previous = b',';
     loop {
         let byte = bytes.next().transpose().map_err(|error| error.to_string())?;
         *line += u64::from(byte == Some(b'\n'));
@@ -92,7 +99,8 @@ impl Columns {
         let find = |name: &str| cells.iter().position(|cell| cell.eq_ignore_ascii_case(name));
         let prefix = if find("_offset").or(find("_partition")).is_some() { "_" } else { "" };
         let own = |name| find(&format!("{prefix}{name}"));
-        let (topic, timestamp) = (find("_topic").or(find("topic")), find("_timestamp").or(own("timestamp")));
+        let topic = find("_topic").or(find("topic"));
+        let timestamp = find("_timestamp").or(own("timestamp"));
         // `select *` can also have a field `topic`. The timestamps still reject the rows of another topic.
         let topic = topic.filter(|_| !(has_topic && prefix == "_" && timestamp.is_some()));
         Some(Columns { count: cells.len(), topic, partition: own("partition")?, offset: own("offset")?, timestamp })

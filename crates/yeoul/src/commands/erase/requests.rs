@@ -62,7 +62,8 @@ impl Client {
         Ok(Client { cluster, registry, routes: ids.chain([None]).rev().collect(), flags: brokers.flags() })
     }
 
-    /// Repeats a request while its error is temporary. Each attempt uses another broker, because one can be cut off from the controller.
+    /// Repeats a request while its error is temporary.
+    /// Each attempt uses another broker, because one can be cut off from the controller.
     pub async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -119,16 +120,19 @@ impl Client {
         Ok(raises_feature)
     }
 
-    /// Adds each accepted request to `erasures`, also if a later one fails. Returns when the reachable brokers hide the records.
+    /// Adds each accepted request to `erasures`, also if a later one fails.
+    /// Returns when the reachable brokers hide the records.
     pub async fn execute(
         &mut self,
         requests: &[EraseRecordsRequest],
         erasures: &mut Vec<Erasure>,
     ) -> Result<(), Failure> {
         for (index, request) in requests.iter().enumerate() {
-            let (id, topic) = (request.erasure_id, request.topic_name.clone());
+            let id = request.erasure_id;
+            let topic = request.topic_name.clone();
             self.erase(request).await.map_err(|failure| {
-                let (reason, count) = (failure.into_reason(), requests.len());
+                let reason = failure.into_reason();
+let count = requests.len();
                 Failure::Failed(format!("{reason}\nThe controller has confirmed {index} of {count} requests. Remove the cause, and repeat the command for the rest."))
             })?;
             let records = ErasureEntry::record_count(&request.entries);
@@ -209,7 +213,8 @@ impl Client {
 
     /// Prints each change until the erasure is complete. An outage of any length does not end the wait.
     pub async fn wait(&mut self, id: Uuid) -> Result<Receipt, Failure> {
-        let (mut shown, mut known_at) = (String::new(), Instant::now());
+        let mut shown = String::new();
+        let mut known_at = Instant::now();
         let started = Instant::now();
         loop {
             match self.receipts(id, false).await.map(|mut receipts| receipts.pop()) {

@@ -62,7 +62,8 @@ impl Found {
         }
     }
 
-    /// Marks the searched copies as covered. Topics that show no sign of the key get no erasure, because a cluster keeps few of them.
+    /// Marks the searched copies as covered. Topics that show no sign of the key get no erasure, because a cluster
+    /// keeps few of them.
     fn narrow(&mut self) {
         let has_failed = |topic: &String| self.unsearched.iter().any(|it| it.topic.as_ref() == Some(topic));
         let reliable = self.selections.iter().filter(|it| it.under_replicated.is_empty() && !has_failed(&it.topic));
@@ -127,9 +128,13 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         let topic = selection.topic.clone();
         let mut reader = Reader { cluster: &mut client.cluster, work: &mut work, selection, epochs };
         if let Some(mut key) = Key::of(args, &client.registry, &topic) {
-            sources.iter().filter(|(copies, _)| copies.contains(&topic)).for_each(|(_, source)| key.follow(source));
+            for (_, source) in sources.iter().filter(|(copies, _)| copies.contains(&topic)) {
+                key.follow(source);
+            }
             let Some(()) = found.tolerate(args, &topic, reader.read_key(&mut key).await)? else { continue };
-            args.key.iter().for_each(|given| text::name_binary_keys(&mut reader.selection, given));
+            for given in args.key.iter() {
+                text::name_binary_keys(&mut reader.selection, given);
+            }
             found.notices.extend(key.warnings());
             found.unsearched.extend(key.failure().map(|reason| Unsearched { topic: Some(topic), reason }));
             if !reader.selection.copy_topics.is_empty() {
@@ -263,7 +268,8 @@ async fn scan(
     let start = offset(cluster, &selection.topic, partition, OffsetSpec::Earliest).await?;
     let end = offset(cluster, &selection.topic, partition, OffsetSpec::Latest).await?;
     selection.take_lost_rows(partition, end, &mut wanted);
-    let (mut scan, mut advanced) = (Scan::new(partition, start..end, wanted)?, Instant::now());
+    let mut scan = Scan::new(partition, start..end, wanted)?;
+    let mut advanced = Instant::now();
     while let Some(request) = scan.request(selection) {
         left.set(scan.offsets_left());
         let response = fetch(cluster, &selection.topic, partition, &request).await;
@@ -301,7 +307,8 @@ async fn fetch(
     cluster.node(leader).await?.call_up_to(request, FETCH_VERSION).await
 }
 
-/// A pending erasure hides its records from the scan. A repeated command must name it, or the user would take the bytes for gone.
+/// A pending erasure hides its records from the scan.
+/// A repeated command must name it, or the user would take the bytes for gone.
 async fn subtract_earlier(
     client: &mut Client,
     selection: &mut Selection,
@@ -309,7 +316,8 @@ async fn subtract_earlier(
 ) -> Result<Vec<Erasure>, Failure> {
     let is_absent = |kind| matches!(kind, Kind::NotInLog | Kind::Replaced | Kind::Unseen);
     let has_absent = !selection.missing.is_empty() || selection.records.iter().any(|it| is_absent(it.kind));
-    let (mut earlier, topic_id) = (Vec::new(), selection.topic_id);
+    let mut earlier = Vec::new();
+    let topic_id = selection.topic_id;
     for erasure in client.describe(Uuid::ZERO, has_absent).await?.iter().filter(|it| it.request.topic_id == topic_id) {
         // Most entries do not say which key they have erased.
         if (has_absent && selection.subtract(&erasure.request.entries)) || (is_by_key && erasure.completed_ms < 0) {

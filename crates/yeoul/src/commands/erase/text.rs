@@ -39,7 +39,9 @@ pub fn as_string<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Er
 pub fn name_binary_keys(selection: &mut Selection, given: &str) {
     let keys = selection.records.iter_mut().filter_map(|it| it.excerpt.as_mut()?.key.as_mut());
     let is_binary = |it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER;
-    keys.filter(|key| key.contains(is_binary)).for_each(|key| given.clone_into(key));
+    for key in keys.filter(|key| key.contains(is_binary)) {
+        given.clone_into(key);
+    }
 }
 
 /// Returns the number of selected records, and the first of them.
@@ -64,9 +66,11 @@ fn row<'a>(topic: &'a str, record: &'a Selected, with_contents: bool) -> Row<'a>
 
 pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
     let cells = |row: &Row| {
-        let (key, value) = (or_missing(row.key.map(printable)), or_missing(row.value.map(printable)));
+        let key = or_missing(row.key.map(printable));
+        let value = or_missing(row.value.map(printable));
         let time = or_missing(utc(row.timestamp));
-        let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
+        let partition = row.partition.to_string();
+        let offset = row.offset.to_string();
         vec![row.topic.to_owned(), partition, offset, time, row.kind.to_owned(), key, value]
     };
     let contents = rows.iter().any(|row| row.key.or(row.value).is_some()).then_some(["KEY", "VALUE"]);
@@ -81,7 +85,8 @@ pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
     [&[summary], notices].concat().join("\n")
 }
 
-/// Returns the refusal for a timestamp that differs from the log's record. Most often the input is wrong, and the receipt would mislead.
+/// Returns the refusal for a timestamp that differs from the log's record.
+/// Most often the input is wrong, and the receipt would mislead.
 pub fn other_record(selection: &Selection) -> Option<String> {
     let ErasureEntry { partition, offset, .. } = selection.records.iter().find(|it| it.kind == Kind::Replaced)?.entry;
     Some(format!(
@@ -174,7 +179,8 @@ pub fn erasure(Erasure { id, topic, state, records, is_earlier, .. }: &Erasure, 
     format!("{line} Its receipt:\n  yeoul erase{flags} --status {id}")
 }
 
-/// Returns the state of an erasure, and a line for each place that has not erased. Only an overdue one gets advice that deletes a table.
+/// Returns the state of an erasure, and a line for each place that has not erased.
+/// Only an overdue one gets advice that deletes a table.
 pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
     let line = |place: &Place| {
         let name = place.node_id.map_or(place.kind.to_owned(), |id| format!("{} {id}", place.kind));
@@ -184,7 +190,8 @@ pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
     };
     let copies = names(receipt.dead_letter_topics.clone()).map(|topics| format!(" Copies can remain in {topics}."));
     let open: Vec<String> = receipt.places.iter().filter(|place| place.state != State::Erased).map(line).collect();
-    let (done, all) = (receipt.places.len() - open.len(), counted(receipt.places.len(), "place"));
+    let done = receipt.places.len() - open.len();
+    let all = counted(receipt.places.len(), "place");
     format!(
         "Erasure {} is {}: erased in {done} of {all}.{}{}",
         receipt.id,
@@ -196,12 +203,14 @@ pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
 
 pub fn list(receipts: &[Receipt]) -> String {
     let cells = |it: &Receipt| {
-        let (time, reason) =
-            (or_missing(utc(it.requested_ms)), or_missing((!it.reason.is_empty()).then(|| printable(&it.reason))));
+        let time = or_missing(utc(it.requested_ms));
+        let reason = or_missing((!it.reason.is_empty()).then(|| printable(&it.reason)));
         // A complete erasure can have places that are not checked.
         let erased = it.places.iter().filter(|place| place.state == State::Erased).count();
-        let (state, places) = (it.state.to_string(), format!("{erased}/{}", it.places.len()));
-        let (records, user) = (it.records.to_string(), printable(&it.principal));
+        let state = it.state.to_string();
+        let places = format!("{erased}/{}", it.places.len());
+        let records = it.records.to_string();
+        let user = printable(&it.principal);
         vec![it.id.clone(), it.topic.clone(), state, places, records, time, user, reason]
     };
     let table = aligned(

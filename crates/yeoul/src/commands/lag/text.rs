@@ -37,7 +37,9 @@ pub fn list(report: &LagReport, connection: &[String]) -> String {
 
 /// Formats the headline, the evidence, the partitions and the steps of a group.
 pub fn group(group: &GroupLag) -> String {
-    let (lag, time, trend) = (count(group.lag), time(group.lag_ms), trend(group.trend));
+    let lag = count(group.lag);
+    let time = time(group.lag_ms);
+    let trend = trend(group.trend);
     let mut text =
         format!("{}\n\nLag: {lag}   Lag time: {time}   Trend: {trend}   Members: {}\n", group.headline, group.members);
     text.extend(group.evidence.iter().map(|sentence| format!("{sentence}\n")));
@@ -58,7 +60,8 @@ pub fn group(group: &GroupLag) -> String {
 fn partition(row: &PartitionLag) -> Vec<String> {
     let [read, written] =
         [row.consumed_per_second, row.produced_per_second].map(|rate| or_missing(rate.map(Value::Rate)));
-    let (offset, member) = (or_missing(row.offset), or_missing(row.client_id.as_ref()));
+    let offset = or_missing(row.offset);
+    let member = or_missing(row.client_id.as_ref());
     vec![row.topic.clone(), row.partition.to_string(), offset, count(row.lag), time(row.lag_ms), read, written, member]
 }
 
@@ -85,7 +88,8 @@ fn trend(trend: Trend) -> &'static str {
     }
 }
 
-/// Returns the broker's JSON as a line. JSON permits some control characters in strings, but a terminal would obey them.
+/// Returns the broker's JSON as a line. JSON permits some control characters in strings, but a terminal would obey
+/// them.
 pub fn json_line(json: &[u8]) -> String {
     let escaped = |character: char| match is_hidden(character) {
         true => format!("\\u{:04x}", u32::from(character)),

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn new_and_deleted_partitions_are_named() {
-        let (without, with) = (view(&[1], &[]), view(&[1], &[Some(1)]));
+        let without = view(&[1], &[]);
+        let with = view(&[1], &[Some(1)]);
         assert_eq!(of_metadata(&without, &with), ["the controller created t-0", "node 1 leads t-0"]);
         assert_eq!(of_metadata(&with, &without), ["the controller deleted t-0"]);
     }

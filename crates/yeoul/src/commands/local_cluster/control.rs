@@ -14,7 +14,8 @@ use yeoul_tools::terminal::failure::Failure;
 use super::directory::Root;
 use super::node::{NodeStatus, State};
 
-/// The path of a socket has at most 107 bytes. Both sides therefore change to the cluster's directory and use this relative path.
+/// The path of a socket has at most 107 bytes. Both sides therefore change to the cluster's directory and use this
+/// relative path.
 const SOCKET: &str = "control.socket";
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// The time limit for a request or a response to arrive.

@@ -1,4 +1,5 @@
-//! The directory of a local cluster: `cluster.id`, and for each node a folder with `server.properties`, `server.log` and `data`.
+//! The directory of a local cluster: `cluster.id`, and for each node a folder with `server.properties`, `server.log`
+//! and `data`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -72,7 +73,8 @@ impl Root {
         }
     }
 
-    /// Returns the settings of all nodes by ID. Writes the files of a new cluster, but never changes those of an existing cluster.
+    /// Returns the settings of all nodes by ID. Writes the files of a new cluster, but never changes those of an
+    /// existing cluster.
     pub fn prepare(&self, args: &StartArgs) -> Result<BTreeMap<i32, BrokerConfig>, Failure> {
         if self.path.join(CLUSTER_ID).exists() { self.open(args) } else { self.create(args) }
     }
@@ -81,7 +83,8 @@ impl Root {
         let configs = self.ids().map(|id| Ok((id, self.config(id, &args.overrides)?)));
         let configs = configs.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         let port = self.first_port(&args.overrides)?;
-        let (count, path) = (configs.values().filter(|config| !config.node.roles.witness).count(), self.path.display());
+        let count = configs.values().filter(|config| !config.node.roles.witness).count();
+        let path = self.path.display();
         if args.nodes.is_some_and(|nodes| usize::from(nodes) != count) || args.port.is_some_and(|flag| flag != port) {
             return Err(Failure::failed(format_args!(
                 "{path} contains a cluster with --nodes {count} --port {port}. For a new cluster, delete this directory or use --data"
@@ -132,7 +135,9 @@ impl Root {
     }
 
     fn write(&self, files: &[String]) -> io::Result<()> {
-        (1..).zip(files).try_for_each(|(id, file)| self.write_node(id, file))?;
+        for (id, file) in (1..).zip(files) {
+            self.write_node(id, file)?;
+        }
         let mut bytes = [0; 16];
         Host::real().random.fill(&mut bytes);
         fs::write(self.path.join(CLUSTER_ID), format!("{}\n", Uuid::from_random(bytes)))
@@ -199,7 +204,9 @@ fn is_in_use(port: u16) -> bool {
 fn properties(id: u16, first_port: u16, has_witness: bool) -> String {
     let port_of = |id: u16| first_port + 2 * (id - 1);
     let voters: Vec<String> = (1..=CONTROLLERS).map(|id| format!("{id}@127.0.0.1:{}", port_of(id) + 1)).collect();
-    let (port, console_port, voters) = (port_of(id), first_port + 2 * NODES_MAX + id, voters.join(","));
+    let port = port_of(id);
+    let console_port = first_port + 2 * NODES_MAX + id;
+    let voters = voters.join(",");
     let voter_roles = if has_witness && id == CONTROLLERS { "witness" } else { "broker,controller" };
     let (replicas, spare) = if has_witness { (2, "the witness") } else { (3, "the third replica") };
     let (roles, controller_listener) = match id <= CONTROLLERS {

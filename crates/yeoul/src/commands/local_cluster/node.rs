@@ -152,7 +152,8 @@ impl<'a> Node<'a> {
             .spawn(is_replacement)
             .map_err(|error| Failure::failed(format_args!("cannot start node {id}: {error}")))?;
         self.status = NodeStatus { process: Some(child.id().cast_signed()), state: State::Running, ..status };
-        (self.child, self.has_run) = (Some(child), true);
+        self.child = Some(child);
+        self.has_run = true;
         Ok(())
     }
 
@@ -177,7 +178,8 @@ impl<'a> Node<'a> {
         let Some(child) = &mut self.child else { return };
         self.status.state = match child.try_wait() {
             Ok(Some(exit)) => {
-                (self.child, self.status.process) = (None, None);
+                self.child = None;
+                self.status.process = None;
                 self.state_after(exit)
             }
             _ if self.status.process.is_some_and(host::is_paused) => State::Paused,

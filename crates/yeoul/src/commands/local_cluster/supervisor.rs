@@ -16,7 +16,8 @@ use super::{POLL_INTERVAL, StartArgs, WAIT_MAX, changes};
 use crate::commands::server::program;
 use crate::stop_signals::StopSignals;
 
-/// Runs the cluster until a stop signal arrives. Fails if a node fails before the cluster is ready, or does not stop cleanly.
+/// Runs the cluster until a stop signal arrives. Fails if a node fails before the cluster is ready, or does not stop
+/// cleanly.
 pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
     let _lock = root.lock()?;
     let mut signals = StopSignals::listen()?;
@@ -25,7 +26,9 @@ pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
     let nodes = configs.iter().map(|(id, config)| Node::new(root, &args.overrides, *id, config));
     let nodes = nodes.collect::<Result<_, _>>()?;
     let mut supervisor = Supervisor { root, overrides: &args.overrides, nodes, statuses: watch::Sender::default() };
-    supervisor.nodes.iter_mut().try_for_each(|node| node.apply(Operation::Start))?;
+    for node in &mut supervisor.nodes {
+        node.apply(Operation::Start)?;
+    }
     supervisor.refresh();
     let statuses = supervisor.statuses.subscribe();
     let result = tokio::select! {
@@ -87,9 +90,13 @@ impl<'a> Supervisor<'a> {
 
     /// Reads the state of all processes, and prints the changes.
     fn refresh(&mut self) {
-        self.nodes.iter_mut().for_each(Node::refresh);
+        for node in &mut self.nodes {
+            node.refresh();
+        }
         let old = self.statuses.send_replace(self.nodes.iter().map(|node| node.status.clone()).collect());
-        changes::of_nodes(&old, &self.statuses.borrow()).iter().for_each(|line| print_event(line));
+        for line in changes::of_nodes(&old, &self.statuses.borrow()).iter() {
+            print_event(line);
+        }
     }
 
     /// Stops the controllers last, because the controlled shutdown of a broker needs them.
@@ -104,11 +111,15 @@ impl<'a> Supervisor<'a> {
 }
 
 async fn stop_together(mut nodes: Vec<&mut Node<'_>>) -> Result<(), Failure> {
-    nodes.iter_mut().try_for_each(|node| node.apply(Operation::Stop))?;
+    for node in nodes.iter_mut() {
+        node.apply(Operation::Stop)?;
+    }
     let ended = async {
         while nodes.iter().any(|node| node.status.process.is_some()) {
             sleep(POLL_INTERVAL).await;
-            nodes.iter_mut().for_each(|node| node.refresh());
+            for node in nodes.iter_mut() {
+                node.refresh();
+            }
         }
     };
     let late = format!("killed the nodes that did not stop within {} s", WAIT_MAX.as_secs());
@@ -128,7 +139,9 @@ async fn report(root: &Root, statuses: watch::Receiver<Vec<NodeStatus>>) -> Resu
     print(&greeting(root, &current()));
     loop {
         if let Some(view) = observer.observe(&current()).await {
-            changes::of_metadata(&known, &view).iter().for_each(|line| print_event(line));
+            for line in changes::of_metadata(&known, &view).iter() {
+                print_event(line);
+            }
             known = view;
         }
         sleep(POLL_INTERVAL).await;
@@ -148,9 +161,12 @@ async fn is_ready(nodes: &[NodeStatus]) -> Result<bool, Failure> {
 }
 
 fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
-    let (version, program, path) = (env!("CARGO_PKG_VERSION"), program(), root.path.display());
+    let version = env!("CARGO_PKG_VERSION");
+    let program = program();
+    let path = root.path.display();
     let addresses: Vec<&str> = brokers(nodes).map(|node| node.address.as_str()).collect();
-    let (count, addresses) = (addresses.len(), addresses.join(","));
+    let count = addresses.len();
+    let addresses = addresses.join(",");
     let consoles: Vec<&str> = brokers(nodes).filter_map(|node| node.console.as_deref()).collect();
     let console = if consoles.is_empty() { String::new() } else { format!("Console: {}\n", consoles.join(" or ")) };
     let (kind, witness) = match nodes.iter().find(|node| node.is_witness) {

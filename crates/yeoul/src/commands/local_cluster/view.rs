@@ -109,7 +109,8 @@ impl Observer {
         }
     }
 
-    /// Asks the controllers, because brokers name a random broker as the controller. After a pause, a replaced one has an old epoch.
+    /// Asks the controllers, because brokers name a random broker as the controller.
+    /// After a pause, a replaced one has an old epoch.
     async fn active_controller(&mut self) -> Option<i32> {
         let request = describe_quorum_request();
         for source in self.sources.clone() {
@@ -140,7 +141,8 @@ impl Observer {
     }
 }
 
-/// Returns whether a node responds to clients and is not fenced. A witness lists only the brokers, and first responds when it is unfenced.
+/// Returns whether a node responds to clients and is not fenced.
+/// A witness lists only the brokers, and first responds when it is unfenced.
 pub async fn is_serving(node: &NodeStatus) -> bool {
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     let metadata = Observer::default().call(&node.address, &request).await;

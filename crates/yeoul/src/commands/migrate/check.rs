@@ -1,8 +1,9 @@
 //! `yeoul migrate check`: says whether a cluster can move, and names each hindrance with its remedy.
 //!
-//! `survey` and `sampling` collect the `facts` with requests that change nothing. The other modules are pure rules. Wherever the server has
-//! its own check, they call it, so that the verdict follows the server: `BrokerConfig::new` and `server::security_errors` judge the
-//! settings of each node. The other rules find the values that Yeoul accepts but does not follow, and the states in which no node may stop.
+//! `survey` and `sampling` collect the `facts` with requests that change nothing. The other modules are pure rules.
+//! Wherever the server has its own check, they call it, so that the verdict follows the server: `BrokerConfig::new` and
+//! `server::security_errors` judge the settings of each node. The other rules find the values that Yeoul accepts but
+//! does not follow, and the states in which no node may stop.
 
 mod described;
 mod facts;
@@ -100,7 +101,9 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
 fn judge(facts: &Facts, target: Program) -> Findings {
     let mut findings = Findings::default();
     health::judge(facts, &mut findings);
-    facts.files.iter().for_each(|file| node_settings::compare_with_node(facts, file, &mut findings));
+    for file in facts.files.iter() {
+        node_settings::compare_with_node(facts, file, &mut findings);
+    }
     match target {
         Program::Yeoul => {
             features::judge(facts, &mut findings);

@@ -1,7 +1,7 @@
 //! `yeoul migrate wait`: waits until an operator can stop a node.
 //!
-//! The metadata lists a dead node as healthy until its session expires. Therefore each broker must respond in two consecutive
-//! surveys, and each voter must catch up again between them.
+//! The metadata lists a dead node as healthy until its session expires. Therefore each broker must respond in two
+//! consecutive surveys, and each voter must catch up again between them.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -67,7 +67,8 @@ pub async fn until_healthy(brokers: &Brokers, begin: Instant, timeout: Duration)
     let mut cluster = reach(brokers, begin, timeout).await?;
     let survey = wait(&mut cluster, begin, timeout).await?;
     let partitions: usize = survey.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let (brokers, voters) = (survey.brokers.len(), survey.quorum.current_voters.len());
+    let brokers = survey.brokers.len();
+    let voters = survey.quorum.current_voters.len();
     let counts = format!("Brokers: {brokers}, controllers: {voters}, partitions: {partitions}");
     Ok(format!("All nodes run, and all replicas are in sync. {counts}."))
 }
@@ -140,7 +141,8 @@ impl Survey {
     /// Returns the reasons not to stop a node. `earlier` is the previous survey. Pure.
     fn obstacles(&self, earlier: &Survey) -> Vec<String> {
         let brokers = self.brokers.iter().filter_map(|(id, state)| match state {
-            // A probe can wait until a broker has restarted. Only later metadata shows that the broker has left the ISR.
+            // A probe can wait until a broker has restarted.
+            // Only later metadata shows that the broker has left the ISR.
             BrokerState::Serving if !earlier.brokers.contains(&(*id, BrokerState::Serving)) => {
                 Some(format!("broker {id} has just started"))
             }
@@ -155,8 +157,8 @@ impl Survey {
 
     /// Compares only times of the same leader, because the clocks of the hosts differ.
     ///
-    /// The reported time of a dead voter can vary by a millisecond. So the voter's time must exceed the latest time of the earlier survey,
-    /// which is the leader's clock.
+    /// The reported time of a dead voter can vary by a millisecond. So the voter's time must exceed the latest time of
+    /// the earlier survey, which is the leader's clock.
     fn has_caught_up(&self, voter: &ReplicaState, earlier: &Quorum) -> bool {
         let is_older = |before: &ReplicaState| before.last_caught_up_timestamp < voter.last_caught_up_timestamp;
         voter.replica_id == self.quorum.leader_id

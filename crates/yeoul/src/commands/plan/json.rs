@@ -7,7 +7,8 @@ use super::text::{UNPRICED, assumptions, warnings};
 
 /// Returns the object that `docs/planning.md` describes. `today` has the form `2026-12-26`.
 pub fn report(plan: &Plan, today: &str) -> Value {
-    let (workload, demand) = (&plan.workload, plan.workload.demand());
+    let workload = &plan.workload;
+    let demand = plan.workload.demand();
     json!({
         "region": plan.market.region,
         "workload": {

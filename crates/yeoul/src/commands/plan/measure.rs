@@ -30,7 +30,8 @@ struct Group {
     offsets: BTreeMap<TopicPartition, i64>,
 }
 
-/// Returns the workload of all topics except the internal topics. Skips the requests for a read rate and a retention that flags set.
+/// Returns the workload of all topics except the internal topics.
+/// Skips the requests for a read rate and a retention that flags set.
 pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
     let cluster = &mut args.brokers.connect().await?;
     let topics = cluster.topics().await?.into_iter().filter(|topic| !topic.is_internal);
@@ -42,10 +43,12 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
     survey.partitions.retain(|(topic, _), _| topics.contains(topic));
     rates.retain(|partition, rate| *rate > 0.0 && survey.partitions.contains_key(partition));
     let mut workload = layout(&survey, &rates, cluster.options().security.tls().is_some());
-    let (written, seconds) = (rates.values().sum::<f64>(), args.sample_seconds);
+    let written = rates.values().sum::<f64>();
+    let seconds = args.sample_seconds;
     if written >= RATE_MIN {
         let read = read_rate(&earlier, &groups(cluster, args).await?, &rates);
-        (workload.write, workload.read) = (written / MIB, read / MIB);
+        workload.write = written / MIB;
+        workload.read = read / MIB;
         if args.retention.is_none() {
             workload.retention_hours =
                 (kept_bytes(cluster, &survey, &rates).await? / written / 3600.0).clamp(0.01, 876_000.0);
@@ -72,7 +75,8 @@ fn failed(subject: &str, error: &ClientError, advice: &str) -> Failure {
 
 /// Returns the last survey, and the average growth of each partition.
 async fn sample(cluster: &mut Cluster, seconds: u16) -> Result<(Survey, Rates), ClientError> {
-    let (mut survey, mut steps) = (Survey::take(cluster).await?, BTreeMap::<_, Vec<f64>>::new());
+    let mut survey = Survey::take(cluster).await?;
+    let mut steps = BTreeMap::<_, Vec<f64>>::new();
     for _ in 0..STEPS {
         sleep(Duration::from_secs(seconds.into()) / STEPS).await;
         survey = Survey::take(cluster).await?.with_traffic_since(&survey);
@@ -85,7 +89,8 @@ async fn sample(cluster: &mut Cluster, seconds: u16) -> Result<(Survey, Rates), 
     Ok((survey, averages.collect()))
 }
 
-/// Returns the default workload with the cluster's replicas, zones and partitions. Busy partitions decide the number of replicas.
+/// Returns the default workload with the cluster's replicas, zones and partitions.
+/// Busy partitions decide the number of replicas.
 fn layout(survey: &Survey, rates: &Rates, has_tls: bool) -> Workload {
     let default = Workload::new(1.0);
     let weight =
@@ -127,8 +132,8 @@ async fn read_groups(cluster: &mut Cluster) -> Result<BTreeMap<String, Group>, C
     Ok(groups)
 }
 
-/// In the long run, a group reads each record once. Its commits are too rare for a rate, and a group that catches up would distort it.
-/// Flink commits without members.
+/// In the long run, a group reads each record once. Its commits are too rare for a rate, and a group that catches up
+/// would distort it. Flink commits without members.
 fn read_rate(earlier: &BTreeMap<String, Group>, now: &BTreeMap<String, Group>, rates: &Rates) -> f64 {
     let is_active = |(id, group): &(&String, &Group)| {
         group.has_members || earlier.get(*id).is_none_or(|it| it.offsets != group.offsets)
@@ -157,7 +162,8 @@ async fn kept_bytes(cluster: &mut Cluster, survey: &Survey, rates: &Rates) -> Re
     rates.iter().map(kept).sum()
 }
 
-/// Returns the size at which retention holds a partition, or `None` if it grows forever. A compacted partition keeps its size.
+/// Returns the size at which retention holds a partition, or `None` if it grows forever.
+/// A compacted partition keeps its size.
 fn final_bytes(settings: &[DescribeConfigsResourceResult], rate: f64, bytes: u64) -> Option<f64> {
     let text = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
     let limit = |name: &str| text(name)?.parse::<f64>().ok().filter(|limit| *limit >= 0.0);

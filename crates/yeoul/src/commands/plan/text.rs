@@ -45,7 +45,9 @@ fn rate(mib: f64) -> String {
 /// Formats whole dollars: `23,260`.
 fn dollars(amount: f64) -> String {
     let mut digits = format!("{amount:.0}");
-    (1..digits.len()).rev().skip(2).step_by(3).for_each(|at| digits.insert(at, ','));
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
     digits
 }
 
@@ -61,7 +63,8 @@ fn name(estimate: &Estimate) -> String {
 }
 
 fn inputs(plan: &Plan) -> String {
-    let (it, demand) = (&plan.workload, plan.workload.demand());
+    let it = &plan.workload;
+    let demand = plan.workload.demand();
     format!(
         "Write {}, read {}, peak factor {}, retention {}, {}, {}, region {}.\n\
          At the peak, Yeoul writes {} to disks, receives {}, sends {} and uses {:.2} cores.\n",
@@ -116,7 +119,8 @@ fn verdicts(plan: &Plan) -> Vec<String> {
 }
 
 fn break_even(it: &BreakEven) -> String {
-    let (choice, against) = (name(it.estimate), name(it.against));
+    let choice = name(it.estimate);
+    let against = name(it.against);
     let comparison = match it.write {
         Some(0.0) => format!("{choice} costs less than {against}, also at all lower write rates."),
         Some(write) => format!("{choice} costs less than {against} from a write rate of {}.", rate(write)),
@@ -135,7 +139,9 @@ fn break_even(it: &BreakEven) -> String {
 pub fn warnings(plan: &Plan) -> Vec<String> {
     let incomplete = Vec::from_iter(plan.estimates.iter().filter(|estimate| estimate.total().is_none()));
     let missing = incomplete.iter().map(|estimate| {
-        let (choice, region, items) = (name(estimate), plan.market.region, estimate.missing().join(", "));
+        let choice = name(estimate);
+        let region = plan.market.region;
+        let items = estimate.missing().join(", ");
         format!("{choice} has no total, because these prices are missing for {region}: {items}.")
     });
     let it = &plan.workload;

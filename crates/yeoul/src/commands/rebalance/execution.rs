@@ -76,7 +76,8 @@ impl<'a> Execution<'a> {
             return Err(Failure::failed("the plan is incomplete. Repeat the command for a new plan"));
         }
         if !self.plan.moves.is_empty() {
-            let (partitions, time) = (counted(self.plan.moves.len(), "partition"), self.start.elapsed().as_secs_f64());
+            let partitions = counted(self.plan.moves.len(), "partition");
+            let time = self.start.elapsed().as_secs_f64();
             self.args.remark(&format!("Done: changed {partitions} in {}.", span(time)));
         }
         Ok(())

@@ -133,10 +133,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Plans the moves. `tolerance` is a fraction. With `replicas_min` above 0, the plan only adds replicas and changes leaders.
+    /// Plans the moves. `tolerance` is a fraction.
+    /// With `replicas_min` above 0, the plan only adds replicas and changes leaders.
     pub fn new(survey: &Survey, drained: &[i32], replicas_min: usize, tolerance: f64) -> Plan {
         let broker = |id| {
-            let (rack, state) = (survey.racks.get(&id).cloned().flatten(), BrokerState::of(id, survey, drained));
+            let rack = survey.racks.get(&id).cloned().flatten();
+            let state = BrokerState::of(id, survey, drained);
             (id, BrokerPlan { rack, state, before: Load::default(), after: Load::default() })
         };
         let mut plan = Plan { brokers: survey.brokers().into_iter().map(broker).collect(), ..Plan::default() };
@@ -146,7 +148,9 @@ impl Plan {
             _ => rebalancer::grow(&plan.planner_brokers(survey), &partitions, replicas_min, tolerance),
         };
         for (((partition, before), load), replicas) in survey.partitions.iter().zip(partitions).zip(targets) {
-            let (partition, before, Partition { bytes, traffic, .. }) = (partition.clone(), before.clone(), load);
+            let partition = partition.clone();
+            let before = before.clone();
+            let Partition { bytes, traffic, .. } = load;
             let mut it = Move { partition, before, replicas, bytes, copied_bytes: 0, traffic };
             it.update_copied_bytes(&survey.disks);
             plan.add(it, replicas_min);

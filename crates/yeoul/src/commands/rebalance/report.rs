@@ -26,13 +26,18 @@ impl Effort {
     /// Sums the remaining work.
     pub fn of<'a>(moves: impl Iterator<Item = &'a Move>, rates: &Rates) -> Effort {
         let mut effort = Effort::default();
-        let (mut sent, mut received) = (BTreeMap::<i32, u64>::new(), BTreeMap::<i32, u64>::new());
+        let mut sent = BTreeMap::<i32, u64>::new();
+        let mut received = BTreeMap::<i32, u64>::new();
         for it in moves.filter(|it| it.changes_brokers()) {
             let bytes = it.remaining_bytes();
             effort.moves += 1;
             effort.bytes += bytes;
-            it.before.leader.iter().for_each(|id| *sent.entry(*id).or_default() += bytes);
-            it.added().for_each(|id| *received.entry(id).or_default() += bytes / it.added().count() as u64);
+            if let Some(id) = &it.before.leader {
+                *sent.entry(*id).or_default() += bytes;
+            }
+            for id in it.added() {
+                *received.entry(id).or_default() += bytes / it.added().count() as u64;
+            }
         }
         let sending = sent.iter().map(|(id, bytes)| *bytes as f64 / rates.sending(*id) as f64);
         let receiving = received.iter().map(|(id, bytes)| *bytes as f64 / rates.receiving(*id) as f64);
@@ -69,7 +74,9 @@ fn summary(plan: &Plan, rates: &Rates) -> String {
         0 => String::new(),
         count => format!(" ({count} in progress)"),
     };
-    let (moves, bytes, time) = (counted(effort.moves, "partition"), size(effort.bytes), span(effort.seconds));
+    let moves = counted(effort.moves, "partition");
+    let bytes = size(effort.bytes);
+    let time = span(effort.seconds);
     format!(
         "The plan moves {moves}{ongoing} and changes {leaders}. It copies {bytes}, in about {time} at a throttle of {}/s.",
         size(rate)
@@ -96,7 +103,8 @@ pub fn json(plan: &Plan, rates: &Rates) -> Value {
 
 /// Returns a progress line. The time left follows from the speed so far, but the throttle is its lower limit.
 pub fn progress(total: Effort, left: Effort, elapsed: Duration) -> String {
-    let (moved, copied) = (total.moves - left.moves, total.bytes.saturating_sub(left.bytes));
+    let moved = total.moves - left.moves;
+    let copied = total.bytes.saturating_sub(left.bytes);
     let ratio = match (copied, moved) {
         (1.., _) if left.bytes > 0 => left.bytes as f64 / copied as f64,
         (_, 1..) => left.moves as f64 / moved as f64,

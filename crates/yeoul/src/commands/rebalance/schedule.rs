@@ -1,4 +1,5 @@
-//! Decides when a move starts, which request it needs next, and why it is stuck (pure). Times count from the start of the execution.
+//! Decides when a move starts, which request it needs next, and why it is stuck (pure).
+//! Times count from the start of the execution.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -97,7 +98,8 @@ impl Active {
 }
 
 impl Schedule {
-    /// Orders the moves: ongoing reassignments, leader changes, partitions that lack in-sync replicas, and then the other partitions.
+    /// Orders the moves: ongoing reassignments, leader changes, partitions that lack in-sync replicas, and then the
+    /// other partitions.
     pub fn new(mut moves: Vec<Move>, moves_per_broker: usize) -> Schedule {
         let is_healthy = |it: &Move| it.before.isr.len() >= it.before.replicas.len();
         moves.sort_by_key(|it| (it.before.reassignment.is_none(), it.changes_brokers(), is_healthy(it)));
@@ -119,7 +121,9 @@ impl Schedule {
         let is_reachable = |it: &Move| it.added().all(|id| live.contains(&id));
         let mut busy = BTreeMap::<i32, usize>::new();
         let copying = self.active().filter(|it| is_reachable(it));
-        copying.flat_map(busy_brokers).for_each(|id| *busy.entry(id).or_default() += 1);
+        for id in copying.flat_map(busy_brokers) {
+            *busy.entry(id).or_default() += 1;
+        }
         let is_admitted = |it: &mut Move| {
             let has_capacity = busy_brokers(it).all(|id| busy.get(&id).is_none_or(|n| *n < self.moves_per_broker));
             let starts = it.before.reassignment.is_some() || (has_capacity && is_reachable(it));
@@ -161,7 +165,8 @@ impl Schedule {
         requests
     }
 
-    /// Notes that the controller has accepted a reassignment. If an operator cancels it, the schedule does not repeat it.
+    /// Notes that the controller has accepted a reassignment.
+    /// If an operator cancels it, the schedule does not repeat it.
     pub fn accept(&mut self, partition: TopicPartition) {
         self.active.entry(partition).and_modify(|active| active.is_accepted = true);
     }

@@ -38,7 +38,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Derives the traffic from the growth of the in-sync replicas. The largest growth counts, because retention shrinks some replicas.
+    /// Derives the traffic from the growth of the in-sync replicas.
+    /// The largest growth counts, because retention shrinks some replicas.
     pub fn with_traffic_since(mut self, earlier: &Survey) -> Survey {
         for (partition, assignment) in &earlier.partitions {
             let growth = |id| self.disks.get(id)?.growth_since(earlier.disks.get(id)?, partition);
@@ -153,7 +154,8 @@ pub async fn assignments(
     cluster: &mut Cluster,
     topics: Option<&[String]>,
 ) -> Result<BTreeMap<TopicPartition, Assignment>, ClientError> {
-    // The metadata does not distinguish the old from the new replicas. Two lists cover reassignments that start or end meanwhile.
+    // The metadata does not distinguish the old from the new replicas.
+    // Two lists cover reassignments that start or end meanwhile.
     let mut ongoing = cluster.partition_reassignments(None).await?;
     let metadata = cluster.metadata(topics, false).await?;
     ongoing.extend(cluster.partition_reassignments(None).await?);

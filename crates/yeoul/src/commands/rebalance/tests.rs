@@ -21,7 +21,8 @@ fn in_sync(replicas: &[i32]) -> Assignment {
 }
 
 fn moved(index: i32, from: &[i32], to: &[i32]) -> Move {
-    let (before, replicas) = (in_sync(from), to.to_vec());
+    let before = in_sync(from);
+    let replicas = to.to_vec();
     Move { partition: partition(index), before, replicas, bytes: 1000, copied_bytes: 0, traffic: 10 }
 }
 
@@ -47,7 +48,8 @@ fn leader_changes_and_moves_to_fenced_brokers_use_no_capacity() {
 
 #[test]
 fn a_move_that_an_operator_cancels_is_not_repeated() {
-    let (mut schedule, unchanged) = (started(vec![moved(0, &[1], &[2])]), observed(in_sync(&[1])));
+    let mut schedule = started(vec![moved(0, &[1], &[2])]);
+    let unchanged = observed(in_sync(&[1]));
     assert_eq!(schedule.advance(&unchanged, START).reassignments[&partition(0)], Some(vec![2]));
     schedule.accept(partition(0));
     for (now, failures) in [(START, 0), (METADATA_LAG_MAX, 1)] {
@@ -74,7 +76,8 @@ fn the_deletion_of_a_topic_ends_its_moves() {
 
 #[test]
 fn a_stuck_move_has_a_reason() {
-    let (schedule, healthy) = (started(vec![moved(0, &[1], &[2])]), || observed(in_sync(&[1])));
+    let schedule = started(vec![moved(0, &[1], &[2])]);
+    let healthy = || observed(in_sync(&[1]));
     let reason = |found, rate, now| String::from_iter(schedule.stuck(&found, &Rates::uniform(rate), now).into_keys());
     assert_eq!(reason(healthy(), 11, START), "");
     assert!(reason(healthy(), 10, START).contains("higher --throttle"));
@@ -87,7 +90,8 @@ fn a_stuck_move_has_a_reason() {
 fn a_drain_explains_why_a_replica_stays() {
     let error = |assignment, free_bytes| {
         let disks = [(1, disks(0)), (2, disks(free_bytes))].into();
-        let (racks, partitions) = ([(1, None), (2, None)].into(), observed(assignment).partitions);
+        let racks = [(1, None), (2, None)].into();
+        let partitions = observed(assignment).partitions;
         let plan = Plan::new(&Survey { racks, disks, partitions, ..Survey::default() }, &[1], 0, 0.05);
         plan.check_complete().err().map(|failure| failure.into_reason()).unwrap_or_default()
     };
@@ -113,7 +117,8 @@ fn the_throttled_replicas_include_those_of_the_operator() {
 
 #[test]
 fn added_replicas_share_the_leaders_and_need_enough_brokers() {
-    let (racks, disks) = ([(1, None), (2, None)].into(), [(1, disks(0)), (2, disks(2000))].into());
+    let racks = [(1, None), (2, None)].into();
+    let disks = [(1, disks(0)), (2, disks(2000))].into();
     let partitions = (1..=4).map(|index| (partition(index), in_sync(&[1]))).collect();
     let survey = Survey { racks, disks, partitions, ..Survey::default() };
     let plan = Plan::new(&survey, &[], 2, 0.05);

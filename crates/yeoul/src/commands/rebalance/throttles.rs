@@ -1,6 +1,7 @@
 //! Throttles the active moves, and restores the operator's settings afterwards.
 //!
-//! The topics list only the replicas of active moves. The traffic of other listed replicas would count against the rate.
+//! The topics list only the replicas of active moves.
+//! The traffic of other listed replicas would count against the rate.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,7 +18,8 @@ pub fn progress(summary: &Summary) -> String {
     }
 }
 
-/// Formats the findings, and the next step for each one. `connection` has the words that connect a command to the cluster.
+/// Formats the findings, and the next step for each one.
+/// `connection` has the words that connect a command to the cluster.
 pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> String {
     let replicas = counted(summary.replicas, "replica");
     let mut text = match summary.unchecked_bytes {
@@ -68,6 +69,7 @@ fn row(replica: &DamagedReplica) -> Vec<String> {
         RepairState::Waiting => "waiting".to_owned(),
         RepairState::Lost => "no copy".to_owned(),
     };
-    let (broker, partition) = (replica.broker.to_string(), replica.partition.to_string());
+    let broker = replica.broker.to_string();
+    let partition = replica.partition.to_string();
     vec![broker, printable(&replica.topic), partition, offset_list(&replica.corrupt_ranges), state]
 }

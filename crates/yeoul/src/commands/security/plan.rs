@@ -120,7 +120,10 @@ impl Plan {
 
     /// Returns the `server.properties` of a node.
     pub fn server_settings(&self, node: &Node) -> String {
-        let (id, user, folder, data) = (node.id, &self.user, escaped(&self.folder(node)), escaped(&self.data(node)));
+        let id = node.id;
+        let user = &self.user;
+        let folder = escaped(&self.folder(node));
+        let data = escaped(&self.data(node));
         let is_controller = id <= CONTROLLERS_MAX;
         let is_witness = !self.brokers().contains(node);
         let roles = match (is_witness, is_controller) {
@@ -134,11 +137,14 @@ impl Plan {
             let own = all.skip(is_witness.into());
             own.map(|(name, offset)| format!("{name}://{}", address(node, offset))).collect::<Vec<_>>().join(",")
         };
-        let (bound, advertised) = (listeners(Node::bound), listeners(Node::address));
+        let bound = listeners(Node::bound);
+        let advertised = listeners(Node::address);
         let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let (mechanisms, replicas) = (MECHANISMS.join(","), self.brokers().len().min(3));
-        let (in_sync, http_port) = (self.nodes.len().min(3).div_ceil(2), node.http_port());
+        let mechanisms = MECHANISMS.join(",");
+        let replicas = self.brokers().len().min(3);
+        let in_sync = self.nodes.len().min(3).div_ceil(2);
+        let http_port = node.http_port();
         format!(
             "process.roles={roles}
 node.id={id}
@@ -185,8 +191,10 @@ share.coordinator.state.topic.min.isr={in_sync}
     /// Returns the names and contents of the files with client settings.
     pub fn client_files(&self) -> [(&'static str, String); 3] {
         let Plan { directory, user, password, .. } = self;
-        let (folder, mechanism) = (escaped(directory), MECHANISMS[1]);
-        let (with_password, with_certificate) = (self.bootstrap_servers(0), self.bootstrap_servers(2));
+        let folder = escaped(directory);
+        let mechanism = MECHANISMS[1];
+        let with_password = self.bootstrap_servers(0);
+        let with_certificate = self.bootstrap_servers(2);
         let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={folder}/{AUTHORITY}");
         let client = format!(
             "# For Java clients, and the tools of Yeoul and Apache Kafka, with the bootstrap servers {with_password}
@@ -219,7 +227,8 @@ ssl.ca.location={directory}/{AUTHORITY}
 
     /// Describes the files and the next commands. `program` is the command that runs this program.
     pub fn instructions(&self, program: &str) -> String {
-        let (directory, user) = (&self.directory, &self.user);
+        let directory = &self.directory;
+        let user = &self.user;
         let start = |node: &Node| {
             let place = if node.is_local() { String::new() } else { format!("   # on {}", node.host) };
             format!("  {program} server {}{place}\n", shell_word(&format!("{}/{SERVER_SETTINGS}", self.folder(node))))

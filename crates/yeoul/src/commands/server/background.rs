@@ -18,10 +18,12 @@ const LOG: &str = "kafkaServer.out";
 /// This variable tells the broker that its standard input is the writing end of a pipe.
 const REPORTS_TO_STDIN: &str = "YEOUL_REPORTS_TO_STDIN";
 
-/// Starts this program again without `--daemon`, and waits until the broker serves clients. Fails if the broker ends before.
+/// Starts this program again without `--daemon`, and waits until the broker serves clients.
+/// Fails if the broker ends before.
 ///
-/// Kafka's script returns at once, even if the broker fails. This function waits for `kafka-server-start.sh -daemon` too, so that scripts
-/// notice a failed start. It also returns when the node waits for other nodes, because the script may start them next.
+/// Kafka's script returns at once, even if the broker fails. This function waits for `kafka-server-start.sh -daemon`
+/// too, so that scripts notice a failed start. It also returns when the node waits for other nodes, because the script
+/// may start them next.
 pub fn start() -> Result<(), Failure> {
     let line: Vec<OsString> = std::env::args_os().filter(|word| word != "-daemon" && word != "--daemon").collect();
     let (name, words) = line.split_first().ok_or_else(|| Failure::failed("the program has no name"))?;

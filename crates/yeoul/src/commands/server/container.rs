@@ -21,7 +21,8 @@ const MOUNTED_FILES: [&str; 4] = [
     "/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/config/server.properties",
 ];
-/// The cluster id of Apache Kafka's image without `CLUSTER_ID`. A new node needs it to join the nodes that this image has formatted.
+/// The cluster id of Apache Kafka's image without `CLUSTER_ID`.
+/// A new node needs it to join the nodes that this image has formatted.
 const SHARED_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// Whether this process runs in the image, which sets the variable.
@@ -29,7 +30,8 @@ pub fn is_inside() -> bool {
     variable("YEOUL_CONTAINER").is_some_and(|value| value == "true")
 }
 
-/// Returns the properties file that the user has mounted. An unreadable folder counts, because its file can require logins.
+/// Returns the properties file that the user has mounted.
+/// An unreadable folder counts, because its file can require logins.
 pub fn mounted_file() -> Option<&'static Path> {
     MOUNTED_FILES.into_iter().map(Path::new).find(|file| file.try_exists().unwrap_or(true))
 }
@@ -39,7 +41,8 @@ pub fn console_password() -> Option<String> {
     variable("YEOUL_CONSOLE_PASSWORD")
 }
 
-/// Fails if a broker with the listener for [`console_password`] has its own logins. The start reports invalid settings later.
+/// Fails if a broker with the listener for [`console_password`] has its own logins.
+/// The start reports invalid settings later.
 pub fn refuse_other_logins(properties: &Properties) -> Result<(), String> {
     let Ok((config, _)) = BrokerConfig::of_stopped_node(properties) else { return Ok(()) };
     let values = config.values();
@@ -71,7 +74,8 @@ pub fn console_note(address: Option<SocketAddr>) -> &'static str {
     }
 }
 
-/// Adds the listeners and the log directory to the settings of the user. `data` is the directory for a container without a volume.
+/// Adds the listeners and the log directory to the settings of the user.
+/// `data` is the directory for a container without a volume.
 ///
 /// # Errors
 /// If the settings need ZooKeeper, or the volumes are ambiguous.
@@ -99,7 +103,8 @@ fn replace_zookeeper_authorizer(properties: &mut Properties) {
     }
 }
 
-/// Brokers that expect to meet in ZooKeeper would each start their own cluster, and clients would spread a topic over them.
+/// Brokers that expect to meet in ZooKeeper would each start their own cluster, and clients would spread a topic over
+/// them.
 fn refuse_zookeeper_cluster(properties: &Properties) -> Result<(), String> {
     let counts_nodes = |key: &str| key == BROKER_ID.name || key.ends_with(".replication.factor");
     let is_several = |value: &str| value.trim().parse().is_ok_and(|number: i32| number > 1);

@@ -1,6 +1,7 @@
 //! The store of a single node without a properties file.
 //!
-//! It is a folder in a log directory, because a container or a service keeps no other place. The first upload creates it.
+//! It is a folder in a log directory, because a container or a service keeps no other place.
+//! The first upload creates it.
 
 use std::path::{Path, PathBuf};
 
@@ -32,5 +33,7 @@ fn folder(properties: &Properties) -> Option<String> {
 
 /// Apache Kafka does not start if a log directory has an unknown folder.
 pub fn remove_if_empty(log_dirs: &[PathBuf]) {
-    log_dirs.iter().for_each(|dir| _ = std::fs::remove_dir(dir.join(Tier::DEFAULT_FOLDER)));
+    for dir in log_dirs.iter() {
+        _ = std::fs::remove_dir(dir.join(Tier::DEFAULT_FOLDER));
+    }
 }

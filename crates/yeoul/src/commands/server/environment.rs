@@ -1,4 +1,5 @@
-//! Settings in environment variables: `KAFKA_ADVERTISED_LISTENERS` for `advertised.listeners`, as in Apache Kafka's container image.
+//! Settings in environment variables: `KAFKA_ADVERTISED_LISTENERS` for `advertised.listeners`, as in Apache Kafka's
+//! container image.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +26,8 @@ const FILE_VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
-/// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`. Some images write `KAFKA_CFG_` instead of `KAFKA_`.
+/// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`.
+/// Some images write `KAFKA_CFG_` instead of `KAFKA_`.
 fn setting_of(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("KAFKA_")?;
     // Bitnami's image accepts these two listener names with a single `_`.
@@ -43,11 +45,13 @@ fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Sets all settings that are in environment variables. Fails if two variables give one setting different values, or if a
-/// variable for security would have no effect.
+/// Sets all settings that are in environment variables. Fails if two variables give one setting different values, or if
+/// a variable for security would have no effect.
 pub fn apply(properties: &mut Properties) -> Result<(), String> {
     let variables = variables().collect();
-    settings(&variables)?.into_iter().for_each(|(key, (_, value))| properties.set(key, value));
+    for (key, (_, value)) in settings(&variables)? {
+        properties.set(key, value);
+    }
     refuse_bitnami_security(&variables, properties)
 }
 
@@ -117,7 +121,8 @@ fn add<'a>(
     Ok(())
 }
 
-/// Returns the defaults of a container image: `YEOUL_DEFAULT_LISTENERS` for `listeners`. Each setting of the user takes precedence.
+/// Returns the defaults of a container image: `YEOUL_DEFAULT_LISTENERS` for `listeners`.
+/// Each setting of the user takes precedence.
 ///
 /// Their ports follow `port`, which is the value of `--port`.
 pub fn defaults(port: u16) -> Properties {

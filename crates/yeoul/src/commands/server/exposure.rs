@@ -51,7 +51,8 @@ fn open_http_listener(config: &BrokerConfig) -> Option<String> {
     ))
 }
 
-/// Only a configured address causes a warning. The default is on the loopback interface, where the console itself explains a problem.
+/// Only a configured address causes a warning. The default is on the loopback interface, where the console itself
+/// explains a problem.
 fn console_problem(config: &BrokerConfig) -> Option<&'static str> {
     let has_console = config.monitoring.has_console && config.node.roles.broker;
     let is_loopback = config::is_loopback(configured_address(config).filter(|_| has_console)?.0);
@@ -75,7 +76,9 @@ mod tests {
 
     fn config(pairs: &[&str]) -> BrokerConfig {
         let mut properties = BrokerConfig::standalone(Path::new("/data"));
-        pairs.iter().for_each(|pair| properties.set_pair(pair).unwrap());
+        for pair in pairs.iter() {
+            properties.set_pair(pair).unwrap();
+        }
         BrokerConfig::of_stopped_node(&properties).unwrap().0
     }
 
@@ -110,7 +113,8 @@ mod tests {
 
     #[test]
     fn a_console_beyond_loopback_needs_passwords_and_tls() {
-        let (exposed, plain) = ("yeoul.http.listener=:9095", "sasl.enabled.mechanisms=PLAIN");
+        let exposed = "yeoul.http.listener=:9095";
+        let plain = "sasl.enabled.mechanisms=PLAIN";
         let sasl = "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT";
         assert!(console_problem(&config(&[exposed])).unwrap().contains("shows no data"));
         assert!(console_problem(&config(&[exposed, sasl, plain])).unwrap().contains("without encryption"));

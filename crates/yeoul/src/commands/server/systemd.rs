@@ -1,4 +1,5 @@
-//! Messages to systemd, to another receiver that `NOTIFY_SOCKET` names, or to the command that has started a broker with `--daemon`.
+//! Messages to systemd, to another receiver that `NOTIFY_SOCKET` names, or to the command that has started a broker
+//! with `--daemon`.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;

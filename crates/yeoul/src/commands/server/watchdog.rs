@@ -5,8 +5,8 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Sends two messages in each watchdog interval. The messages stop when the threads that process requests hang, so that systemd restarts the
-/// broker.
+/// Sends two messages in each watchdog interval. The messages stop when the threads that process requests hang, so that
+/// systemd restarts the broker.
 pub fn start() {
     if let Some(limit) = sd_notify::watchdog_enabled().filter(|limit| *limit > Duration::from_micros(1)) {
         let mut ticks = interval(limit / 2);

@@ -19,12 +19,15 @@ impl Decoders {
         Decoders { keys, values }
     }
 
-    /// Appends the line of a record. Fails if the registry is unavailable, because a result without these values would be wrong.
+    /// Appends the line of a record. Fails if the registry is unavailable, because a result without these values would
+    /// be wrong.
     pub async fn write(&mut self, record: &ConsumerRecord, rows: &mut Rows, line: &mut Vec<u8>) -> Result<(), Failure> {
         let ConsumerRecord { partition, offset, timestamp, .. } = *record;
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
-        let (mut text, mut object) = (None, None);
+        let mut text = None;
+        let mut object = None;
         if let Some(key) = key {
             let decoded = self.keys.decode(key, headers.clone(), |schema, it| rows.typed_key(&**schema, it)).await;
             text = accept(decoded, Part::Key, record, rows)?;

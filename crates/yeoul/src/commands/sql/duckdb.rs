@@ -49,7 +49,8 @@ impl<'a> DuckDb<'a> {
 
     /// Runs a query after the statements in `views`, and prints its result. Cancelling the call ends DuckDB.
     pub async fn query(&self, views: &str, query: &str, format: Format, topics: &[String]) -> Result<(), Failure> {
-        let (result, errors) = (self.scratch.file()?, self.scratch.file()?);
+        let result = self.scratch.file()?;
+        let errors = self.scratch.file()?;
         let to_file = format.write_to_file(query, &result.path);
         let (stdout, settings) = match &to_file {
             Some(_) => (Stdio::null(), ""),
@@ -75,7 +76,8 @@ impl<'a> DuckDb<'a> {
     /// Runs DuckDB's prompt after the statements in `views`. Ctrl-C belongs to DuckDB, which cancels its query.
     pub async fn prompt(&self, views: &str, format: Format) -> Result<(), Failure> {
         let script = self.script(&[views, format.prompt_commands()])?;
-        let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut hangup = signal(SignalKind::hangup())?;
         let process = Process { child: self.command().args(["-cmd", &format!(".read {}", script.path)]).spawn()? };
         let stopped = |kind: SignalKind| Err(Failure::Interrupted((SIGNALLED + kind.as_raw_value()) as u8));
         tokio::select! {
@@ -116,7 +118,9 @@ fn report(status: ExitStatus, messages: &str, topics: &[String]) -> Result<(), F
     // DuckDB resets the color after the removed line.
     let messages = messages.trim_start_matches("\x1b[00m").trim();
     if status.success() {
-        messages.lines().for_each(|line| say(format_args!("{line}")));
+        for line in messages.lines() {
+            say(format_args!("{line}"));
+        }
         return Ok(());
     }
     Err(Failure::Failed(match missing_table(messages) {

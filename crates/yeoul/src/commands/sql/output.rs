@@ -51,7 +51,8 @@ impl Format {
         }
     }
 
-    /// Changes the last statement so that it writes its result to a file. Returns `None` for a table, which DuckDB prints itself.
+    /// Changes the last statement so that it writes its result to a file.
+    /// Returns `None` for a table, which DuckDB prints itself.
     pub fn write_to_file(self, query: &str, path: &str) -> Option<String> {
         let format = match self {
             Format::Table => return None,
@@ -60,7 +61,8 @@ impl Format {
             Format::Parquet => "parquet, COMPRESSION zstd",
         };
         let (before, last) = split_last_statement(query)?;
-        // FROM lets COPY accept DESCRIBE and SHOW. The statement has its own lines, because DuckDB's errors quote a line.
+        // FROM lets COPY accept DESCRIBE and SHOW.
+        // The statement has its own lines, because DuckDB's errors quote a line.
         Some(format!("{before}COPY (FROM (\n{last}\n)) TO {} (FORMAT {format}, USE_TMP_FILE false);", literal(path)))
     }
 

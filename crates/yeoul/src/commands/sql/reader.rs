@@ -74,7 +74,9 @@ impl Table {
 
     /// Returns a message for each reason why the table lacks records or values.
     pub fn notices(&self) -> Vec<String> {
-        let (topic, records, bytes) = (&self.topic, counted(self.rows.count, "record"), size(self.bytes));
+        let topic = &self.topic;
+        let records = counted(self.rows.count, "record");
+        let bytes = size(self.bytes);
         let limited =
             format!("Topic `{topic}`: the table has only the newest {records} ({bytes}). --all reads all records.");
         let offsets = counted(self.unstable as usize, "offset");
@@ -169,7 +171,8 @@ impl<'a> Reader<'a> {
         let snapshot = |topic: &String| {
             let mut snapshot = Snapshot { topic: topic.clone(), ranges: Ranges::new(), unstable: 0 };
             for partition in self.partitions(topic) {
-                let (start, end) = (offset(&starts, &partition)?, offset(&ends, &partition)?);
+                let start = offset(&starts, &partition)?;
+                let end = offset(&ends, &partition)?;
                 snapshot.unstable = snapshot.unstable.saturating_add(length(&(end..offset(&watermarks, &partition)?)));
                 snapshot.ranges.insert(partition, start..end);
             }
@@ -203,7 +206,8 @@ impl<'a> Reader<'a> {
         progress: &Cell<u64>,
     ) -> Result<Table, Failure> {
         let mut window = Window::new(snapshot.offsets(), bytes_max);
-        let (mut rows, mut files) = (self.empty_rows(&snapshot.topic).await?, Vec::new());
+        let mut rows = self.empty_rows(&snapshot.topic).await?;
+        let mut files = Vec::new();
         let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
         while let Some(offsets) = window.next_step() {
             let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
@@ -229,7 +233,8 @@ impl<'a> Reader<'a> {
             files.push(self.scratch.file()?);
         }
         self.check_identity(&snapshot.topic).await?;
-        let (topic, unstable) = (snapshot.topic.clone(), snapshot.unstable);
+        let topic = snapshot.topic.clone();
+        let unstable = snapshot.unstable;
         Ok(Table { topic, rows, bytes: window.bytes(), files, is_complete: window.is_complete(), unstable })
     }
 
@@ -247,7 +252,8 @@ impl<'a> Reader<'a> {
 
     async fn convert(&self, lines: &mut ScratchFile, rows: &mut Rows) -> io::Result<ScratchFile> {
         lines.file.rewind()?;
-        let (mut lines, mut converted) = (BufReader::with_capacity(WRITE_BYTES, &lines.file), self.scratch.file()?);
+        let mut lines = BufReader::with_capacity(WRITE_BYTES, &lines.file);
+        let mut converted = self.scratch.file()?;
         while rows.convert(&mut lines, &mut converted.file).map_err(scratch::explain)? > 0 {
             tokio::task::yield_now().await;
         }
@@ -343,7 +349,8 @@ impl Step {
         Ok(file.flush().map_err(scratch::explain)?)
     }
 
-    /// Takes the positions of the consumer, and unassigns the complete partitions. Returns whether a position has advanced.
+    /// Takes the positions of the consumer, and unassigns the complete partitions.
+    /// Returns whether a position has advanced.
     fn advance(&mut self, consumer: &mut Consumer) -> bool {
         let mut has_advanced = false;
         for (partition, position) in consumer.offsets() {
@@ -359,7 +366,8 @@ impl Step {
     }
 
     fn stalled(&self, patience: Duration) -> Failure {
-        let (partitions, time) = (counted(self.open.len(), "partition"), span(patience.as_secs_f64()));
+        let partitions = counted(self.open.len(), "partition");
+        let time = span(patience.as_secs_f64());
         Failure::failed(format_args!(
             "{partitions} returned no records for {time}. Check the brokers, or raise default.api.timeout.ms in --command-config"
         ))

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::sticky::Claims;
 use super::{Assignments, PreviousAssignment, TopicPartition};
 
-/// Removes partitions that another member may still read. This assignment makes the owner revoke them and rejoin; the next one gives them
-/// to the new owner.
+/// Removes partitions that another member may still read. This assignment makes the owner revoke them and rejoin; the
+/// next one gives them to the new owner.
 pub(super) fn withhold(assignments: Assignments, previous: &BTreeMap<String, PreviousAssignment>) -> Assignments {
     let claims = Claims::of(previous);
     let is_free = |member: &str, tp: &TopicPartition| claims.others(tp, member) == 0 || claims.is_last(tp, member);

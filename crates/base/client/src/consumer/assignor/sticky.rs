@@ -7,8 +7,8 @@ use protocol::{DecodeError, EncodeError, Reader, Writer};
 
 use super::{Assignments, Counts, Members, TopicPartition, by_topic};
 
-/// The partitions that a member had, and the group generation in which it got them. The member reports this in the `user_data` of its
-/// subscription.
+/// The partitions that a member had, and the group generation in which it got them. The member reports this in the
+/// `user_data` of its subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviousAssignment {
     /// The partitions.
@@ -65,8 +65,8 @@ pub fn assign_sticky(
     table.assignments()
 }
 
-/// Returns the partitions that keep their owner: the last member that had the partition, if only one claims it and it still subscribes to
-/// the topic.
+/// Returns the partitions that keep their owner: the last member that had the partition, if only one claims it and it
+/// still subscribes to the topic.
 fn kept(
     topics: &Counts,
     members: &Members,
@@ -108,7 +108,8 @@ impl<'a> Claims<'a> {
         self.of_partition(tp).iter().filter(|(_, other)| *other != member).count()
     }
 
-    /// Whether a member's claim is newer than all others. If two members claim a partition in the same generation, neither is valid.
+    /// Whether a member's claim is newer than all others.
+    /// If two members claim a partition in the same generation, neither is valid.
     pub(super) fn is_last(&self, tp: &TopicPartition, member: &str) -> bool {
         let claims = self.of_partition(tp);
         let own = claims.iter().find(|(_, other)| *other == member).map(|(generation, _)| *generation);
@@ -164,7 +165,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Moves partitions to members that have at least two fewer, until there are none. Each move reduces the imbalance, so the loop ends.
+    /// Moves partitions to members that have at least two fewer, until there are none.
+    /// Each move reduces the imbalance, so the loop ends.
     fn level(&mut self) {
         let partitions: BTreeSet<TopicPartition> = self.owners.keys().cloned().collect();
         let mut has_moved = true;

@@ -1,8 +1,8 @@
 //! A member of a classic group (pure). The group leader computes the assignment, once for each generation.
 //!
-//! All members join, the leader computes the assignment, and each member receives its part. An eager member revokes all partitions before
-//! it joins. A cooperative member revokes only the partitions that it lost, after the assignment. Then it joins again, so that others get
-//! them (KIP-429).
+//! All members join, the leader computes the assignment, and each member receives its part. An eager member revokes all
+//! partitions before it joins. A cooperative member revokes only the partitions that it lost, after the assignment.
+//! Then it joins again, so that others get them (KIP-429).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -194,7 +194,8 @@ impl ClassicMember {
         options: &GroupOptions,
         now: Instant,
     ) -> Result<(), ClientError> {
-        // A member that must rejoin also continues its heartbeats. The group waits for it until its poll interval has passed.
+        // A member that must rejoin also continues its heartbeats.
+        // The group waits for it until its poll interval has passed.
         self.heartbeat_due = now + options.heartbeat_interval;
         match check(heartbeat_response.error_code, None) {
             Err(error) => self.on_request_failed(error, now),
@@ -246,7 +247,8 @@ fn assign_partitions(
     let chosen = joined.protocol_name.as_deref();
     let known = Assignor::ALL.into_iter().find(|assignor| chosen == Some(assignor.name()));
     let assignor = known.ok_or_else(|| ClientError::refused(ErrorCode::InconsistentGroupProtocol))?;
-    let (mut members, mut previous) = (BTreeMap::new(), BTreeMap::new());
+    let mut members = BTreeMap::new();
+    let mut previous = BTreeMap::new();
     for member in &joined.members {
         let (topics, subscription) = decode_subscription(assignor, &member.metadata)?;
         previous.extend(subscription.map(|subscription| (member.member_id.clone(), subscription)));
@@ -323,7 +325,8 @@ impl Member for ClassicMember {
         }
         match self.apply_error(error) {
             Err(error) if error.is_retriable() => {
-                (self.retry_at, self.heartbeat_due) = (retry_at, retry_at);
+                self.retry_at = retry_at;
+                self.heartbeat_due = retry_at;
                 Ok(())
             }
             applied => applied,
@@ -388,9 +391,11 @@ impl Member for ClassicMember {
         !matches!(self.stage, Stage::Outside | Stage::Joining | Stage::Syncing)
     }
 
-    /// Returns the LeaveGroup request. A static member does not leave, so that it can return within its session timeout.
+    /// Returns the LeaveGroup request. A static member does not leave, so that it can return within its session
+    /// timeout.
     fn leave_request(&self, options: &GroupOptions) -> Option<MemberRequest> {
-        let (group_id, member_id) = (options.group_id.clone(), self.member_id.clone());
+        let group_id = options.group_id.clone();
+        let member_id = self.member_id.clone();
         (!member_id.is_empty() && options.instance_id.is_none()).then_some(MemberRequest::Leave { group_id, member_id })
     }
 

@@ -38,7 +38,8 @@ pub(crate) async fn fetch(
     read(connection.call_up_to(&request(group_id, None, version), version).await?, &TopicNames::new())
 }
 
-/// Returns the offsets at which a member continues. Fails with a retriable error while a transaction has pending offsets.
+/// Returns the offsets at which a member continues.
+/// Fails with a retriable error while a transaction has pending offsets.
 pub(super) async fn fetch_as(
     connection: &Connection,
     group_id: &str,
@@ -59,7 +60,8 @@ pub(super) async fn fetch_as(
     read(connection.call_up_to(&request, version).await?, names)
 }
 
-/// The coordinator checks the epoch, so that a member does not get the offset of a partition that now belongs to another member.
+/// The coordinator checks the epoch, so that a member does not get the offset of a partition that now belongs to
+/// another member.
 fn add_member(request: &mut OffsetFetchRequest, identity: &Identity, names: &TopicNames) {
     let id = |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| *id);
     for group in &mut request.groups {

@@ -1,8 +1,9 @@
-//! A member of a group with the consumer protocol (pure; KIP-848). The coordinator computes the assignment and sends it in heartbeat
-//! responses.
+//! A member of a group with the consumer protocol (pure; KIP-848).
+//! The coordinator computes the assignment and sends it in heartbeat responses.
 //!
-//! The member moves from its current assignment to its target: it revokes partitions, adds new ones, and reports the result in the next
-//! heartbeat. Each step has an epoch. The coordinator fences a member that falls behind, which then joins again.
+//! The member moves from its current assignment to its target: it revokes partitions, adds new ones, and reports the
+//! result in the next heartbeat. Each step has an epoch.
+//! The coordinator fences a member that falls behind, which then joins again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -149,7 +150,9 @@ impl ConsumerMember {
             topic_partitions: owned,
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        (self.has_outstanding, self.is_known, self.must_report) = (true, true, false);
+        self.has_outstanding = true;
+        self.is_known = true;
+        self.must_report = false;
         self.sent = Some(subscribed);
         MemberRequest::ConsumerHeartbeat(request)
     }
@@ -176,8 +179,12 @@ impl ConsumerMember {
     /// Leaves the group. Other members may have its partitions now. The next heartbeat joins again.
     fn lose(&mut self) {
         self.epoch = JOINS;
-        (self.target, self.assigning, self.sent) = (None, None, None);
-        (self.has_assignment, self.has_revoked, self.must_report) = (false, false, false);
+        self.target = None;
+        self.assigning = None;
+        self.sent = None;
+        self.has_assignment = false;
+        self.has_revoked = false;
+        self.must_report = false;
         self.is_lost = !self.owned.is_empty();
     }
 }
@@ -287,7 +294,9 @@ impl Member for ConsumerMember {
     fn on_assigned(&mut self) -> bool {
         let Some(assigning) = self.assigning.take() else { return false };
         self.owned = assigning;
-        (self.has_assignment, self.has_revoked, self.must_report) = (true, false, true);
+        self.has_assignment = true;
+        self.has_revoked = false;
+        self.must_report = true;
         true
     }
 

@@ -1,5 +1,5 @@
-//! The subscriptions and assignments that members of a classic group exchange in JoinGroup and SyncGroup. The coordinator forwards them
-//! without reading them.
+//! The subscriptions and assignments that members of a classic group exchange in JoinGroup and SyncGroup. The
+//! coordinator forwards them without reading them.
 
 use std::collections::BTreeMap;
 
@@ -45,8 +45,8 @@ impl MemberSubscription<'_> {
         Ok(JoinGroupRequestProtocol { name: assignor.name().to_owned(), metadata })
     }
 
-    /// Returns the `user_data` field, which only the assignor reads. Both sticky assignors used it for the generation before subscriptions
-    /// had a field for it.
+    /// Returns the `user_data` field, which only the assignor reads. Both sticky assignors used it for the generation
+    /// before subscriptions had a field for it.
     fn data(&self, assignor: Assignor) -> Result<Option<Bytes>, EncodeError> {
         match assignor {
             Assignor::Range | Assignor::RoundRobin => Ok(None),

@@ -1,5 +1,6 @@
-//! The background task of a group member. It sends the member's requests, and heartbeats while the caller is busy. It uses its own
-//! connection: a join can take as long as a rebalance, and brokers handle the requests of a connection in order.
+//! The background task of a group member. It sends the member's requests, and heartbeats while the caller is busy.
+//! It uses its own connection: a join can take as long as a rebalance, and brokers handle the requests of a connection
+//! in order.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -90,7 +91,8 @@ impl Shared {
     /// Sets the subscription.
     pub(super) fn set_subscription(&self, topics: Vec<String>, regex: Option<String>) {
         let mut state = self.state();
-        (state.topics, state.regex) = (topics, regex);
+        state.topics = topics;
+        state.regex = regex;
     }
 
     /// Returns the error since the last call.
@@ -142,7 +144,8 @@ impl Shared {
         self.state().has_outstanding = true;
     }
 
-    /// Passes a response or an error to the member. After most retriable errors, the next request searches for the coordinator again.
+    /// Passes a response or an error to the member.
+    /// After most retriable errors, the next request searches for the coordinator again.
     fn on_response(&self, response: Result<MemberResponse, ClientError>, retry_at: Instant) {
         let mut state = self.state();
         state.has_outstanding = false;

@@ -1,7 +1,8 @@
-//! The interface of a group member. A member decides on the next step and receives the result. It uses neither sockets nor the clock.
+//! The interface of a group member. A member decides on the next step and receives the result.
+//! It uses neither sockets nor the clock.
 //!
-//! Some steps need the caller, who reads the partitions. The background task executes the others, so heartbeats continue while the caller
-//! is busy.
+//! Some steps need the caller, who reads the partitions. The background task executes the others, so heartbeats
+//! continue while the caller is busy.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -53,7 +54,8 @@ pub(super) enum BackgroundStep {
     Send(MemberRequest),
     /// Look up the partition counts of these topics.
     CountPartitions(Vec<String>),
-    /// The caller has exceeded `max.poll.interval.ms`: send this request to leave, if there is one, and ignore the response.
+    /// The caller has exceeded `max.poll.interval.ms`: send this request to leave, if there is one, and ignore the
+    /// response.
     Leave(Option<MemberRequest>),
 }
 
@@ -69,7 +71,8 @@ pub(super) struct Identity {
 
 /// A member of a group of either protocol.
 pub(super) trait Member: fmt::Debug + Send + Sync {
-    /// Returns the next step during a poll. The member assumes that the step is in progress until it receives the result.
+    /// Returns the next step during a poll. The member assumes that the step is in progress until it receives the
+    /// result.
     fn next_step(&mut self, view: &View<'_>, names: &TopicNames, now: Instant) -> Result<PollStep, ClientError>;
 
     /// Returns the next step that does not need the caller. Never returns [`BackgroundStep::Leave`].

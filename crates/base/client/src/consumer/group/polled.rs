@@ -1,4 +1,5 @@
-//! A group member and its caller (pure): decides what to do while the caller is busy, and when `max.poll.interval.ms` has passed.
+//! A group member and its caller (pure): decides what to do while the caller is busy, and when `max.poll.interval.ms`
+//! has passed.
 
 use tokio::time::Instant;
 

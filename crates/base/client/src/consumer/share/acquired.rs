@@ -1,4 +1,5 @@
-//! The records that a leader has locked for this member (pure). A response has whole batches, so it can also contain other records.
+//! The records that a leader has locked for this member (pure).
+//! A response has whole batches, so it can also contain other records.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -43,7 +44,8 @@ impl Acquired {
         &mut self,
         found: &mut Vec<ConsumerRecord>,
     ) -> Result<Vec<RangeInclusive<i64>>, ClientError> {
-        let (mut batch, mut gaps) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut gaps = Vec::new();
         if !self.fetched.take_batch(&mut batch)? {
             return Ok(self.ranges.drain(..).map(|range| range.first_offset..=range.last_offset).collect());
         }
@@ -55,7 +57,8 @@ impl Acquired {
         Ok(gaps)
     }
 
-    /// Removes the acquired offsets up to this one; the earlier ones are gaps. Returns the delivery count if the offset is acquired.
+    /// Removes the acquired offsets up to this one; the earlier ones are gaps.
+    /// Returns the delivery count if the offset is acquired.
     fn advance_to(&mut self, offset: i64, gaps: &mut Vec<RangeInclusive<i64>>) -> Option<i16> {
         while let Some(passed) = self.ranges.pop_front_if(|range| range.last_offset < offset) {
             gaps.push(passed.first_offset..=passed.last_offset);

@@ -84,10 +84,12 @@ impl Deliveries {
         self.acquired.retain(|(origin, _)| origin.leader != leader);
     }
 
-    /// Returns the renewed records, or whole batches until there are `count_max` records. Acknowledges the gaps between them.
+    /// Returns the renewed records, or whole batches until there are `count_max` records.
+    /// Acknowledges the gaps between them.
     ///
     /// # Errors
-    /// A batch is corrupt, and no record precedes it. The records of its partition stay locked until they expire or the session closes.
+    /// A batch is corrupt, and no record precedes it.
+    /// The records of its partition stay locked until they expire or the session closes.
     pub(super) fn take_records(&mut self, count_max: usize) -> Result<Vec<ConsumerRecord>, ClientError> {
         if !self.renewed.is_empty() {
             return Ok(std::mem::take(&mut self.renewed));
@@ -103,7 +105,9 @@ impl Deliveries {
                 Err(_) => break,
             };
             let session = self.sessions.entry(origin.leader).or_default();
-            gaps.into_iter().for_each(|gap| session.unsent(origin.partition).add_gap(gap));
+            for gap in gaps {
+                session.unsent(origin.partition).add_gap(gap);
+            }
             self.origins.insert((self.name(origin.partition), origin.partition.1), origin);
             if !acquired.is_empty() {
                 self.acquired.push_front((origin, acquired));
@@ -146,7 +150,8 @@ impl Deliveries {
     }
 }
 
-/// Whether a later fetch may succeed. A leader reports some failures of the share coordinator as `UNKNOWN_SERVER_ERROR`.
+/// Whether a later fetch may succeed. A leader reports some failures of the share coordinator as
+/// `UNKNOWN_SERVER_ERROR`.
 pub(super) fn is_temporary(error: &ClientError) -> bool {
     error.is_retriable() || matches!(error.code(), Some(ErrorCode::UnknownServerError | ErrorCode::FencedStateEpoch))
 }

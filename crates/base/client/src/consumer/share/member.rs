@@ -15,7 +15,8 @@ const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 /// The shortest pause between two heartbeats.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// After this time without partitions, a member warns once. The protocol has no error for a share state that the broker cannot store.
+/// After this time without partitions, a member warns once.
+/// The protocol has no error for a share state that the broker cannot store.
 const UNASSIGNED_WARNING: Duration = Duration::from_secs(5);
 
 /// The state of a member.
@@ -28,8 +29,8 @@ pub(super) struct ShareMember {
     is_subscribed: bool,
     /// Whether the coordinator may know this member, so that it must leave the group.
     is_known: bool,
-    /// The pause after the next heartbeat without partitions. It doubles up to the heartbeat interval, because the coordinator assigns
-    /// new partitions only after it has initialized their state.
+    /// The pause after the next heartbeat without partitions. It doubles up to the heartbeat interval, because the
+    /// coordinator assigns new partitions only after it has initialized their state.
     unassigned_pause: Duration,
     /// The sum of the pauses since the member last had partitions. `None` after the warning.
     unassigned_for: Option<Duration>,
@@ -139,7 +140,9 @@ impl ShareMember {
     }
 
     fn reset(&mut self) {
-        (self.epoch, self.is_subscribed, self.unassigned_pause) = (JOINS, false, PAUSE_MIN);
+        self.epoch = JOINS;
+        self.is_subscribed = false;
+        self.unassigned_pause = PAUSE_MIN;
         self.assignment.clear();
     }
 }

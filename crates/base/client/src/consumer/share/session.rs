@@ -1,4 +1,5 @@
-//! The share session with one leader (pure; KIP-932). Each request has the next epoch, so only one request can be outstanding.
+//! The share session with one leader (pure; KIP-932).
+//! Each request has the next epoch, so only one request can be outstanding.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,8 +52,8 @@ impl SessionResponse {
                 for topic in response.responses {
                     for it in topic.partitions {
                         let data = partitions.entry((topic.topic_id, it.partition_index)).or_default();
-                        (data.acknowledge_error_code, data.acknowledge_error_message) =
-                            (it.error_code, it.error_message);
+                        data.acknowledge_error_code = it.error_code;
+                        data.acknowledge_error_message = it.error_message;
                     }
                 }
             }
@@ -116,11 +117,11 @@ impl Session {
         has_renewals(&self.unsent) || has_renewals(&self.sent)
     }
 
-    /// Returns the next request, if there is work and no request is outstanding. It fetches the `wanted` partitions with the limits of
-    /// `template`, and carries the acknowledgements.
+    /// Returns the next request, if there is work and no request is outstanding. It fetches the `wanted` partitions
+    /// with the limits of `template`, and carries the acknowledgements.
     ///
-    /// Two kinds of acknowledgements need a ShareAcknowledge request first. A fetch with renewals must not acquire records, and a fetch
-    /// would add an unwanted partition to the session.
+    /// Two kinds of acknowledgements need a ShareAcknowledge request first. A fetch with renewals must not acquire
+    /// records, and a fetch would add an unwanted partition to the session.
     pub(super) fn next(
         &mut self,
         wanted: &BTreeSet<IdPartition>,
@@ -135,7 +136,8 @@ impl Session {
         (!wanted.is_empty()).then(|| self.fetch(wanted, template))
     }
 
-    /// Returns the last request with the remaining acknowledgements, if the session is open and no request is outstanding.
+    /// Returns the last request with the remaining acknowledgements, if the session is open and no request is
+    /// outstanding.
     pub(super) fn close(&mut self, template: &ShareFetchRequest) -> Option<SessionRequest> {
         (self.prepare() && self.epoch != OPENS).then(|| self.acknowledge(Outstanding::Close, CLOSES, template))
     }
@@ -150,7 +152,8 @@ impl Session {
     }
 
     fn fetch(&mut self, wanted: &BTreeSet<IdPartition>, template: &ShareFetchRequest) -> SessionRequest {
-        (self.sent, self.outstanding) = (std::mem::take(&mut self.unsent), Some(Outstanding::Fetch));
+        self.sent = std::mem::take(&mut self.unsent);
+        self.outstanding = Some(Outstanding::Fetch);
         let listed = wanted.iter().filter(|it| !self.partitions.contains(it) || self.sent.contains_key(it));
         let listed = listed.map(|partition| (partition.0, fetch_partition(partition.1, self.sent.get(partition))));
         let topics = by_topic(listed).map(|(topic_id, partitions)| FetchTopic { topic_id, partitions }).collect();
@@ -168,7 +171,8 @@ impl Session {
     }
 
     fn acknowledge(&mut self, kind: Outstanding, epoch: i32, template: &ShareFetchRequest) -> SessionRequest {
-        (self.sent, self.outstanding) = (std::mem::take(&mut self.unsent), Some(kind));
+        self.sent = std::mem::take(&mut self.unsent);
+        self.outstanding = Some(kind);
         let listed = self.sent.iter().map(|((topic_id, index), sent)| (*topic_id, acknowledge_partition(*index, sent)));
         SessionRequest::Acknowledge(ShareAcknowledgeRequest {
             group_id: template.group_id.clone(),
@@ -187,7 +191,8 @@ impl Session {
         &mut self,
         response: Result<SessionResponse, ClientError>,
     ) -> Result<Partitions, ClientError> {
-        let (sent, kind) = (std::mem::take(&mut self.sent), self.outstanding.take());
+        let sent = std::mem::take(&mut self.sent);
+        let kind = self.outstanding.take();
         let partitions = response.and_then(SessionResponse::into_partitions);
         self.complete(sent, |partition| acknowledge_result(&partitions, partition));
         if partitions.is_err() || kind == Some(Outstanding::Close) {
@@ -238,7 +243,9 @@ fn has_renewals(all: &BTreeMap<IdPartition, Acknowledgements>) -> bool {
 
 fn by_topic<T>(entries: impl Iterator<Item = (Uuid, T)>) -> impl Iterator<Item = (Uuid, Vec<T>)> {
     let mut topics = BTreeMap::<Uuid, Vec<T>>::new();
-    entries.for_each(|(topic_id, entry)| topics.entry(topic_id).or_default().push(entry));
+    for (topic_id, entry) in entries {
+        topics.entry(topic_id).or_default().push(entry);
+    }
     topics.into_iter()
 }
 

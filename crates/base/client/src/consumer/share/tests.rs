@@ -22,14 +22,17 @@ fn topic_id() -> Uuid {
 
 fn batch(offsets: RangeInclusive<i64>) -> Bytes {
     let mut builder = BatchBuilder::new(*offsets.start(), Compression::None);
-    offsets.for_each(|_| builder.push(1, None, Some(b"v"), &[]));
+    for _ in offsets {
+        builder.push(1, None, Some(b"v"), &[]);
+    }
     builder.build()
 }
 
 fn data(partition_index: i32, batches: &[Bytes], acquired: &[(i64, i64, i16)]) -> PartitionData {
     let range =
         |&(first_offset, last_offset, delivery_count)| AcquiredRecords { first_offset, last_offset, delivery_count };
-    let (records, acquired_records) = (Records::Bytes(batches.concat().into()), acquired.iter().map(range).collect());
+    let records = Records::Bytes(batches.concat().into());
+    let acquired_records = acquired.iter().map(range).collect();
     PartitionData { partition_index, records, acquired_records, ..PartitionData::default() }
 }
 
@@ -90,7 +93,9 @@ fn after_fetch(partitions: Vec<PartitionData>) -> (Deliveries, Result<(), Client
 fn after_acknowledging(kinds: [AcknowledgeType; 3]) -> Deliveries {
     let (mut deliveries, _) = after_fetch(vec![data(0, &[batch(0..=2)], &[(0, 2, 1)])]);
     let records = deliveries.take_records(500).expect("the batch is valid");
-    records.iter().zip(kinds).for_each(|(record, kind)| deliveries.acknowledge(record, kind));
+    for (record, kind) in records.iter().zip(kinds) {
+        deliveries.acknowledge(record, kind);
+    }
     deliveries
 }
 
@@ -216,7 +221,8 @@ fn the_last_request_carries_the_remaining_acknowledgements() {
 }
 
 fn member() -> ShareMember {
-    let (group_id, acquire_mode) = ("g".to_owned(), AcquireMode::BatchOptimized);
+    let group_id = "g".to_owned();
+    let acquire_mode = AcquireMode::BatchOptimized;
     let options = ShareOptions { group_id, member_id: Uuid::default(), acquire_mode, poll_interval_max: Duration::MAX };
     ShareMember::new(&options, "", vec!["t".to_owned()])
 }

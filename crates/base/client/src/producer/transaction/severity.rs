@@ -63,7 +63,8 @@ mod tests {
         assert_eq!(of_delivery(&refused(ErrorCode::ProducerFenced)), Severity::Fatal);
         assert_eq!(of_delivery(&refused(ErrorCode::MessageTooLarge)), Severity::Abortable);
         assert_eq!(of_delivery(&refused(ErrorCode::InvalidTxnState)), Severity::Abortable);
-        // The coordinator may have increased the epoch when it timed out the transaction. The abort shows whether the producer is fenced.
+        // The coordinator may have increased the epoch when it timed out the transaction.
+        // The abort shows whether the producer is fenced.
         assert_eq!(of_delivery(&refused(ErrorCode::InvalidProducerEpoch)), Severity::Abortable);
         assert_eq!(of_delivery(&ClientError::Disconnected("h:1".to_owned())), Severity::Abortable);
         assert_eq!(of_delivery(&ClientError::UnsupportedApi("Produce")), Severity::Fatal);

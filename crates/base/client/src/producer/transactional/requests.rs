@@ -177,7 +177,8 @@ pub(super) async fn end(cluster: &mut Cluster, member: &Member, outcome: Outcome
     let (_, response) =
         cluster.call_coordinator(coordinator, &request, version_max, deadline, |response| response.error_code).await?;
     check_fenced(response.error_code)?;
-    let (id, epoch) = (response.producer_id, response.producer_epoch);
+    let id = response.producer_id;
+    let epoch = response.producer_epoch;
     let next = Identity { id, epoch, is_transactional: true };
     Ok(if id >= 0 { next } else { member.identity })
 }

@@ -56,7 +56,8 @@ impl From<&Excerpt> for Content {
     fn from(excerpt: &Excerpt) -> Content {
         let text = excerpt.readable().map(str::to_owned);
         let base64 = text.is_none().then(|| BASE64.encode(&excerpt.bytes));
-        let (schema_id, decoding_error) = (excerpt.schema.map(|id| id.to_string()), excerpt.decoding_error.clone());
+        let schema_id = excerpt.schema.map(|id| id.to_string());
+        let decoding_error = excerpt.decoding_error.clone();
         let lacks_schema = excerpt.lacks_schema.then_some(true);
         Content {
             text,
@@ -87,7 +88,8 @@ impl Excerpt {
         self.utf8().filter(|text| self.decoded_with().is_some() || !text.bytes().any(is_control))
     }
 
-    /// Returns the schema id and the JSON of a field from a schema registry's serializer: a zero byte, 4 bytes of id, then the document.
+    /// Returns the schema id and the JSON of a field from a schema registry's serializer: a zero byte, 4 bytes of id,
+    /// then the document.
     pub fn framed_json(&self) -> Option<(u32, String)> {
         let [0, a, b, c, d, b'{' | b'[', ..] = self.bytes[..] else { return None };
         let document = Excerpt { bytes: self.bytes.slice(5..), decoding_error: None, ..*self };
@@ -135,7 +137,9 @@ pub(crate) fn indented_within(json: &str, depth_max: usize) -> Option<String> {
     if !json.trim_start().starts_with(['{', '[']) || serde_json::from_str::<IgnoredAny>(json).is_err() {
         return None;
     }
-    let (mut text, mut depth, mut rest) = (String::new(), 0, json.trim());
+    let mut text = String::new();
+    let mut depth = 0;
+    let mut rest = json.trim();
     while !rest.is_empty() {
         // Outside strings, JSON is ASCII.
         let (token, after) = rest.split_at(string_bytes(rest).unwrap_or(1));

@@ -13,12 +13,14 @@ const LENGTH_MAX: usize = 6000;
 pub(crate) enum Cursor {
     /// The boundary of each partition. It is exact, whatever the timestamps are.
     Offsets(BTreeMap<i32, i64>),
-    /// The next message in the order of time, partition and offset. It is exact if the timestamps of each partition ascend.
+    /// The next message in the order of time, partition and offset.
+    /// It is exact if the timestamps of each partition ascend.
     Message { timestamp: i64, partition: i32, offset: i64 },
 }
 
 impl Cursor {
-    /// Returns the text of the cursor, or `None` if it is too long for an address. The text names the topic by a part of its id.
+    /// Returns the text of the cursor, or `None` if it is too long for an address.
+    /// The text names the topic by a part of its id.
     pub fn encode(&self, topic: Uuid) -> Option<String> {
         let mut bytes = topic.0[..4].to_vec();
         match self {
@@ -32,13 +34,16 @@ impl Cursor {
                 }
             }
             Cursor::Message { timestamp, partition, offset } => {
-                [1, *timestamp, i64::from(*partition), *offset].into_iter().for_each(|number| put(&mut bytes, number));
+                for number in [1, *timestamp, i64::from(*partition), *offset] {
+                    put(&mut bytes, number);
+                }
             }
         }
         Some(BASE64URL_NOPAD.encode(&bytes)).filter(|text| text.len() <= LENGTH_MAX)
     }
 
-    /// Returns `None` for a damaged text, and for the cursor of another topic, also an earlier topic with the same name.
+    /// Returns `None` for a damaged text, and for the cursor of another topic, also an earlier topic with the same
+    /// name.
     pub fn decode(text: &str, topic: Uuid) -> Option<Cursor> {
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
         let mut rest = bytes.strip_prefix(&topic.0[..4])?;
@@ -58,7 +63,8 @@ impl Cursor {
 
 fn offsets(differences: &[i64]) -> Option<BTreeMap<i32, i64>> {
     let (pairs, []) = differences.as_chunks::<2>() else { return None };
-    let (mut partition, mut offset) = (0_i32, 0_i64);
+    let mut partition = 0_i32;
+    let mut offset = 0_i64;
     let add = |[partitions, offsets]: &[i64; 2]| {
         partition = partition.checked_add((*partitions).try_into().ok()?)?;
         offset = offset.wrapping_add(*offsets);

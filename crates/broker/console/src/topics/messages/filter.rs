@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn a_search_in_an_internal_topic_reads_the_decoded_records() {
-        let (filter, key) = (Filter::new(Some(r#""group":"gg""#), None), b"\0\x01\0\x02gg\0\x02dd\0\0\0\0");
+        let filter = Filter::new(Some(r#""group":"gg""#), None);
+        let key = b"\0\x01\0\x02gg\0\x02dd\0\0\0\0";
         assert!(finds("__consumer_offsets", &filter, Some(key), None));
         assert!(!finds("t", &filter, Some(key), None));
     }

@@ -69,7 +69,8 @@ pub(crate) enum Transaction {
 pub(crate) struct Found {
     pub partition: i32,
     pub offset: i64,
-    /// The timestamp even if it is negative. With the leader epoch of the batch, it identifies the message for an erasure.
+    /// The timestamp even if it is negative. With the leader epoch of the batch, it identifies the message for an
+    /// erasure.
     pub stored_timestamp: i64,
     pub leader_epoch: i32,
     pub key: Option<Excerpt>,
@@ -109,11 +110,13 @@ pub(crate) fn coordinator_of(topic: &str) -> Option<Coordinator> {
 impl Extraction {
     /// Returns key and value of a record of an internal topic as JSON. `None` for all other records.
     pub fn decode(self, record: &RecordRef<'_>) -> Option<(String, Option<String>)> {
-        let (coordinator, key) = (self.coordinator?, record.key?);
+        let coordinator = self.coordinator?;
+        let key = record.key?;
         if key.len() + record.value.map_or(0, <[u8]>::len) > DECODED_BYTES_MAX {
             return None;
         }
-        let (key, value) = (Bytes::copy_from_slice(key), record.value.map(Bytes::copy_from_slice));
+        let key = Bytes::copy_from_slice(key);
+        let value = record.value.map(Bytes::copy_from_slice);
         let decoded = coordinator.record(&key, value.as_ref(), Members::AsConsumers).ok()?;
         Some((decoded.key, decoded.value.map(|(_, json)| json)))
     }

@@ -46,7 +46,8 @@ pub(crate) struct Lines {
     pub undecoded: Option<String>,
 }
 
-/// Reads as the viewer, up to `bytes_max` of JSON. It fails if a partition is unavailable, because the query's result would be wrong.
+/// Reads as the viewer, up to `bytes_max` of JSON.
+/// It fails if a partition is unavailable, because the query's result would be wrong.
 pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, bytes_max: u64) -> Result<Lines> {
     let ranges = committed_ranges(cx, topic).await?;
     let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
@@ -58,8 +59,11 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
     let mut decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
     while let Some(offsets) = window.next_step() {
         let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
-        let (unread, (path, file)) = (parts.filter(|(_, part)| !part.is_empty()).collect(), run.create_file(cx)?);
-        let (cx, run, file) = (cx.clone(), Arc::clone(run), BufWriter::with_capacity(64 << 10, file));
+        let unread = parts.filter(|(_, part)| !part.is_empty()).collect();
+        let (path, file) = run.create_file(cx)?;
+        let cx = cx.clone();
+        let run = Arc::clone(run);
+        let file = BufWriter::with_capacity(64 << 10, file);
         let step = Step {
             cx,
             run,
@@ -97,8 +101,8 @@ fn finish(cx: &Context, run: &Run, mut lines: Lines, mut bytes_left: u64) -> Res
     let too_large =
         || Error::invalid(t!(cx, "The columns of the messages need too much space. Use the command `yeoul sql`."));
     for path in &mut lines.paths {
-        let (mut input, (new_path, mut output)) =
-            (BufReader::new(File::open(&path).map_err(failed)?), run.create_file(cx)?);
+        let mut input = BufReader::new(File::open(&path).map_err(failed)?);
+        let (new_path, mut output) = run.create_file(cx)?;
         while let bytes @ 1.. = lines.rows.convert(&mut input, &mut output).map_err(failed)? {
             bytes_left = bytes_left.checked_sub(bytes as u64).ok_or_else(too_large)?;
             run.check(cx)?;
@@ -156,9 +160,13 @@ impl Step {
     async fn read(mut self, topic: &Topic) -> Result<Step> {
         while !self.unread.is_empty() && !self.is_too_large() {
             self.run.check(&self.cx)?;
-            let (answers, cx, run) = (self.fetch(topic).await?, self.cx.clone(), Arc::clone(&self.run));
+            let answers = self.fetch(topic).await?;
+            let cx = self.cx.clone();
+            let run = Arc::clone(&self.run);
             let accept = move |_: &Run| {
-                answers.into_iter().try_for_each(|answer| self.accept(answer))?;
+                for answer in answers {
+                    self.accept(answer)?;
+                }
                 self.file.flush().map_err(|error| Run::file_error(&self.cx, error))?;
                 Ok(self)
             };
@@ -177,7 +185,8 @@ impl Step {
 
     /// Fetches from a single leader, which limits the memory.
     async fn fetch(&self, topic: &Topic) -> Result<Vec<Answer>> {
-        let (cx, mut failures) = (&self.cx, Failures::new());
+        let cx = &self.cx;
+        let mut failures = Failures::new();
         let offsets = self.unread.iter().map(|(partition, unread)| (*partition, unread.start));
         let mut answers = Vec::new();
         if let Some((leader, offsets)) = by_leader(cx, topic, offsets, &mut failures).pop_first() {
@@ -228,7 +237,8 @@ impl Step {
         let mut line = Vec::new();
         for (record, fields) in records.iter().zip(self.decoding.fields(records)) {
             self.run.check(&self.cx)?;
-            let (offset, timestamp) = (offset_of(header, record), header.timestamp_of(record));
+            let offset = offset_of(header, record);
+            let timestamp = header.timestamp_of(record);
             let fits = size(record) <= MESSAGE_BYTES_MAX;
             self.oversized += usize::from(!fits);
             let [key, value] = fields.map(|field| field.filter(|_| fits)?.value.ok());

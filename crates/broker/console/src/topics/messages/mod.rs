@@ -34,7 +34,8 @@ use crate::prelude::*;
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
-/// The bytes of all keys, or all values, on a page of the API and of HTML. HTML needs up to 17 times as many bytes to show them.
+/// The bytes of all keys, or all values, on a page of the API and of HTML.
+/// HTML needs up to 17 times as many bytes to show them.
 const JSON_PAGE_BYTES: usize = LIMIT * (64 << 10);
 const HTML_PAGE_BYTES: usize = LIMIT * (8 << 10);
 
@@ -213,7 +214,9 @@ impl From<Found> for Message {
 
 async fn list(cx: Context, query: Query) -> Result<MessageList> {
     let selection = query.selection(&cx, find(&cx)?, JSON_PAGE_BYTES)?;
-    let (topic, partition, direction) = (selection.topic.name.to_string(), selection.partition, selection.direction);
+    let topic = selection.topic.name.to_string();
+    let partition = selection.partition;
+    let direction = selection.direction;
     let (found, summary) = reading::read(&cx, selection).await?;
     let messages = found.into_iter().map(Message::from).collect();
     Ok(MessageList { topic, partition, newest_first: direction == Direction::Backward, messages, summary })
@@ -235,11 +238,11 @@ pub(super) async fn read_one(
     bytes_max: usize,
     encoding: Encoding,
 ) -> Result<Found> {
-    let (position, extraction) = (
-        Position::Exactly(offset),
-        Extraction { bytes_max, coordinator: None, unwraps_keys: encoding == Encoding::Decoded },
-    );
-    let (direction, filter, uses_schemas) = (Direction::Forward, Filter::default(), encoding == Encoding::Decoded);
+    let position = Position::Exactly(offset);
+    let extraction = Extraction { bytes_max, coordinator: None, unwraps_keys: encoding == Encoding::Decoded };
+    let direction = Direction::Forward;
+    let filter = Filter::default();
+    let uses_schemas = encoding == Encoding::Decoded;
     let selection = Selection {
         topic,
         partition: Some(partition),

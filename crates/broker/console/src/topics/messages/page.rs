@@ -25,7 +25,8 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     if mode.raw.is_some() {
         return download(cx.clone(), cx.query()?).await;
     }
-    let (header, query) = (header(&cx).await?, cx.query::<Query>()?);
+    let header = header(&cx).await?;
+    let query = cx.query::<Query>()?;
     let framed = |body| still_page(&cx, &header, TopicTab::Messages, body);
     if let Err(error) = cx.require(Operation::Read, ResourceType::Topic, &header.name) {
         return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).live().respond(&cx));
@@ -179,7 +180,8 @@ fn next_url(cx: &Context, selection: &Selection, summary: &Summary) -> Option<Ur
     Some(cx.here().without("follow").with(key, summary.next.as_ref()?))
 }
 
-/// Sends the rows as the search finds them. The page does not update itself, because each update would repeat the search.
+/// Sends the rows as the search finds them. The page does not update itself, because each update would repeat the
+/// search.
 async fn search(cx: &Context, header: &Header, query: &Query, selection: Selection) -> Result<Response> {
     let events = reading::start(cx, selection.clone()).await?;
     let results =
@@ -231,7 +233,8 @@ impl Results {
     }
 
     fn outcome(&self, summary: &Summary) -> Markup {
-        let (cx, selection) = (&self.cx, &self.selection);
+        let cx = &self.cx;
+        let selection = &self.selection;
         let is_backward = selection.direction == Direction::Backward;
         html! {
             (unavailable_note(cx, summary))
@@ -247,7 +250,10 @@ impl Results {
     }
 
     fn statement(&self, summary: &Summary) -> Markup {
-        let (cx, selection, searched, found) = (&self.cx, &self.selection, summary.searched, self.count);
+        let cx = &self.cx;
+        let selection = &self.selection;
+        let searched = summary.searched;
+        let found = self.count;
         let is_whole = selection.position == Position::End && summary.next.is_none() && summary.unavailable.is_empty();
         let reached = summary.reached_ms.map(|ms| cx.time(ms, Precision::Minute));
         match (reached, &self.query) {

@@ -89,7 +89,8 @@ pub(super) enum Event {
     End(Summary),
 }
 
-/// Starts to read. Dropping the receiver cancels the work. The work never waits for the receiver, so a slow browser holds no permit.
+/// Starts to read. Dropping the receiver cancels the work.
+/// The work never waits for the receiver, so a slow browser holds no permit.
 pub(super) async fn start(cx: &Context, selection: Selection) -> Result<UnboundedReceiver<Event>> {
     cx.require(Operation::Read, ResourceType::Topic, &selection.topic.name)?;
     let is_search = selection.filter.is_search();
@@ -115,7 +116,8 @@ pub(super) async fn start(cx: &Context, selection: Selection) -> Result<Unbounde
 
 /// Reads a whole page.
 pub(super) async fn read(cx: &Context, selection: Selection) -> Result<(Vec<Found>, Summary)> {
-    let (mut events, mut messages) = (start(cx, selection).await?, Vec::new());
+    let mut events = start(cx, selection).await?;
+    let mut messages = Vec::new();
     loop {
         match events.recv().await {
             Some(Event::Messages(found)) => messages.extend(found),
@@ -166,7 +168,9 @@ impl Reading {
         let mut decoding =
             uses_schemas.then(|| Decoding::new(&self.cx, &topic.name, Output::Value, DECODING_DURATION_MAX));
         let mut scan = Scan::new(spans, direction, filter, extraction, limit);
-        let (events, watched, deadline) = (self.events.clone(), self.events.clone(), self.deadline);
+        let events = self.events.clone();
+        let watched = self.events.clone();
+        let deadline = self.deadline;
         let must_stop = move || events.is_closed() || Instant::now() >= deadline;
         let mut reads = scan.reads();
         while !reads.is_empty() && !must_stop() {
@@ -178,7 +182,9 @@ impl Reading {
             let accept = move || {
                 let decode: &mut Decode = &mut |records, each| match &mut decoding {
                     Some(decoding) => {
-                        decoding.fields(records).enumerate().for_each(|(index, fields)| each(index, fields))
+                        for (index, fields) in decoding.fields(records).enumerate() {
+                            each(index, fields);
+                        }
                     }
                     None => undecoded(records, each),
                 };
@@ -235,7 +241,8 @@ impl Reading {
 
     /// Finds the offsets that the page can cover in each partition.
     async fn spans(&mut self) -> Vec<Span> {
-        let (cx, Selection { topic, partition, position, direction, .. }) = (&self.cx, &self.selection);
+        let cx = &self.cx;
+        let Selection { topic, partition, position, direction, .. } = &self.selection;
         let stable = list_offsets(cx, topic, selected(topic, *partition, LATEST), READ_COMMITTED);
         let (mut extents, stable) = futures::join!(Extents::list(cx, topic, *partition), stable);
         let boundaries = boundaries(cx, topic, position, &mut extents).await;
@@ -254,9 +261,12 @@ impl Reading {
         extents.offsets.into_iter().filter_map(span).collect()
     }
 
-    /// Sends the fetches of a round. A partition without an answer is read again in the next round, unless it has failed.
+    /// Sends the fetches of a round. A partition without an answer is read again in the next round, unless it has
+    /// failed.
     async fn fetch(&mut self, reads: Vec<Read>, scan: &mut Scan) -> Vec<Answer> {
-        let (cx, topic, mut failures) = (&self.cx, &self.selection.topic, Failures::new());
+        let cx = &self.cx;
+        let topic = &self.selection.topic;
+        let mut failures = Failures::new();
         let mut requests = BTreeMap::<(i32, bool), Vec<Read>>::new();
         for (leader, reads) in by_leader(cx, topic, reads.into_iter().map(|read| (read.partition, read)), &mut failures)
         {
@@ -283,7 +293,9 @@ impl Reading {
         failures.retain(|partition, _| {
             !starts.get(partition).copied().flatten().is_some_and(|start| scan.skip_deleted(*partition, start))
         });
-        failures.keys().for_each(|partition| scan.fail(*partition));
+        for partition in failures.keys() {
+            scan.fail(*partition);
+        }
         self.failures.extend(failures);
     }
 }
@@ -334,12 +346,15 @@ pub(super) fn sort_out(
     failures: &mut Failures,
 ) -> Vec<Answer> {
     let mut reads: BTreeMap<i32, Read> = reads.iter().map(|read| (read.partition, *read)).collect();
-    let (broker, response) = (Some(leader), response.unwrap_or_default());
+    let broker = Some(leader);
+    let response = response.unwrap_or_default();
     let is_tiered = cx.inspector().image().tiers.generation(topic.id).is_some();
-    let (mut answers, mut is_first) = (Vec::new(), true);
+    let mut answers = Vec::new();
+    let mut is_first = true;
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
         let Some(read) = reads.remove(&data.partition_index) else { continue };
-        // A new leader can have a lower high watermark for a moment. Its empty answer does not mean that the messages are gone.
+        // A new leader can have a lower high watermark for a moment.
+        // Its empty answer does not mean that the messages are gone.
         let end = if read.is_stable { data.last_stable_offset } else { data.high_watermark };
         if let error @ Some(_) =
             error_of(data.error_code).or((end <= read.offset).then_some(ErrorCode::OffsetNotAvailable))

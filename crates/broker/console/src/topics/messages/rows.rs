@@ -33,7 +33,8 @@ pub(super) struct Rows {
 
 /// Returns a table with one open message of the topic in the address.
 pub(crate) fn table_of_one(cx: &Context, found: &Found) -> Markup {
-    let (topic, format) = (urls::topic(cx.name()), Format::Automatic);
+    let topic = urls::topic(cx.name());
+    let format = Format::Automatic;
     let rows = Rows { topic, format, text: None, is_single: true, offers_changes: false };
     html! { table #messages { (Rows::head(cx)) tbody { (rows.row(cx, found)) } } }
 }
@@ -142,7 +143,8 @@ impl Rows {
     }
 
     fn facts(&self, cx: &Context, found: &Found) -> Vec<Markup> {
-        let (offset, key) = (cx.count(found.offset), self.short(cx, found.key.as_ref()));
+        let offset = cx.count(found.offset);
+        let key = self.short(cx, found.key.as_ref());
         let mut facts = vec![t!(
             cx,
             "Partition {partition}, offset {offset}, key {key}",
@@ -214,7 +216,8 @@ fn notes(cx: &Context, found: &Found) -> Markup {
 /// Explains an entry that stands for an unreadable batch.
 pub(super) fn unreadable_text(cx: &Context, found: &Found) -> Option<Markup> {
     let (last, error) = found.unreadable.as_ref()?;
-    let (first, last) = (cx.count(found.offset), cx.count(*last));
+    let first = cx.count(found.offset);
+    let last = cx.count(*last);
     Some(match error {
         BatchError::TooLarge { max_bytes } => t!(
             cx,

@@ -1,10 +1,12 @@
 //! Finds the next messages of many partitions, in the order of their timestamps (pure).
 //!
-//! A scan says which fetches it needs, and receives their answers. It holds only the best messages so far, so its memory does not
-//! depend on the number of partitions. Fetch reads forward only; a backward scan therefore reads windows that grow and move backward.
+//! A scan says which fetches it needs, and receives their answers. It holds only the best messages so far, so its
+//! memory does not depend on the number of partitions. Fetch reads forward only; a backward scan therefore reads
+//! windows that grow and move backward.
 //!
-//! Within a partition, the order is always that of the offsets. A message with a timestamp that is out of order, or without a
-//! timestamp, takes the time of its predecessor in the scan. So a page ends at one offset in each partition, and no page repeats a message.
+//! Within a partition, the order is always that of the offsets. A message with a timestamp that is out of order, or
+//! without a timestamp, takes the time of its predecessor in the scan. So a page ends at one offset in each partition,
+//! and no page repeats a message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -52,7 +54,9 @@ pub(crate) type Decode<'a> = dyn FnMut(&[RecordRef<'_>], &mut dyn FnMut(usize, F
 
 /// The [`Decode`] that knows no schemas.
 pub(crate) fn undecoded(records: &[RecordRef<'_>], each: &mut dyn FnMut(usize, Fields)) {
-    (0..records.len()).for_each(|index| each(index, Fields::default()));
+    for index in 0..records.len() {
+        each(index, Fields::default());
+    }
 }
 
 /// The offsets of a partition that a scan covers.
@@ -78,7 +82,8 @@ pub(crate) struct Answer {
     pub read: Read,
     pub records: Bytes,
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// Whether no earlier partition of the response had records. Only then does the leader return a batch of any size (KIP-74).
+    /// Whether no earlier partition of the response had records.
+    /// Only then does the leader return a batch of any size (KIP-74).
     pub is_first: bool,
 }
 
@@ -124,7 +129,9 @@ impl Scan {
         // The last offset is often a transaction marker.
         let window = (limit / used + 2) as i64;
         let lane = |span: Span| {
-            let (unread, stable_end, fetch_bytes) = (span.offsets, span.stable_end, FETCH_BYTES.start);
+            let unread = span.offsets;
+            let stable_end = span.stable_end;
+            let fetch_bytes = FETCH_BYTES.start;
             let time = i64::MIN;
             (span.partition, Lane { unread, stable_end, time, window, fetch_bytes, surplus: None, has_failed: false })
         };
@@ -263,7 +270,8 @@ impl Scan {
         true
     }
 
-    /// Offers the matching messages of a batch. Returns its first offset, which the header of an old format does not tell.
+    /// Offers the matching messages of a batch. Returns its first offset, which the header of an old format does not
+    /// tell.
     fn offer_records(
         &mut self,
         partition: i32,
@@ -293,7 +301,8 @@ impl Scan {
         unread: &Range<i64>,
         decode: &mut Decode,
     ) -> Result<VecDeque<RecordRef<'a>>, BatchError> {
-        let (mut matches, mut records) = (VecDeque::new(), RecordRefs::new(header.records_count, payload).peekable());
+        let mut matches = VecDeque::new();
+        let mut records = RecordRefs::new(header.records_count, payload).peekable();
         let decode: &mut Decode = if self.filter.is_search() { decode } else { &mut undecoded };
         while records.peek().is_some() {
             let mut some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>()?;
@@ -390,7 +399,8 @@ impl Lane {
         Read { partition, offset, bytes_max: self.fetch_bytes, is_stable: offset < self.stable_end }
     }
 
-    /// Sizes the next window to fill about three quarters of a fetch, if its messages are like those of the last window.
+    /// Sizes the next window to fill about three quarters of a fetch, if its messages are like those of the last
+    /// window.
     fn resize_window(&mut self, offsets: i64, bytes: usize) {
         let growth = (0.75 * self.fetch_bytes as f64 / bytes.max(1) as f64).min(8.0);
         self.window = ((offsets as f64 * growth) as i64).max(1);

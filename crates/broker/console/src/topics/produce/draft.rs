@@ -1,7 +1,7 @@
 //! Converts between a message and the fields of its form (pure).
 //!
-//! A browser cannot return all bytes: it needs UTF-8, and sends each line break as CR LF. So a field that the user has not edited stands
-//! for the bytes of the original message, and a line break in an edited field is a single LF.
+//! A browser cannot return all bytes: it needs UTF-8, and sends each line break as CR LF. So a field that the user has
+//! not edited stands for the bytes of the original message, and a line break in an edited field is a single LF.
 
 use bytes::Bytes;
 use formats::decoder::Part;
@@ -76,10 +76,12 @@ impl Draft {
         Fields { key, value, headers, tombstone: self.value.is_none().then(String::new) }
     }
 
-    /// Returns the message of a form that started with this message. The error is the number of an invalid line of headers.
+    /// Returns the message of a form that started with this message.
+    /// The error is the number of an invalid line of headers.
     pub fn edited(mut self, fields: &Fields) -> Result<Draft, usize> {
         let shown = self.fields();
-        let (value, headers) = (with_line_feeds(&fields.value), with_line_feeds(&fields.headers));
+        let value = with_line_feeds(&fields.value);
+        let headers = with_line_feeds(&fields.headers);
         // The original's schema id does not describe a new text.
         for (part, is_new) in [(Part::Key, fields.key != shown.key), (Part::Value, value != shown.value)] {
             self.headers.retain(|header| !is_new || header.key != part.header());

@@ -1,4 +1,5 @@
-//! Encodes the texts of a new message with the schemas of its topic, because the topic's deserializers fail on plain JSON.
+//! Encodes the texts of a new message with the schemas of its topic, because the topic's deserializers fail on plain
+//! JSON.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ const NO_SCHEMA: &str = "none";
 /// An error lists at most this many record types.
 const RECORD_TYPES_MAX: usize = 20;
 
-/// Encodes the key and the value, unless they already name a schema. A choice is an id, [`NO_SCHEMA`], or empty for the topic's schema.
+/// Encodes the key and the value, unless they already name a schema.
+/// A choice is an id, [`NO_SCHEMA`], or empty for the topic's schema.
 pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, choices: [&str; 2]) -> Result<Draft> {
     let client = Client::through(Box::new(Registry::new(cx)));
     let recent = OnceCell::new();
@@ -70,7 +72,8 @@ impl Encoder<'_> {
         Ok(ids.first().copied())
     }
 
-    /// The subjects of a mirrored topic and those of `RecordNameStrategy` do not name the topic. Only its messages show them.
+    /// The subjects of a mirrored topic and those of `RecordNameStrategy` do not name the topic.
+    /// Only its messages show them.
     async fn topic_schemas(&self) -> Result<BTreeSet<SchemaId>> {
         let latest = match self.latest_versions().await {
             Ok(ids) if !ids.is_empty() && self.part == Part::Value => return Ok(ids),
@@ -116,7 +119,8 @@ impl Encoder<'_> {
     }
 
     fn mismatch(&self, id: SchemaId, reason: &str) -> Error {
-        let (cx, id) = (self.cx, id.to_string());
+        let cx = self.cx;
+        let id = id.to_string();
         let url = urls::schema(&id);
         match self.part {
             Part::Key => Error::invalid(t!(
@@ -139,7 +143,8 @@ impl Encoder<'_> {
     }
 
     fn unreadable(&self, error: remote::Error) -> Error {
-        let (cx, reason) = (self.cx, error.to_string());
+        let cx = self.cx;
+        let reason = error.to_string();
         let text = t!(
             cx,
             "The message was not produced, because the console cannot read its schema: {reason}. To write the text unchanged, choose the schema `none`.",

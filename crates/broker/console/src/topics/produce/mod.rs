@@ -102,7 +102,8 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
 async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
     let topic = find(&cx)?;
     check_topic(&cx, &topic)?;
-    let (requested, dry_run) = (new.partition.or(new.copy_of.map(|place| place.partition)), new.dry_run);
+    let requested = new.partition.or(new.copy_of.map(|place| place.partition));
+    let dry_run = new.dry_run;
     let is_empty = new.key.is_none() && new.value.is_none();
     let [key_schema, value_schema] = [&new.key_schema, &new.value_schema].map(|it| it.clone().unwrap_or_default());
     let draft = match new.copy_of {

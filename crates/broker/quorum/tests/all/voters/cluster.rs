@@ -132,7 +132,8 @@ fn format_directory(host: &Host, id: usize, voters: usize, kraft_version: i16) -
         _ if id >= voters => VoterSet::NoInitialControllers,
         _ => VoterSet::Initial((0..voters).map(initial).collect()),
     };
-    let (dir, node_id) = (Path::new(DIR), id as i32);
+    let dir = Path::new(DIR);
+    let node_id = id as i32;
     format(host, &Formatting { node_id, ..formatting(dir, voters) }, false).expect("a working disk");
     load_directories(host, &[dir.to_owned()], dir, node_id).expect("a formatted directory").directories[0].directory_id
 }
@@ -140,13 +141,15 @@ fn format_directory(host: &Host, id: usize, voters: usize, kraft_version: i16) -
 impl Cluster {
     /// Formats all nodes.
     pub fn new(seed: u64, voters: usize, kraft_version: i16) -> Cluster {
-        let (random, network) = (SeededRandom::new(seed), SimulatedNetwork::new(LINK, seed));
+        let random = SeededRandom::new(seed);
+        let network = SimulatedNetwork::new(LINK, seed);
         let cluster = Cluster { nodes: Vec::new(), random, history: Arc::default(), network };
         Cluster { nodes: (0..=voters).map(|id| cluster.new_node(id, voters, kraft_version)).collect(), ..cluster }
     }
 
     fn new_node(&self, id: usize, voters: usize, kraft_version: i16) -> Node {
-        let (disk, sockets) = (SimDisk::new(), self.network.host(ip(id), Duration::ZERO));
+        let disk = SimDisk::new();
+        let sockets = self.network.host(ip(id), Duration::ZERO);
         let directory_id = format_directory(&host(&disk, &self.random), id, voters, kraft_version);
         let flush = Duration::from_micros(self.random.below(8_000));
         disk.set_speed(DiskSpeed { write_bytes_per_second: None, flush });
@@ -212,8 +215,10 @@ impl Cluster {
     /// Lets all nodes keep only the records after their newest snapshot, and fetch in small parts.
     pub fn snapshot_after(&mut self, bytes: u64) {
         for Node { settings, .. } in &mut self.nodes {
-            (settings.snapshot_bytes, settings.retention_bytes) = (bytes, 1);
-            (settings.fetch_bytes_max, settings.fetch_snapshot_bytes_max) = (500, 400);
+            settings.snapshot_bytes = bytes;
+            settings.retention_bytes = 1;
+            settings.fetch_bytes_max = 500;
+            settings.fetch_snapshot_bytes_max = 400;
         }
     }
 
@@ -224,10 +229,12 @@ impl Cluster {
             return Ok(());
         }
         let host = host(&node.disk, &self.random);
-        let (opener, options) = (host.clone(), node.options.clone());
+        let opener = host.clone();
+        let options = node.options.clone();
         let opened = spawn_blocking(move || LogDir::open(opener, Path::new(DIR), options));
         let (log_dir, _) = opened.await.expect("no panic")?;
-        let (settings, network) = (node.settings.clone(), node.network.clone());
+        let settings = node.settings.clone();
+        let network = node.network.clone();
         let quorum = Quorum::join(host, log_dir.clone(), settings, network, bootstrap, self.history.clone()).await?;
         self.history.committed(&quorum.image(), Delta::default());
         let port = node.network.endpoints.first().map_or(PORT, |endpoint| endpoint.port);
@@ -259,7 +266,8 @@ impl Cluster {
         self.nodes[id].disk.kill();
     }
 
-    /// Cuts the power of nodes at the same moment. Their processes can no longer reach the disk or the network while they end.
+    /// Cuts the power of nodes at the same moment.
+    /// Their processes can no longer reach the disk or the network while they end.
     pub async fn lose_power(&mut self, ids: &[usize]) {
         for id in ids {
             self.isolate(*id, true);
@@ -304,7 +312,8 @@ impl Cluster {
 
     fn states(&self) -> Vec<String> {
         let state = |(_, quorum): (_, &Arc<Quorum>)| {
-            let (leadership, ended) = (quorum.leadership().get(), futures::FutureExt::now_or_never(quorum.ended()));
+            let leadership = quorum.leadership().get();
+            let ended = futures::FutureExt::now_or_never(quorum.ended());
             format!("{quorum:?} {leadership:?} {} of {} {ended:?}", quorum.high_watermark(), quorum.log_end_offset())
         };
         self.running().map(state).collect()
@@ -319,7 +328,8 @@ impl Cluster {
         self.history.create_topic(&self.quorum(self.leader().await), name).await.expect("a stable leader");
     }
 
-    /// Waits until all running nodes have applied the whole log of a leader, and compares their metadata. Returns the leader.
+    /// Waits until all running nodes have applied the whole log of a leader, and compares their metadata.
+    /// Returns the leader.
     pub async fn settle(&self) -> usize {
         let is_followed = |leader: usize| {
             let end = (self.quorum(leader).log_end_offset(), self.quorum(leader).leader_epoch());

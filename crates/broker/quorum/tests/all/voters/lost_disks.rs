@@ -16,7 +16,9 @@ const OBSERVER: usize = 3;
 /// Nodes without a leader retry less often than by default, which saves most of the time.
 fn simulate(seed: u64, kraft_version: i16, test: impl AsyncFnOnce(&mut Cluster)) {
     super::simulate(seed, 3, kraft_version, async |cluster| {
-        cluster.nodes.iter_mut().for_each(|node| node.settings.retry_backoff_ms = 300);
+        for node in cluster.nodes.iter_mut() {
+            node.settings.retry_backoff_ms = 300;
+        }
         test(cluster).await;
     });
 }
@@ -102,7 +104,9 @@ fn a_first_start_completes_after_a_power_failure_at_any_point() {
         simulate(changes, (changes % 2) as i16, async |cluster| {
             cluster.start_all().await;
             let disks: Vec<_> = cluster.nodes.iter().map(|node| node.disk.clone()).collect();
-            disks.iter().for_each(|disk| disk.cut_power_after(changes, 100));
+            for disk in disks.iter() {
+                disk.cut_power_after(changes, 100);
+            }
             cluster.until("progress", || disks.iter().any(|disk| disk.is_off()) || !cluster.active().is_empty()).await;
             cluster.lose_power(&[0, 1, 2, OBSERVER]).await;
         });
@@ -166,7 +170,8 @@ fn a_node_copies_a_damaged_log_again_after_it_has_set_the_log_aside() {
     }
 }
 
-/// Leaves the returned node and the observer with their logs, and gives the other voters empty disks. All nodes are down.
+/// Leaves the returned node and the observer with their logs, and gives the other voters empty disks.
+/// All nodes are down.
 async fn lose_majority(cluster: &mut Cluster, observer_is_newer: bool) -> usize {
     let (leader, survivor) = started(cluster).await;
     let (mut records, topic_id) = topic("kept");
@@ -182,7 +187,9 @@ async fn lose_majority(cluster: &mut Cluster, observer_is_newer: bool) -> usize 
         cluster.stop(OBSERVER).await;
     }
     cluster.lose_power(&[0, 1, 2, OBSERVER]).await;
-    (0..3).filter(|id| *id != survivor).for_each(|id| cluster.wipe_disk(id));
+    for id in (0..3).filter(|id| *id != survivor) {
+        cluster.wipe_disk(id);
+    }
     cluster.history.forget();
     survivor
 }
@@ -198,7 +205,8 @@ fn a_survivor_leads_alone_after_its_recovery_and_skips_the_numbers_that_it_may_h
             assert!(recover(cluster, survivor).await);
             cluster.start_all().await;
             assert_eq!(cluster.settle().await, survivor);
-            let (quorum, image) = (cluster.quorum(survivor), cluster.quorum(OBSERVER).image());
+            let quorum = cluster.quorum(survivor);
+            let image = cluster.quorum(OBSERVER).image();
             let partition = image.image.topics.by_name("kept").and_then(|kept| kept.partition(0)).expect("a partition");
             assert_eq!((partition.leader_epoch, partition.partition_epoch), (1_007, 1_009));
             assert_eq!((image.image.producer_ids.next_producer_id, quorum.kraft_version()), (1 << 32, 1));

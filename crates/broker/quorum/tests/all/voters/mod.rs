@@ -1,6 +1,8 @@
-//! Several voters and an observer in a simulation: network, disks, clocks, threads and random numbers follow from a seed.
+//! Several voters and an observer in a simulation: network, disks, clocks, threads and random numbers follow from a
+//! seed.
 //!
-//! A failure names its seed. To repeat it with the log of the nodes: `SEED=123 cargo test --workspace --test quorum -- voters::one_seed --nocapture`
+//! A failure names its seed. To repeat it with the log of the nodes:
+//! `SEED=123 cargo test --workspace --test quorum -- voters::one_seed --nocapture`
 
 mod cluster;
 #[path = "../../../examples/quorum_node/listener.rs"]
@@ -30,7 +32,8 @@ struct Run {
     duration: Duration,
 }
 
-/// Runs a test on formatted nodes. Then repairs everything, and checks that all nodes agree and have all acknowledged changes.
+/// Runs a test on formatted nodes. Then repairs everything, and checks that all nodes agree and have all acknowledged
+/// changes.
 fn simulate(seed: u64, voters: usize, kraft_version: i16, test: impl AsyncFnOnce(&mut Cluster)) -> Run {
     let run = async {
         let mut cluster = Cluster::new(seed, voters, kraft_version);
@@ -45,7 +48,8 @@ fn simulate(seed: u64, voters: usize, kraft_version: i16, test: impl AsyncFnOnce
 }
 
 fn random_faults(seed: u64) -> Run {
-    let (voters, kraft_version) = ([3, 5][seed as usize % 2], (seed / 2 % 2) as i16);
+    let voters = [3, 5][seed as usize % 2];
+    let kraft_version = (seed / 2 % 2) as i16;
     let test = async |cluster: &mut Cluster| {
         let changes_voters = seed % 3 != 1;
         if changes_voters {
@@ -70,7 +74,8 @@ async fn submit_changes(cluster: &Cluster, count: u64) {
     for _ in 0..count {
         pause(cluster.random.below(1_000) >> cluster.random.below(4)).await;
         for id in cluster.active() {
-            let (quorum, history) = (cluster.quorum(id), cluster.history.clone());
+            let quorum = cluster.quorum(id);
+            let history = cluster.history.clone();
             let name = format!("{:x}", cluster.random.below(1 << 56));
             tokio::spawn(async move { history.create_topic(&quorum, &name).await });
         }
@@ -120,7 +125,8 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn acknowledged_changes_survive_power_failures_and_cut_links() {
-    let (first, count) = (variable("SEED", 0), variable("SIMULATIONS", SIMULATIONS));
+    let first = variable("SEED", 0);
+    let count = variable("SIMULATIONS", SIMULATIONS);
     let acknowledged: u64 = (first..first + count).map(|seed| random_faults(seed).acknowledged as u64).sum();
     assert!(acknowledged > 20 * count, "with only {acknowledged} acknowledged changes, the test proves little");
 }

@@ -29,7 +29,8 @@ pub async fn started(cluster: &mut Cluster) -> (usize, usize) {
 fn all_nodes_know_the_leader_and_only_the_leader_accepts_changes() {
     simulate(1, 3, 1, async |cluster| {
         let (leader, _) = started(cluster).await;
-        let (epoch, leader_id) = (cluster.quorum(leader).leader_epoch(), Some(leader as i32));
+        let epoch = cluster.quorum(leader).leader_epoch();
+        let leader_id = Some(leader as i32);
         for (id, quorum) in cluster.running() {
             quorum.caught_up().await.expect("a working disk");
             let expected = Leadership { epoch, leader_id, address: Some(address(leader)), is_active: id == leader };
@@ -84,7 +85,9 @@ fn a_voter_stops_with_advice_if_a_damaged_batch_prevents_its_truncation() {
         cluster.start(leader).await.expect("a working disk");
         let segment = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
         // These bits are in the length of the first batch.
-        (64..72).for_each(|bit| cluster.nodes[leader].disk.flip_bit(segment, bit).expect("the file exists"));
+        for bit in 64..72 {
+            cluster.nodes[leader].disk.flip_bit(segment, bit).expect("the file exists");
+        }
         cluster.isolate(leader, false);
         let quorum = cluster.quorum(leader);
         cluster.until("the voter stops", || quorum.ended().now_or_never().is_some()).await;
@@ -99,7 +102,8 @@ fn a_voter_stops_with_advice_if_a_damaged_batch_prevents_its_truncation() {
 fn a_leader_that_stops_commits_its_changes_and_has_a_successor_before_any_timeout() {
     simulate(3, 3, 0, async |cluster| {
         let (leader, _) = started(cluster).await;
-        let (quorum, begun) = (cluster.quorum(leader), Instant::now());
+        let quorum = cluster.quorum(leader);
+        let begun = Instant::now();
         let (changed, ()) = tokio::join!(biased; quorum.change(|_, _| topic("last")), quorum.stop());
         assert!(changed.is_ok() && matches!(quorum.ended().await, QuorumError::Stopped));
         cluster.create_topic("next").await;
@@ -161,10 +165,13 @@ fn the_power_can_fail_at_any_point_while_a_snapshot_replaces_the_log() {
         let mut was_interrupted = false;
         simulate(changes, 3, 0, async |cluster| {
             cluster.nodes.truncate(OBSERVER);
-            cluster.nodes.iter_mut().for_each(|node| node.settings.retry_backoff_ms = 300);
+            for node in cluster.nodes.iter_mut() {
+                node.settings.retry_backoff_ms = 300;
+            }
             cluster.snapshot_after(200);
             let (leader, _) = started(cluster).await;
-            let (disk, quorum) = (cluster.nodes[leader].disk.clone(), cluster.quorum(leader));
+            let disk = cluster.nodes[leader].disk.clone();
+            let quorum = cluster.quorum(leader);
             let committed = quorum.high_watermark();
             append_in_vain(cluster, leader, 1 + changes % 2 * 50).await;
             expire_records(cluster, committed).await;
@@ -186,7 +193,8 @@ fn the_power_can_fail_at_any_point_while_a_snapshot_replaces_the_log() {
 #[test]
 fn a_follower_appends_a_response_that_exceeds_its_journal_in_parts() {
     simulate(7, 1, 0, async |cluster| {
-        (cluster.nodes[1].options.journal_bytes_max, cluster.nodes[1].settings.fetch_bytes_max) = (0, i32::MAX);
+        cluster.nodes[1].options.journal_bytes_max = 0;
+        cluster.nodes[1].settings.fetch_bytes_max = i32::MAX;
         cluster.start(0).await.expect("a working disk");
         let quorum = cluster.quorum(cluster.leader().await);
         let large = ConfigRecord { resource_type: 4, value: Some("x".repeat(30_000)), ..Default::default() };
@@ -199,7 +207,9 @@ fn a_follower_appends_a_response_that_exceeds_its_journal_in_parts() {
 #[test]
 fn voters_with_old_versions_elect_leaders_and_fetch_snapshots_but_cannot_upgrade() {
     simulate(8, 3, 0, async |cluster| {
-        cluster.nodes.iter_mut().for_each(|node| node.is_old = true);
+        for node in cluster.nodes.iter_mut() {
+            node.is_old = true;
+        }
         cluster.snapshot_after(500);
         let (leader, _) = started(cluster).await;
         pause(5_000).await;
@@ -228,7 +238,8 @@ fn a_voter_with_a_new_port_reports_it_to_the_leader() {
 fn decided_changes_keep_their_offsets_when_a_voter_is_updated() {
     simulate(10, 3, 1, async |cluster| {
         let (leader, follower) = started(cluster).await;
-        let (quorum, address) = (cluster.quorum(leader), address(follower));
+        let quorum = cluster.quorum(leader);
+        let address = address(follower);
         let request = UpdateRaftVoterRequest {
             cluster_id: None,
             current_leader_epoch: quorum.leader_epoch(),
@@ -237,7 +248,8 @@ fn decided_changes_keep_their_offsets_when_a_voter_is_updated() {
             listeners: vec![update::Listener { name: listener::NAME.into(), host: address.host, port: address.port }],
             k_raft_version_feature: update::KRaftVersionFeature { min_supported_version: 0, max_supported_version: 1 },
         };
-        let (end, context) = (quorum.log_end_offset(), RequestContext { version: 0, listener_name: listener::NAME });
+        let end = quorum.log_end_offset();
+        let context = RequestContext { version: 0, listener_name: listener::NAME };
         assert!(quorum.change(|_, _| topic("before")).now_or_never().is_none());
         let updated = quorum.update_raft_voter(&request, context).await.expect("a running quorum");
         assert_eq!(updated.error_code, ErrorCode::None.code());
@@ -265,7 +277,8 @@ fn a_voter_with_a_damaged_vote_file_does_not_start() {
     simulate(12, 3, 0, async |cluster| {
         started(cluster).await;
         cluster.stop(0).await;
-        let (disk, path) = (cluster.nodes[0].disk.process(), Path::new("/data/__cluster_metadata-0/quorum-state"));
+        let disk = cluster.nodes[0].disk.process();
+        let path = Path::new("/data/__cluster_metadata-0/quorum-state");
         let content = load_whole(&disk, path).expect("a working disk").expect("a file");
         store_whole(&disk, path, b"{").expect("a working disk");
         assert!(matches!(cluster.start(0).await, Err(QuorumError::File(_))));
@@ -291,7 +304,8 @@ fn the_leader_acknowledges_a_change_only_after_a_follower_has_flushed_it() {
     simulate(14, 3, 0, async |cluster| {
         let (leader, follower) = started(cluster).await;
         cluster.stop(3 - leader - follower).await;
-        let (hold, quorum) = (cluster.nodes[follower].disk.hold_writes("journal"), cluster.quorum(leader));
+        let hold = cluster.nodes[follower].disk.hold_writes("journal");
+        let quorum = cluster.quorum(leader);
         let change = tokio::spawn(async move { quorum.change(|_, _| topic("orders")).await });
         pause(1_000).await;
         assert!(hold.is_reached() && !change.is_finished());

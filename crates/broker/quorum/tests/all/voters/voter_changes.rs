@@ -22,7 +22,9 @@ enum Change {
 impl Change {
     /// Returns `None` if the quorum has stopped.
     async fn send(self, quorum: Arc<Quorum>, id: usize, voter_directory_id: Uuid) -> Option<ErrorCode> {
-        let (voter_id, cluster_id, Address { host, port }) = (id as i32, None, address(id));
+        let voter_id = id as i32;
+        let cluster_id = None;
+        let Address { host, port } = address(id);
         let code = match self {
             Change::Add => {
                 let listeners = vec![Listener { name: listener::NAME.to_owned(), host, port }];
@@ -45,7 +47,8 @@ impl Change {
     }
 
     async fn expect(self, cluster: &Cluster, id: usize, expected: ErrorCode) {
-        let (leader, directory_id) = (cluster.quorum(cluster.leader().await), cluster.nodes[id].settings.directory_id);
+        let leader = cluster.quorum(cluster.leader().await);
+        let directory_id = cluster.nodes[id].settings.directory_id;
         assert_eq!(self.send(leader, id, directory_id).await, Some(expected), "node {id}");
     }
 
@@ -73,7 +76,9 @@ fn controllers(cluster: &Cluster) -> Vec<usize> {
 pub fn prepare_random_changes(cluster: &mut Cluster) {
     cluster.add_controllers(2);
     let addresses: Vec<_> = controllers(cluster).into_iter().map(address).collect();
-    cluster.nodes.iter_mut().for_each(|node| node.network.bootstrap_servers = addresses.clone());
+    for node in cluster.nodes.iter_mut() {
+        node.network.bootstrap_servers = addresses.clone();
+    }
 }
 
 /// Starts to add or remove a voter, or to raise `kraft.version`. The change is often in flight when this returns.
@@ -119,7 +124,8 @@ fn the_leader_refuses_changes_that_would_stop_the_quorum() {
     simulate(21, 3, 1, async |cluster| {
         cluster.start_all().await;
         let leader = cluster.settle().await;
-        let (stopped, running) = ((leader + 1) % 3, (leader + 2) % 3);
+        let stopped = (leader + 1) % 3;
+        let running = (leader + 2) % 3;
         cluster.stop(stopped).await;
         cluster.add_controllers(1);
         Change::Add.expect(cluster, 4, ErrorCode::RequestTimedOut).await;
@@ -133,7 +139,9 @@ fn the_leader_refuses_changes_that_would_stop_the_quorum() {
 fn controllers_join_by_themselves_also_with_a_new_disk() {
     simulate(22, 3, 1, async |cluster| {
         cluster.add_controllers(2);
-        cluster.nodes.iter_mut().for_each(|node| node.settings.auto_join = true);
+        for node in cluster.nodes.iter_mut() {
+            node.settings.auto_join = true;
+        }
         for _ in 0..2 {
             cluster.start_all().await;
             cluster.until("all controllers vote", || voters(cluster) == controllers(cluster)).await;

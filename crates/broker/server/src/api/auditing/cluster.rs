@@ -70,7 +70,8 @@ impl Audited for UpdateFeaturesRequest {
     fn describe(&self, response: &Self::Response, _: &Before, entries: &mut Entries<'_>) {
         let results = Results::new(response.error_code, response.results.iter().map(|it| (&it.feature, it.error_code)));
         for update in &self.feature_updates {
-            let (name, level) = (cut(&update.feature), update.max_version_level);
+            let name = cut(&update.feature);
+            let level = update.max_version_level;
             // The newest version has only the error code of the whole request.
             entries.add(
                 Resource::Feature { name },

@@ -30,7 +30,8 @@ impl Audited for OffsetCommitRequest {
         for topic in &self.topics {
             let name = before.topic_name(&topic.name, topic.topic_id);
             for commit in &topic.partitions {
-                let (index, change) = (commit.partition_index, Change::SetOffset { offset: commit.committed_offset });
+                let index = commit.partition_index;
+                let change = Change::SetOffset { offset: commit.committed_offset };
                 entries.add(
                     offset(&self.group_id, &name, index),
                     change,
@@ -64,7 +65,8 @@ impl Audited for AlterShareGroupOffsetsRequest {
         let results = Results::new(response.error_code, results);
         for topic in &self.topics {
             for partition in &topic.partitions {
-                let (index, change) = (partition.partition_index, Change::SetOffset { offset: partition.start_offset });
+                let index = partition.partition_index;
+                let change = Change::SetOffset { offset: partition.start_offset };
                 let resource = offset(&self.group_id, &topic.topic_name, index);
                 entries.add(resource, change, results.of((&topic.topic_name, index)));
             }

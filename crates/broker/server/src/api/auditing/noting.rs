@@ -1,4 +1,5 @@
-//! Passes the entries of successful requests to the console's list of changes. It works without the audit trail and its thread.
+//! Passes the entries of successful requests to the console's list of changes.
+//! It works without the audit trail and its thread.
 
 use std::sync::Arc;
 

@@ -20,7 +20,8 @@ impl Audited for AlterConfigsRequest {
         let results = response.responses.iter();
         let results = Results::new(0, results.map(|it| ((it.resource_type, &it.resource_name), it.error_code)));
         for altered in &self.resources {
-            let (kind, name) = (altered.resource_type, &altered.resource_name);
+            let kind = altered.resource_type;
+            let name = &altered.resource_name;
             let changes = altered.configs.iter().map(|it| (&*it.name, SettingOperation::Set, it.value.as_deref()));
             let (resource, settings) = changed(before, ResourceType(kind), name, changes);
             entries.add(resource, Change::ReplaceSettings { settings }, results.of((kind, name)));
@@ -37,7 +38,8 @@ impl Audited for IncrementalAlterConfigsRequest {
         let results = response.responses.iter();
         let results = Results::new(0, results.map(|it| ((it.resource_type, &it.resource_name), it.error_code)));
         for altered in &self.resources {
-            let (kind, name) = (altered.resource_type, &altered.resource_name);
+            let kind = altered.resource_type;
+            let name = &altered.resource_name;
             let changes =
                 altered.configs.iter().map(|it| (&*it.name, operation(it.config_operation), it.value.as_deref()));
             let (resource, settings) = changed(before, ResourceType(kind), name, changes);

@@ -53,13 +53,16 @@ impl Audited for DeleteTopicsRequest {
             entries.add(Resource::Topic { name }, Change::DeleteTopic, error_code);
         };
         // The results contain all details of this request.
-        response
-            .responses
-            .iter()
-            .for_each(|result| add(result.name.as_deref(), result.topic_id, Some(result.error_code)));
+        for result in response.responses.iter() {
+            add(result.name.as_deref(), result.topic_id, Some(result.error_code));
+        }
         if response.responses.is_empty() {
-            self.topic_names.iter().for_each(|name| add(Some(name), Uuid::ZERO, None));
-            self.topics.iter().for_each(|topic| add(topic.name.as_deref(), topic.topic_id, None));
+            for name in self.topic_names.iter() {
+                add(Some(name), Uuid::ZERO, None);
+            }
+            for topic in self.topics.iter() {
+                add(topic.name.as_deref(), topic.topic_id, None);
+            }
         }
     }
 }
@@ -86,8 +89,8 @@ impl Audited for DeleteRecordsRequest {
         let results = Results::new(0, results);
         for topic in &self.topics {
             for requested in &topic.partitions {
-                let (index, change) =
-                    (requested.partition_index, Change::DeleteRecords { before_offset: requested.offset });
+                let index = requested.partition_index;
+                let change = Change::DeleteRecords { before_offset: requested.offset };
                 entries.add(partition(&topic.name, index), change, results.of((&topic.name, index)));
             }
         }
@@ -174,7 +177,8 @@ impl Audited for ConfirmErasureRequest {
         }
         let ids: BTreeSet<_> = self.erasure_ids.iter().collect();
         for request in ids.into_iter().filter_map(|id| Some(&before.image().erasures.get(*id)?.request)) {
-            let (id, location) = (request.erasure_id.to_string(), cut(&self.location));
+            let id = request.erasure_id.to_string();
+            let location = cut(&self.location);
             let change = if self.skips_table {
                 Change::SkipTable { id, location }
             } else {

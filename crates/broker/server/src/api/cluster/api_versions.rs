@@ -27,7 +27,8 @@ impl Handle for ApiVersionsRequest {
     }
 }
 
-/// Answers a client that has not logged in. As in Kafka, the response does not reveal whether the client has guessed the cluster id.
+/// Answers a client that has not logged in. As in Kafka, the response does not reveal whether the client has guessed
+/// the cluster id.
 pub(in crate::api) fn before_login(broker: &Broker, call: &Call, mut reader: Reader) -> Result<Done, DecodeError> {
     if !rows_on(call.listener).any(|row| row.key == call.key && row.versions(broker).contains(call.version)) {
         return Ok(unsupported(broker, call));
@@ -122,7 +123,8 @@ pub(in crate::api) fn unsupported(broker: &Broker, call: &Call) -> Done {
     call.respond_in(&response, 0, &[])
 }
 
-/// Explains an unsupported version of any other API. The client sees only a closed connection, so the log must name the remedy.
+/// Explains an unsupported version of any other API.
+/// The client sees only a closed connection, so the log must name the remedy.
 pub(in crate::api) fn close_reason(key: ApiKey, version: i16, supported: VersionRange, client_id: &str) -> CloseReason {
     let VersionRange { min, max } = supported;
     let client_id: String = client_id.chars().take(CLIENT_ID_CHARS_MAX).flat_map(char::escape_debug).collect();

@@ -37,7 +37,8 @@ macro_rules! answer {
 pub(in crate::api) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
     match call.admit::<FetchRequest>(broker, reader) {
         ControlFlow::Continue(request) => {
-            // The leader holds a fetch until it has new records. Only the time beyond that limit can make the request slow.
+            // The leader holds a fetch until it has new records.
+            // Only the time beyond that limit can make the request slow.
             let awaited = wait_max(broker, request.max_wait_ms);
             let answer = answer!(broker, call, fetch, request);
             Started::LongPoll(Box::pin(async move { answer.await.noting(|notes| notes.awaited = awaited) }))

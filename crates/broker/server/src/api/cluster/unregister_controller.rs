@@ -14,7 +14,8 @@ impl Forwardable for UnregisterControllerRequest {
     }
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> UnregisterControllerResponse {
-        // After the removal of the leader, Kafka's tool sends this request to the same node, and does not retry after NOT_CONTROLLER.
+        // After the removal of the leader, Kafka's tool sends this request to the same node, and does not retry after
+        // NOT_CONTROLLER.
         if call.listener == Listener::Controller && !call.is_in_envelope {
             return relay(self, broker, call).await;
         }

@@ -1,5 +1,5 @@
-//! AlterConfigs (KIP-133), and the part that it shares with IncrementalAlterConfigs. The controller decides, and the response is sent when
-//! this broker has applied the settings.
+//! AlterConfigs (KIP-133), and the part that it shares with IncrementalAlterConfigs. The controller decides, and the
+//! response is sent when this broker has applied the settings.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ use crate::security::access::Access;
 
 /// The error code and message for a resource.
 pub(super) type Outcome = (i16, Option<String>);
-/// The outcomes from the active controller, by the type and name of the resource. Kafka's controller responds in any order.
+/// The outcomes from the active controller, by the type and name of the resource.
+/// Kafka's controller responds in any order.
 pub(super) type RemoteOutcomes = BTreeMap<(i8, String), Outcome>;
 
 impl Forwardable for AlterConfigsRequest {
@@ -120,7 +121,8 @@ fn warn_unsupported_in(request: &AlterConfigsRequest, response: &AlterConfigsRes
 }
 
 fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
-    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    let resource_type = resource.resource_type;
+    let resource_name = resource.resource_name.clone();
     AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
 }
 

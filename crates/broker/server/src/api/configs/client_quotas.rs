@@ -1,4 +1,5 @@
-//! AlterClientQuotas and DescribeClientQuotas (KIP-546). The response to a change is sent when this broker enforces the new quotas.
+//! AlterClientQuotas and DescribeClientQuotas (KIP-546).
+//! The response to a change is sent when this broker enforces the new quotas.
 
 use std::sync::Arc;
 

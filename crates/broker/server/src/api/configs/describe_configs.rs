@@ -35,7 +35,8 @@ fn describe(
     request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
-    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    let resource_type = resource.resource_type;
+    let resource_name = resource.resource_name.clone();
     if let Err(error) = access.check(check_of(resource), &resource_name) {
         let error_code = error.code();
         return DescribeConfigsResult {
@@ -80,7 +81,8 @@ fn check_of(resource: &DescribeConfigsResource) -> Check {
 }
 
 fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<ConfigRow>, Refused> {
-    let (config, name) = (broker.node.config(), &resource.resource_name);
+    let config = broker.node.config();
+    let name = &resource.resource_name;
     match ResourceType(resource.resource_type) {
         ResourceType::TOPIC => topic_rows(broker, name),
         ResourceType::BROKER if name.is_empty() => Ok(config::describe_cluster_defaults(&config)),
@@ -110,7 +112,8 @@ fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Confi
 }
 
 fn overrides(broker: &Broker, resource: &DescribeConfigsResource) -> Overrides {
-    let (resource_type, name) = (ResourceType(resource.resource_type), resource.resource_name.clone());
+    let resource_type = ResourceType(resource.resource_type);
+    let name = resource.resource_name.clone();
     broker.node.overrides(&ConfigResource { resource_type, name })
 }
 

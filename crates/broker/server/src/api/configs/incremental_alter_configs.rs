@@ -1,4 +1,5 @@
-//! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the settings.
+//! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the
+//! settings.
 
 use authorizer::{Check, checks};
 use config::LogLevel;
@@ -125,6 +126,7 @@ fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
 }
 
 fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
-    let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+    let resource_type = resource.resource_type;
+    let resource_name = resource.resource_name.clone();
     AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
 }

@@ -44,7 +44,8 @@ fn describe(
         .map(|()| broker.coordinators.groups.request(Request::DescribeConsumerGroup { group_id: group_id.clone() }));
     let rebalance =
         request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
-    let (access, with_operations) = (access.clone(), request.include_authorized_operations);
+    let access = access.clone();
+    let with_operations = request.include_authorized_operations;
     async move {
         match async { reply?.await }.await {
             Ok(Reply::DescribeConsumerGroup(group)) if group.error_code != 0 => group,

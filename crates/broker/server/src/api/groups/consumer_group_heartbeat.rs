@@ -35,14 +35,16 @@ impl Handle for ConsumerGroupHeartbeatRequest {
         if let Err(rejection) = check(&self, broker, &call) {
             return call.done(&ConsumerGroupHeartbeatResponse::from(rejection));
         }
-        let (group_id, caller) = (self.group_id.clone(), call.caller(broker));
+        let group_id = self.group_id.clone();
+        let caller = call.caller(broker);
         let newcomer = (self.member_epoch == 0).then(|| Arc::clone(&call.client_id));
         let holder = call.holder();
         let reply = broker
             .coordinators
             .groups
             .request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
-        let (broker, peer) = (Arc::clone(broker), Arc::clone(&call.peer));
+        let broker = Arc::clone(broker);
+        let peer = Arc::clone(&call.peer);
         call.pipelined(async move {
             match reply.await {
                 Ok(Reply::ConsumerGroupHeartbeat(response, regex)) => {
@@ -65,7 +67,8 @@ fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) 
         let problem = "the consumer group protocol is disabled";
         let hint = format!("set group.protocol=classic on the consumer, or {remedy}");
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
-            let (client, group) = (call.peer.address, &request.group_id);
+            let client = call.peer.address;
+            let group = &request.group_id;
             tracing::warn!(%client, group, hint, "the broker rejected a consumer, because {problem}");
         }
         return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));

@@ -17,7 +17,8 @@ use crate::security::access::Access;
 impl Handle for DescribeGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         call.note_admin();
-        let (groups, access) = (self.groups.iter().cloned(), call.access(broker));
+        let groups = self.groups.iter().cloned();
+        let access = call.access(broker);
         let described: Vec<_> =
             groups.map(|group_id| describe(broker, &access, call.version, &self, group_id)).collect();
         call.awaiting_broker(async move {
@@ -39,11 +40,13 @@ fn describe(
         .map(|()| broker.coordinators.groups.request(Request::DescribeGroup { version, group_id: group_id.clone() }));
     let rebalance =
         request.include_last_rebalance.then(|| broker.coordinators.groups.last_rebalance(&group_id)).flatten();
-    let (access, with_operations) = (access.clone(), request.include_authorized_operations);
+    let access = access.clone();
+    let with_operations = request.include_authorized_operations;
     async move {
         match async { reply?.await }.await {
             Ok(Reply::DescribeGroup(mut group)) => {
-                // A share group or a streams group is not found here, but its tool gets the last rebalance from this request.
+                // A share group or a streams group is not found here, but its tool gets the last rebalance from this
+                // request.
                 (group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms) =
                     rebalance.unwrap_or_default();
                 if group.error_code == 0 {

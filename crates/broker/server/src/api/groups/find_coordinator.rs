@@ -1,4 +1,5 @@
-//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group, a transactional id or a share partition.
+//! FindCoordinator (KIP-98, KIP-699, KIP-932): returns the broker that coordinates a group, a transactional id or a
+//! share partition.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -131,7 +132,8 @@ fn key_message(key_type: i8, error: ErrorCode) -> &'static str {
 fn coordinator_of(broker: &Broker, call: &Call, topic: &str, key: &str) -> Result<Coordinator, ErrorCode> {
     let image = &broker.node.published().image;
     let find = || {
-        let (cluster, partition) = (call.view(broker, image), partition_in(image, topic, key)?);
+        let cluster = call.view(broker, image);
+        let partition = partition_in(image, topic, key)?;
         let leader = cluster.leader(partition).ok()?;
         let endpoint = cluster.endpoint(leader)?;
         Some(Coordinator {

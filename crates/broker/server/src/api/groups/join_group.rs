@@ -1,4 +1,5 @@
-//! JoinGroup (KIP-62, KIP-345, KIP-394, KIP-559, KIP-800): the response is sent when all members of the next generation have joined.
+//! JoinGroup (KIP-62, KIP-345, KIP-394, KIP-559, KIP-800): the response is sent when all members of the next generation
+//! have joined.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -80,7 +81,8 @@ impl Call {
         }
     }
 
-    /// Notes that the connection belongs to a tool. The protocol has no other way to tell a reset of offsets from the commit of a consumer.
+    /// Notes that the connection belongs to a tool.
+    /// The protocol has no other way to tell a reset of offsets from the commit of a consumer.
     pub(in crate::api) fn note_admin(&self) {
         self.peer.is_admin.store(true, Ordering::Relaxed);
     }

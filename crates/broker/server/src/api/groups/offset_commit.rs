@@ -91,7 +91,8 @@ fn split(
     rules: &TopicRules,
     request: OffsetCommitRequest,
 ) -> (OffsetCommitRequest, Vec<OffsetCommitResponseTopic>) {
-    let (mut known, mut unknown) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut unknown = Vec::new();
     for mut topic in request.topics {
         match rules.find(image, &topic) {
             Ok(found) => {
@@ -136,7 +137,9 @@ fn refuse(topic: &OffsetCommitRequestTopic, error_code: i16) -> OffsetCommitResp
 
 fn with_error(mut topics: Vec<OffsetCommitResponseTopic>, error_code: i16) -> Vec<OffsetCommitResponseTopic> {
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    partitions.for_each(|partition| partition.error_code = error_code);
+    for partition in partitions {
+        partition.error_code = error_code;
+    }
     topics
 }
 

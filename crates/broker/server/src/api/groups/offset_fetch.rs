@@ -27,7 +27,8 @@ const TOPIC_IDS_SINCE: i16 = 10;
 
 impl Handle for OffsetFetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (version, require_stable) = (call.version, self.require_stable);
+        let version = call.version;
+        let require_stable = self.require_stable;
         let groups = offset_fetch_groups(version, self).into_iter();
         let access = call.access(broker);
         let fetched = groups.map(|group| match access.check(checks::offset_fetch::GROUP, &group.group_id) {
@@ -62,12 +63,15 @@ fn fetch(
 ) -> impl Future<Output = OffsetFetchResponseGroup> + use<> {
     let with_ids = version >= TOPIC_IDS_SINCE;
     let denied = take_denied(access, with_ids, &mut group);
-    let (published, is_for_all, access) = (broker.node.published(), group.topics.is_none(), access.clone());
+    let published = broker.node.published();
+    let is_for_all = group.topics.is_none();
+    let access = access.clone();
     let unknown = match with_ids {
         true => name_topics(&published.image, &mut group),
         false => identify_topics(&published.image, &mut group),
     };
-    let (group_id, broker) = (group.group_id.clone(), Arc::clone(broker));
+    let group_id = group.group_id.clone();
+    let broker = Arc::clone(broker);
     let reply = broker.coordinators.groups.request(Request::OffsetFetch { request: group, require_stable });
     async move {
         let mut fetched = match reply.await {
@@ -93,13 +97,16 @@ fn refused_group(group: OffsetFetchRequestGroup, error: ErrorCode) -> OffsetFetc
 
 /// Removes the denied topics from the request and returns errors for them.
 fn take_denied(access: &Access, with_ids: bool, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
-    let (mut denied, check) = (Vec::new(), checks::offset_fetch::TOPIC);
+    let mut denied = Vec::new();
+    let check = checks::offset_fetch::TOPIC;
     let mut keep = |topic: &OffsetFetchRequestTopics| {
         let checked =
             if with_ids { access.check_topic_id(check, topic.topic_id) } else { access.check(check, &topic.name) };
         checked.inspect_err(|error| denied.push(refused_topic(topic, *error))).is_ok()
     };
-    group.topics.iter_mut().for_each(|topics| topics.retain(&mut keep));
+    for topics in group.topics.iter_mut() {
+        topics.retain(&mut keep);
+    }
     denied
 }
 
@@ -107,7 +114,7 @@ fn take_denied(access: &Access, with_ids: bool, group: &mut OffsetFetchRequestGr
 fn name_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     let mut unknown = Vec::new();
     let topics = group.topics.iter_mut();
-    topics.for_each(|topics| {
+    for topics in topics {
         topics.retain_mut(|topic| match image.topics.by_id(topic.topic_id) {
             Some(known) => {
                 topic.name = known.name.to_string();
@@ -118,12 +125,12 @@ fn name_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<Offset
                 false
             }
         });
-    });
+    }
     unknown
 }
 
-/// Sets the current topic ids for the names. Offsets of a deleted topic with the same name, which a crash can leave behind, are then
-/// ignored.
+/// Sets the current topic ids for the names. Offsets of a deleted topic with the same name, which a crash can leave
+/// behind, are then ignored.
 fn identify_topics(image: &Image, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     for topic in group.topics.iter_mut().flatten() {
         topic.topic_id = image.topics.by_name(&topic.name).map(|known| known.id).unwrap_or_default();

@@ -43,7 +43,8 @@ fn describe(
     let checked = checked.and_then(|()| access.check(checks::streams_group_describe::GROUP, &group_id));
     let reply = checked
         .map(|()| broker.coordinators.groups.request(Request::DescribeStreamsGroup { group_id: group_id.clone() }));
-    let (access, with_operations) = (access.clone(), request.include_authorized_operations);
+    let access = access.clone();
+    let with_operations = request.include_authorized_operations;
     let topology_description_status = if request.include_topology_description { DESCRIPTION_NOT_STORED } else { 0 };
     async move {
         match async { reply?.await }.await {

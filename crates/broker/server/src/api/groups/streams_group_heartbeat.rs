@@ -41,8 +41,9 @@ impl Handle for StreamsGroupHeartbeatRequest {
             caller: call.caller(broker),
             request: Box::new(self),
         };
-        let (reply, broker, sender) =
-            (broker.coordinators.groups.request_for(Some(&call.holder()), request), Arc::clone(broker), call.clone());
+        let reply = broker.coordinators.groups.request_for(Some(&call.holder()), request);
+        let broker = Arc::clone(broker);
+        let sender = call.clone();
         call.pipelined(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {
@@ -65,7 +66,8 @@ fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -
         let problem = "the streams group protocol is disabled";
         let hint = format!("set group.protocol=classic in the application, or {remedy}");
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
-            let (client, group) = (call.peer.address, &request.group_id);
+            let client = call.peer.address;
+            let group = &request.group_id;
             tracing::warn!(%client, group, hint, "the broker rejected a Kafka Streams application, because {problem}");
         }
         return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
@@ -103,7 +105,8 @@ fn check_topics(topics: &[&str], access: &Access) -> Result<(), Rejection> {
     Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message))
 }
 
-/// Starts the creation of the internal topics. Returns a sentence if the client lacks permissions, or if an earlier attempt has failed.
+/// Starts the creation of the internal topics. Returns a sentence if the client lacks permissions, or if an earlier
+/// attempt has failed.
 fn create(broker: &Arc<Broker>, call: &Call, missing: &MissingTopics) -> Option<String> {
     let access = call.access(broker);
     let names = missing.topics.iter().map(|topic| topic.name.as_str());

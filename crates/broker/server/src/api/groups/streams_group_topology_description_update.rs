@@ -1,4 +1,5 @@
-//! StreamsGroupTopologyDescriptionUpdate. Kafka stores descriptions only with a Java plugin. Yeoul answers as Kafka does without it.
+//! StreamsGroupTopologyDescriptionUpdate. Kafka stores descriptions only with a Java plugin.
+//! Yeoul answers as Kafka does without it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! DeleteRecords (KIP-107): advances log start offsets. The response is sent when the new offsets are durable on all live replicas.
+//! DeleteRecords (KIP-107): advances log start offsets.
+//! The response is sent when the new offsets are durable on all live replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

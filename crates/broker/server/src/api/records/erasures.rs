@@ -50,7 +50,8 @@ impl Guard for EraseRecordsRequest {
     }
 }
 
-/// Adds what a preview must know about other topics. Metadata omits the topics that a client may not describe, and does not say so.
+/// Adds what a preview must know about other topics.
+/// Metadata omits the topics that a client may not describe, and does not say so.
 fn with_topics(
     mut response: EraseRecordsResponse,
     request: &EraseRecordsRequest,
@@ -78,7 +79,8 @@ impl Forwardable for EraseRecordsRequest {
     }
 
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<EraseRecordsResponse, ChangeError> {
-        let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
+        let requester = requester(broker, call);
+        let now_ms = broker.node.host.clock.now_ms();
         let response =
             broker.node.change(|context, _| controller::erase_records(context, self, requester, now_ms)).await?;
         Ok(with_topics(response, self, &broker.node.quorum.image().image, &call.access(broker)))
@@ -138,7 +140,8 @@ impl Forwardable for ConfirmErasureRequest {
                 .change(|context, _| controller::register_copy(context.image, context.config, self))
                 .await;
         }
-        let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
+        let requester = requester(broker, call);
+        let now_ms = broker.node.host.clock.now_ms();
         let decided = broker.node.change(|context, _| match new_table(self) {
             Some(_) if self.skips_table => {
                 controller::Decision::unchanged(controller::find_location(context.image, &self.location))
@@ -199,7 +202,8 @@ impl Handle for DescribeErasuresRequest {
             let error_message = Some(client::OUTDATED_BROKER.to_owned());
             return call.done(&DescribeErasuresResponse { error_code, error_message, ..Default::default() });
         }
-        let (published, access) = (broker.node.published(), call.access(broker));
+        let published = broker.node.published();
+        let access = call.access(broker);
         let answer = || call.done(&describe(&self, &published.image, &access));
         if response_bytes(&self, &published.image) > LARGE_REQUEST_BYTES {
             long_work::run_blocking(answer)
@@ -241,7 +245,8 @@ fn take_page<'a>(
     erasures: &mut impl Iterator<Item = &'a Erasure>,
 ) -> (Vec<&'a Erasure>, usize) {
     let bytes_max = if request.is_paged { PAGE_BYTES } else { WHOLE_LIST_BYTES_MAX };
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     while bytes < bytes_max
         && let Some(erasure) = erasures.next()
     {
@@ -286,10 +291,13 @@ fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasur
     erasure.hides_key_hashes = !access.allows(describe_erasures::KEY_HASHES, &record.topic_name);
     let has_key = |entry: &ErasureEntry| ![Uuid::ZERO, ALL_KEYS].contains(&entry.key_hash);
     for entry in record.entries.iter_mut().filter(|entry| erasure.hides_key_hashes && has_key(entry)) {
-        (entry.key_hash, entry.table_key_hash) = (HIDDEN_HASH, Uuid::ZERO);
+        entry.key_hash = HIDDEN_HASH;
+        entry.table_key_hash = Uuid::ZERO;
     }
     if erasure.hides_key_hashes {
-        erasure.places.iter_mut().for_each(|place| place.confirmed_locations.clear());
+        for place in erasure.places.iter_mut() {
+            place.confirmed_locations.clear();
+        }
     }
     if !access.allows(describe_erasures::PATHS, "") {
         for text in erasure.places.iter_mut().flat_map(|place| place.strays.iter_mut().chain([&mut place.obstacle])) {

@@ -1,12 +1,13 @@
-//! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
+//! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait
+//! time has passed.
 //!
-//! 1. The fetch session determines the partitions, and skips those that are idle. Without a session, the broker skips the idle
-//!    partitions of the connection. A consumer reads the others up to the high watermark.
+//! 1. The fetch session determines the partitions, and skips those that are idle. Without a session, the broker skips
+//!    the idle partitions of the connection. A consumer reads the others up to the high watermark.
 //! 2. New records come from the tail. Older records come from segment files, through the page cache.
-//! 3. `network::file_slice` reads and verifies them while the response is sent. Damage ends the connection. The next fetch then gets the
-//!    records before the damage.
-//! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its sum of bytes. When
-//!    there are enough, the broker reads the partitions again, except for those that are still idle.
+//! 3. `network::file_slice` reads and verifies them while the response is sent. Damage ends the connection. The next
+//!    fetch then gets the records before the damage.
+//! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its
+//!    sum of bytes. When there are enough, the broker reads the partitions again, except for those that are still idle.
 //! 5. Records below the local start come from the tier (`tiered`).
 
 use std::io;
@@ -48,7 +49,8 @@ mod tiered;
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
 const COLD_THREADS: usize = 4;
-/// The memory of a session for denied and unknown partitions. Above it, the consumer continues without a session or parking.
+/// The memory of a session for denied and unknown partitions.
+/// Above it, the consumer continues without a session or parking.
 const USELESS_SESSION_BYTES_MAX: usize = 32 << 10;
 
 impl Handle for FetchRequest {
@@ -75,7 +77,8 @@ impl Handle for FetchRequest {
                 let error_code = ErrorCode::FetchSessionIdNotFound.code();
                 return fetch.call.done(&FetchResponse { error_code, ..Default::default() });
             }
-            (fetch.plan.session, fetch.plan.session_id) = (None, 0);
+            fetch.plan.session = None;
+            fetch.plan.session_id = 0;
         }
         let read = (!is_cold(&fetch.targets)).then(|| read_all(broker.reader(), &fetch.targets, fetch.bounds));
         let read = read.map(|reading| reading.with_downloads(broker.reader(), &fetch.targets));
@@ -98,7 +101,8 @@ fn plan(
     request: &FetchRequest,
     uptime_ms: i64,
 ) -> Result<Plan, ErrorCode> {
-    let (sessions, slot) = (&broker.partitions.fetch_sessions, &call.slot());
+    let sessions = &broker.partitions.fetch_sessions;
+    let slot = &call.slot();
     if may_park(broker, request)
         && let Some(mut known) = sessions.take_sessionless(request, slot, || conditions(broker, call, access, request))
     {
@@ -115,7 +119,8 @@ fn plan(
 }
 
 fn conditions(broker: &Broker, call: &Call, access: &Access, request: &FetchRequest) -> Conditions {
-    let (acl_fingerprint, served_generation) = (access.fingerprint(), broker.partitions.served.generation());
+    let acl_fingerprint = access.fingerprint();
+    let served_generation = broker.partitions.served.generation();
     Conditions { acl_fingerprint, served_generation, version: call.version, rack: request.rack_id.clone() }
 }
 
@@ -194,7 +199,9 @@ impl Target {
 
     /// Reports the changes of a partition whose reader has all records.
     fn subscribe(&self, changes: &Changes, up_to: ReadLimit) -> Option<Subscription> {
-        let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
+        let partition = self.partition.as_ref().ok()?;
+        let key = self.key.clone();
+        let changes = Arc::clone(changes);
         let watch = partition.log.watch_up_to(up_to, Arc::new(move || changes.put(key.clone(), ())));
         // The next request of the session can have another isolation level.
         let has_all =
@@ -218,8 +225,8 @@ fn note_follower(
     };
     // Without a leader epoch, the request could describe the log of an earlier leader.
     let replica = partition.replica.as_ref().filter(|_| requested.current_leader_epoch >= 0);
-    let (replica, fetch) =
-        (replica.ok_or(ErrorCode::NotLeaderOrFollower)?, FollowerFetch { broker_id, broker_epoch, position });
+    let replica = replica.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let fetch = FollowerFetch { broker_id, broker_epoch, position };
     let Some(offset) = replica.witness_start(&fetch) else { return replica.follower_fetched(&fetch) };
     requested.fetch_offset = offset;
     Ok(None)
@@ -263,7 +270,8 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// Whether the response for a follower is full enough. Searching the files of all partitions for a batch that fits would only delay it.
+    /// Whether the response for a follower is full enough.
+    /// Searching the files of all partitions for a batch that fits would only delay it.
     fn is_nearly_reached(self, bytes: usize, partition_bytes_max: usize) -> bool {
         self.up_to == ReadLimit::Follower && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
     }
@@ -272,7 +280,8 @@ impl Bounds {
 /// The result of reading one partition.
 struct Read {
     slice: LogSlice,
-    /// The size of the slice, or 0 if it must not end the wait: the consumer would ask for the same empty batch again at once.
+    /// The size of the slice, or 0 if it must not end the wait: the consumer would ask for the same empty batch again
+    /// at once.
     bytes: usize,
     aborted: Option<Vec<AbortedTransaction>>,
     diverging: Option<EpochEndOffset>,
@@ -296,8 +305,8 @@ struct Reading {
 }
 
 impl Reading {
-    /// Whether the response must be sent at once, because of a redirection or an error other than a storage error. Tiered records could
-    /// leave the cache in a wait.
+    /// Whether the response must be sent at once, because of a redirection or an error other than a storage error.
+    /// Tiered records could leave the cache in a wait.
     fn is_urgent(&self) -> bool {
         self.partitions.iter().any(|read| match read {
             Ok(read) => read.redirects() || read.is_from_tier(),
@@ -315,7 +324,9 @@ impl Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
         let targets = partitions.map(|(key, requested)| Target::new(broker, &call, access, &request, key, requested));
         let mut targets: Vec<Target> = targets.collect();
-        targets.iter_mut().for_each(|target| target.note_position(&request));
+        for target in targets.iter_mut() {
+            target.note_position(&request);
+        }
         let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
         let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
@@ -341,7 +352,8 @@ impl Fetch {
         logs(&self.targets)
     }
 
-    /// Whether a consumer has too many denied or unknown partitions to remember. The metadata limits only the other partitions.
+    /// Whether a consumer has too many denied or unknown partitions to remember.
+    /// The metadata limits only the other partitions.
     fn is_wasteful(&self) -> bool {
         use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
         let is_useless = |target: &&Target| {
@@ -382,8 +394,8 @@ impl Fetch {
         self.respond(reading)
     }
 
-    /// Continues with the new logs of partitions that have moved to another log directory. After an error, a follower would pause, and
-    /// producers would wait for it.
+    /// Continues with the new logs of partitions that have moved to another log directory. After an error, a follower
+    /// would pause, and producers would wait for it.
     fn follow_moves(&mut self) {
         if self.logs().any(|(log, _)| log.is_deleted()) {
             for partition in Arc::make_mut(&mut self.targets).iter_mut().flat_map(|target| &mut target.partition) {
@@ -395,7 +407,8 @@ impl Fetch {
         }
     }
 
-    /// Repeats the checks if the ACLs have changed. Otherwise a waiting client would receive records from after the end of its permission.
+    /// Repeats the checks if the ACLs have changed.
+    /// Otherwise a waiting client would receive records from after the end of its permission.
     fn withhold_revoked(&self, reading: &mut Reading) {
         let access = self.call.access(&self.broker);
         if access.fingerprint() == self.acl_fingerprint {
@@ -433,7 +446,8 @@ impl Fetch {
             let unparked = self.unpark_changed(&wakeup);
             Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
             let has_enough = self.bytes_min <= 1 && unparked.iter().any(|it| it.has_records(self.bounds.up_to));
-            // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
+            // A follower must send a new request. Its old position could return it to the ISR after its disk has
+            // failed.
             if wakeup == Wakeup::Respond || has_enough || follower_id(&self.request).is_some() {
                 return;
             }
@@ -501,7 +515,9 @@ impl Fetch {
         if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
             return self.respond_throttled();
         }
-        self.throttled.iter().for_each(|throttled| throttled.record(&self.broker, &reading));
+        if let Some(throttled) = &self.throttled {
+            throttled.record(&self.broker, &reading);
+        }
         let mut files = Vec::new();
         let mut response = FetchResponse { session_id: self.plan.session_id, ..Default::default() };
         let changed = self.changed(&reading);
@@ -568,11 +584,14 @@ impl Fetch {
             SliceData::Memory(_) => false,
             SliceData::File { .. } => true,
         };
-        let (now, tail_bytes) = (self.now_seconds(), tail_bytes(read));
+        let now = self.now_seconds();
+        let tail_bytes = tail_bytes(read);
         meter.reads().add_response(tail_bytes, now);
         let reader = Arc::clone(reader?);
         let of_both = self.broker.meters.readers.of_partition(&reader, partition.log.id(), now);
-        of_both.iter().for_each(|both| both.add_response(tail_bytes, now));
+        for both in of_both.iter() {
+            both.add_response(tail_bytes, now);
+        }
         let clock = Arc::clone(&self.broker.node.host.clock);
         let reads = SliceReads { partition: Arc::clone(meter), reader, of_both, clock };
         if read.as_ref().is_ok_and(Read::is_from_tier) {
@@ -648,7 +667,8 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
     let threads = if requested <= bounds.bytes_max { COLD_THREADS } else { 1 };
     let share = targets.len().div_ceil(threads).max(1);
     let shares = (0..targets.len()).step_by(share).map(|from| {
-        let (broker, targets) = (Arc::clone(broker), Arc::clone(targets));
+        let broker = Arc::clone(broker);
+        let targets = Arc::clone(targets);
         let to = targets.len().min(from + share);
         tasks::spawn_blocking(move || read_all(broker.reader(), &targets[from..to], bounds))
     });
@@ -680,7 +700,8 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let partition = target.partition.as_ref().map_err(|error| *error)?;
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
-    // The rules of the replica have already checked a follower's position in this leader epoch, also if it was parked since.
+    // The rules of the replica have already checked a follower's position in this leader epoch, also if it was parked
+    // since.
     let has_epoch = bounds.up_to != ReadLimit::Follower && last_fetched_epoch >= 0;
     let epoch_end = has_epoch.then(|| reader.cached_end_of_epoch(partition, last_fetched_epoch, offset)).transpose();
     let diverging = match (target.diverging, epoch_end) {
@@ -696,7 +717,8 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
         diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld && epoch_end.is_ok();
     let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
-    // A reader beyond the end must wait for the tier's epochs. After `OFFSET_OUT_OF_RANGE`, it would skip the new records.
+    // A reader beyond the end must wait for the tier's epochs.
+    // After `OFFSET_OUT_OF_RANGE`, it would skip the new records.
     let offset = if epoch_end.is_err() { offset.min(partition.log.high_watermark()) } else { offset };
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
@@ -711,13 +733,14 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
         (read, bytes) = empty_batches::filter(reader, partition, read, request, bounds.version)?;
     }
     let PartitionRead { slice, aborted, tiered } = read;
-    let (tiered, preferred_replica) = (epoch_end.err().or(tiered), target.preferred_replica);
+    let tiered = epoch_end.err().or(tiered);
+    let preferred_replica = target.preferred_replica;
     let aborted = aborted.map(|aborted| aborted.iter().map(aborted_transaction).collect());
     Ok(Read { slice, bytes, aborted, diverging, preferred_replica, tiered, loading: None })
 }
 
-/// Returns the end of the reader's last epoch, if the reader has read past it: it then has records that this log does not contain
-/// (KIP-595). Fails with `OFFSET_OUT_OF_RANGE` if the log cannot know the epoch.
+/// Returns the end of the reader's last epoch, if the reader has read past it: it then has records that this log does
+/// not contain (KIP-595). Fails with `OFFSET_OUT_OF_RANGE` if the log cannot know the epoch.
 fn diverging(
     known: Option<(i32, i64)>,
     last_fetched_epoch: i32,

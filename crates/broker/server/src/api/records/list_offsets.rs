@@ -46,19 +46,23 @@ type TopicLookups = (String, Vec<(i32, Result<Lookup, ErrorCode>)>);
 
 impl Handle for ListOffsetsRequest {
     fn start(mut self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, check) = (call.access(broker), checks::list_offsets::TOPIC);
+        let access = call.access(broker);
+        let check = checks::list_offsets::TOPIC;
         let denied = self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err());
         let denied: Vec<_> = denied.map(|topic| failed(&topic, check.error)).collect();
-        let (broker, version) = (Arc::clone(broker), call.version);
+        let broker = Arc::clone(broker);
+        let version = call.version;
         let searches = self.topics.iter().flat_map(|topic| &topic.partitions).any(searches_records);
         let response = async move {
             let timeout_ms = u64::try_from(self.timeout_ms).ok().filter(|ms| *ms > 0);
             let timeout_ms = timeout_ms.unwrap_or(broker.node.config().tier.list_offsets_timeout_ms);
             let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-            let (topics, shared) = (self.topics.clone(), Arc::clone(&broker));
+            let topics = self.topics.clone();
+            let shared = Arc::clone(&broker);
             let permit =
                 OptionFuture::from(searches.then(|| Arc::clone(&broker.api.timestamp_lookups).acquire_owned())).await;
-            // Looking up a timestamp can wait for the disk. The thread keeps the permit, because it continues if the client leaves.
+            // Looking up a timestamp can wait for the disk.
+            // The thread keeps the permit, because it continues if the client leaves.
             let look_up = move || {
                 let _permit = permit;
                 list(&shared, &self, version)

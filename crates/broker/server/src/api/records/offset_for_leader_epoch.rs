@@ -17,7 +17,8 @@ use crate::network::Started;
 
 impl Handle for OffsetForLeaderEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let access = call.access(broker);
+        let broker = Arc::clone(broker);
         let check = |topic: &OffsetForLeaderTopic| access.check(checks::offset_for_leader_epoch::TOPIC, &topic.topic);
         let checks = Vec::from_iter(self.topics.iter().map(check));
         let deadline = Instant::now() + Duration::from_millis(broker.node.config().tier.fetch_wait_max_ms);
@@ -60,7 +61,8 @@ async fn end_of(
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
     broker.check_current(&partition)?;
     if requested.leader_epoch > partition.leader_epoch {
-        // A consumer brings such an epoch from a successor, or from a deleted topic of this name. Only the latter must reset its position.
+        // A consumer brings such an epoch from a successor, or from a deleted topic of this name.
+        // Only the latter must reset its position.
         let may_be_current = requested.current_leader_epoch >= 0 && !health::may_be_outdated(&broker.node);
         if !may_be_current || !matches!(timeout_at(deadline, broker.node.catch_up()).await, Ok(Ok(()))) {
             return Err(ErrorCode::UnknownLeaderEpoch);

@@ -1,12 +1,15 @@
-//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With acks=all,
-//! it also waits for the flush of all in-sync followers.
+//! Produce (KIP-98, KIP-219, KIP-467, KIP-516): appends each batch to its log, and responds after the flush. With
+//! acks=all, it also waits for the flush of all in-sync followers.
 //!
-//! 1. `network::connection` reads a frame, and charges it and its estimated results to the client's share in a `network::pool`.
-//! 2. `rules` checks the permissions and finds the log of each partition. A batch of a transaction may first wait for its coordinator
-//!    (`transaction`).
-//! 3. `storage::Log::append` checks each batch, writes its offset and leader epoch into it, and passes it to the disk. While the journal is
-//!    busy or the log moves to another directory, the batch waits. It also waits once for an unknown schema id (`validation`).
-//! 4. `log_dirs::acknowledgements` wakes the request after the flush. With acks=all, it then waits for the high watermark.
+//! 1. `network::connection` reads a frame, and charges it and its estimated results to the client's share in a
+//!    `network::pool`.
+//! 2. `rules` checks the permissions and finds the log of each partition. A batch of a transaction may first wait for
+//!    its coordinator (`transaction`).
+//! 3. `storage::Log::append` checks each batch, writes its offset and leader epoch into it, and passes it to the disk.
+//!    While the journal is busy or the log moves to another directory, the batch waits. It also waits once for an
+//!    unknown schema id (`validation`).
+//! 4. `log_dirs::acknowledgements` wakes the request after the flush.
+//!    With acks=all, it then waits for the high watermark.
 
 mod late_retry;
 mod order;
@@ -46,7 +49,9 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         Ok(request) => request,
         Err(error) => return Started::Done(Done::Close(error.into())),
     };
-    call.throttle.iter().for_each(|throttle| throttle.charge_bytes(call.request_bytes));
+    if let Some(throttle) = &call.throttle {
+        throttle.charge_bytes(call.request_bytes);
+    }
     let records = records::take(&mut request, frame, broker.node.config.load().node.log_dirs.len());
     let mut work = Work::new(broker, &call, request, records);
     if !work.needs_coordinator() {
@@ -85,7 +90,8 @@ impl PartitionBatch {
         };
     }
 
-    /// Starts again if the partition has another log or leader epoch now, or a marker. A verification does not survive such a change.
+    /// Starts again if the partition has another log or leader epoch now, or a marker.
+    /// A verification does not survive such a change.
     fn refresh(&mut self, broker: &Broker, verification: Option<&Verification>) {
         let successor =
             self.waiting().and_then(|pending| pending.successor(broker).or_else(|| pending.overtaken(verification?)));
@@ -135,7 +141,8 @@ impl Pending {
 enum BatchState {
     /// The batch waits for the transaction coordinator.
     Unverified(Pending),
-    /// The batch waits: the journal is busy, the log is moving to another log directory, or the request must catch up with the registry.
+    /// The batch waits: the journal is busy, the log is moving to another log directory, or the request must catch up
+    /// with the registry.
     Waiting(Pending),
     Appended(Arc<Partition>, Appended),
     Refused(PartitionProduceResponse),
@@ -195,19 +202,23 @@ impl Work {
         self.batches.iter().any(|batch| matches!(batch.state, BatchState::Waiting(..)))
     }
 
-    /// Appends all waiting batches. Some may have to wait longer, because the journal is busy or the log is moving. `turn` is the turn in one
-    /// of the log directories.
+    /// Appends all waiting batches. Some may have to wait longer, because the journal is busy or the log is moving.
+    /// `turn` is the turn in one of the log directories.
     fn append(&mut self, turn: Option<Turn>) {
         let clock = &self.broker.node.host.clock;
-        let (now_ms, begun) = (clock.now_ms(), clock.monotonic());
-        let (mut batches, verification) = (self.batches.iter_mut(), self.verification.as_ref());
+        let now_ms = clock.now_ms();
+        let begun = clock.monotonic();
+        let mut batches = self.batches.iter_mut();
+        let verification = self.verification.as_ref();
         let mut pass = Pass { broker: &self.broker, verification, catch_up: &mut self.catch_up, now_ms };
         while let Some(batch) = batches.next() {
             batch.append_if_ready(turn.as_ref(), &mut pass);
             // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
             if batches.len() > 0 && clock.monotonic() - begun > TURN_MAX {
                 return long_work::run_blocking(|| {
-                    batches.for_each(|batch| batch.append_if_ready(turn.as_ref(), &mut pass))
+                    for batch in batches {
+                        batch.append_if_ready(turn.as_ref(), &mut pass);
+                    }
                 });
             }
         }
@@ -231,7 +242,9 @@ impl Work {
             } else {
                 return self.into_outcome();
             }
-            self.batches.iter_mut().for_each(|batch| batch.refresh(&self.broker, self.verification.as_ref()));
+            for batch in &mut self.batches {
+                batch.refresh(&self.broker, self.verification.as_ref());
+            }
             self.append(turn);
         }
     }
@@ -264,7 +277,8 @@ impl Work {
     }
 
     fn into_outcome(self) -> Outcome {
-        let (mut unacknowledged, mut uncommitted) = (Unacknowledged::default(), Vec::new());
+        let mut unacknowledged = Unacknowledged::default();
+        let mut uncommitted = Vec::new();
         let mut responses: Vec<TopicProduceResponse> = self
             .topics
             .into_iter()
@@ -315,7 +329,8 @@ fn split(
 fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
     let Pass { broker, verification, now_ms, .. } = *pass;
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
-    let (size, header) = (records.len(), BatchHeader::parse(&records).ok());
+    let size = records.len();
+    let header = BatchHeader::parse(&records).ok();
     let appended = match validation::append(broker, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
@@ -388,7 +403,8 @@ fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
 }
 
 fn append_error(partition: &Partition, index: i32, error: &AppendError) -> PartitionProduceResponse {
-    let (log, faults) = (&partition.log, error.record_errors().iter());
+    let log = &partition.log;
+    let faults = error.record_errors().iter();
     let record_errors = faults.map(|fault| BatchIndexAndErrorMessage {
         batch_index: fault.batch_index,
         batch_index_error_message: Some(fault.message_for(log.id())),
@@ -429,7 +445,8 @@ impl Unacknowledged {
     fn add(&mut self, acks: i16, partition: &Partition, appended: &Appended) {
         self.topic.get_or_insert_with(|| Arc::clone(&partition.log.id().topic));
         if acks != 0 {
-            let (acknowledgements, pending) = (&partition.acknowledgements, appended.pending.clone());
+            let acknowledgements = &partition.acknowledgements;
+            let pending = appended.pending.clone();
             match self.appends.iter_mut().find(|(known, _)| Arc::ptr_eq(known, acknowledgements)) {
                 Some((_, appends)) => appends.push(pending),
                 None => self.appends.push((Arc::clone(acknowledgements), vec![pending])),
@@ -485,7 +502,9 @@ impl Outcome {
     /// Sends the response after all records were acknowledged or lost.
     async fn settle(mut self, call: Call) -> Done {
         if !self.unacknowledged.acknowledged().await {
-            self.uncommitted.iter().for_each(|batch| batch.partition.log.expect_late_retries());
+            for batch in &self.uncommitted {
+                batch.partition.log.expect_late_retries();
+            }
             let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
             for partition in partitions.filter(|partition| partition.error_code == 0) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);

@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls (KIP-140). Each node describes its own metadata, and the controller decides changes.
+//! DescribeAcls, CreateAcls and DeleteAcls (KIP-140).
+//! Each node describes its own metadata, and the controller decides changes.
 //!
 //! Without an authorizer, the error is SECURITY_DISABLED. Clients such as MirrorMaker then continue without ACLs.
 

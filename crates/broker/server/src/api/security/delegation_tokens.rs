@@ -29,7 +29,8 @@ use crate::security::delegation_tokens::{find_by_hmac, has_room, recount, secret
 const REQUESTER_SINCE: i16 = 3;
 /// The timestamps in the response to a request that did not reach the rules of the controller.
 const NO_TIMESTAMP: i64 = -1;
-/// The limit for the owner and the renewers of a token together. A user needs no ACL for a token, and every node keeps it in memory.
+/// The limit for the owner and the renewers of a token together.
+/// A user needs no ACL for a token, and every node keeps it in memory.
 const PRINCIPALS_BYTES_MAX: usize = 8 * 1024;
 
 /// A token must not prolong itself, and an anonymous client has no identity to delegate.
@@ -184,7 +185,8 @@ async fn change_expiry(
         return Ok((error.code(), NO_TIMESTAMP));
     }
     let Ok(key) = enabled_key(broker) else { return Ok((ErrorCode::DelegationTokenAuthDisabled.code(), 0)) };
-    // The search runs before the decision, so that it does not delay other changes. A client knows only committed tokens.
+    // The search runs before the decision, so that it does not delay other changes.
+    // A client knows only committed tokens.
     let committed = broker.node.quorum.image();
     let token_id = long_work::run_blocking(|| find_by_hmac(&committed.image, &key, hmac));
     let change = TokenChange { token_id, principal: &call.peer.identity.principal, period_ms };
@@ -249,7 +251,8 @@ impl Handle for DescribeDelegationTokenRequest {
     }
 }
 
-/// Returns the tokens in which a requested principal takes part, and that the client may see. A null list requests all tokens.
+/// Returns the tokens in which a requested principal takes part, and that the client may see.
+/// A null list requests all tokens.
 fn visible_tokens(
     request: &DescribeDelegationTokenRequest,
     broker: &Broker,
@@ -259,7 +262,8 @@ fn visible_tokens(
     let requested: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
-    let (access, client) = (call.access(broker), call.peer.identity.principal.as_str());
+    let access = call.access(broker);
+    let client = call.peer.identity.principal.as_str();
     let is_visible = |token: &DelegationTokenRecord| {
         let participants = || [&token.owner, &token.requester].into_iter().chain(&token.renewers);
         requested.as_ref().is_none_or(|requested| participants().any(|principal| requested.contains(principal)))

@@ -34,13 +34,17 @@ impl Handle for SaslAuthenticateRequest {
     }
 }
 
-/// Handles a frame that belongs to a login. None if the client may send ordinary requests, and the frame is one of them.
+/// Handles a frame that belongs to a login. None if the client may send ordinary requests, and the frame is one of
+/// them.
 pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &Bytes) -> Option<Started> {
     let session = peer.session.as_ref()?;
     if session.lock().permits(frame, || broker.node.host.clock.uptime_ms()) {
         return None;
     }
-    let (broker, peer, session, frame) = (Arc::clone(broker), Arc::clone(peer), Arc::clone(session), frame.clone());
+    let broker = Arc::clone(broker);
+    let peer = Arc::clone(peer);
+    let session = Arc::clone(session);
+    let frame = frame.clone();
     Some(Started::AwaitingBroker(Box::pin(async move {
         let Some(listener) = broker.security.logins.listener(peer.listener) else {
             return Done::Close(CloseReason("the listener has no SASL settings".to_owned()));
@@ -93,8 +97,10 @@ impl Exchange<'_> {
     }
 
     fn api_versions(&self, frame: Bytes) -> Result<Done, CloseReason> {
-        let (request_bytes, mut reader) = (frame.len(), Reader::new(frame));
-        let (header, kind) = (decode_request_header(&mut reader)?, self.broker.node.listener_kind(self.peer.listener));
+        let request_bytes = frame.len();
+        let mut reader = Reader::new(frame);
+        let header = decode_request_header(&mut reader)?;
+        let kind = self.broker.node.listener_kind(self.peer.listener);
         let call = Call::new(header, Arc::clone(self.peer), kind, request_bytes);
         let done = api_versions::before_login(self.broker, &call, reader)?;
         if matches!(&done, Done::Response(response) if response.notes.errors.is_empty()) {
@@ -106,8 +112,10 @@ impl Exchange<'_> {
     fn accept(&self, reply: Bytes) -> Done {
         self.listener.note(if self.is_renewal { Outcome::Reauthenticated } else { Outcome::Authenticated });
         let session = self.session.lock();
-        let (principal, mechanism) = (session.login().map(|login| login.principal.as_str()), session.mechanism());
-        let (address, mechanism) = (self.peer.address, mechanism.map(Mechanism::name));
+        let principal = session.login().map(|login| login.principal.as_str());
+        let mechanism = session.mechanism();
+        let address = self.peer.address;
+        let mechanism = mechanism.map(Mechanism::name);
         tracing::debug!(%address, principal, mechanism, is_renewal = self.is_renewal, "a client has logged in");
         send(Some(reply))
     }
@@ -142,7 +150,8 @@ impl Exchange<'_> {
         else {
             return;
         };
-        let (listener, address) = (self.broker.node.listener_name(self.peer.listener), self.peer.address);
+        let listener = self.broker.node.listener_name(self.peer.listener);
+        let address = self.peer.address;
         let mechanism = self.session.lock().mechanism().map(Mechanism::name);
         let phase = if self.is_renewal { "re-authentication" } else { "authentication" };
         tracing::warn!(listener, %address, user, mechanism, cause, suppressed, "failed {phase}");

@@ -1,4 +1,5 @@
-//! AlterUserScramCredentials and DescribeUserScramCredentials (KIP-554). The response to a change is sent when this broker has applied it.
+//! AlterUserScramCredentials and DescribeUserScramCredentials (KIP-554).
+//! The response to a change is sent when this broker has applied it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! AlterShareGroupOffsets (KIP-932): sets the start offsets of an empty share group, and discards its records in flight.
+//! AlterShareGroupOffsets (KIP-932): sets the start offsets of an empty share group, and discards its records in
+//! flight.
 
 use std::sync::Arc;
 
@@ -22,7 +23,9 @@ use crate::security::access::Access;
 
 impl Handle for AlterShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, holder, broker) = (call.access(broker), call.holder(), Arc::clone(broker));
+        let access = call.access(broker);
+        let holder = call.holder();
+        let broker = Arc::clone(broker);
         call.exclusive(async move {
             match alter(&broker, &access, &holder, self).await {
                 Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
@@ -44,7 +47,9 @@ async fn alter(
     mut request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, Rejection> {
     groups::check_share_groups(broker)?;
-    let (published, mut results, mut accepted) = (broker.node.published(), Vec::new(), Vec::new());
+    let published = broker.node.published();
+    let mut results = Vec::new();
+    let mut accepted = Vec::new();
     for topic in std::mem::take(&mut request.topics) {
         let find = || published.image.topics.by_name(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition);
         match access.check(TOPIC, &topic.topic_name).and_then(|()| find()) {
@@ -69,7 +74,8 @@ fn error_of(change: &StateChange, failures: &Failures, topic_id: Uuid, number: i
 
 fn topic_result(topic_id: Uuid, topic: RequestedTopic, error_of: impl Fn(i32) -> Option<StateError>) -> TopicResult {
     let partitions = topic.partitions.iter().map(|partition| {
-        let (partition_index, error) = (partition.partition_index, error_of(partition.partition_index));
+        let partition_index = partition.partition_index;
+        let error = error_of(partition.partition_index);
         let error_code = error.as_ref().map_or(0, |error| error.code.code());
         PartitionResult { partition_index, error_code, error_message: error.map(|error| error.message) }
     });

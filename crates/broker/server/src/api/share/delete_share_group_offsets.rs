@@ -17,7 +17,8 @@ use crate::security::access::Access;
 
 impl Handle for DeleteShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let access = call.access(broker);
+        let broker = Arc::clone(broker);
         call.exclusive(async move {
             match delete(&broker, &access, self).await {
                 Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },

@@ -20,7 +20,8 @@ use crate::security::access::Access;
 
 impl Handle for DescribeShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let access = call.access(broker);
+        let broker = Arc::clone(broker);
         call.awaiting_broker(async move {
             let described: Vec<_> = self.groups.into_iter().map(|group| describe(&broker, &access, group)).collect();
             DescribeShareGroupOffsetsResponse { groups: join_many(described).await, ..Default::default() }

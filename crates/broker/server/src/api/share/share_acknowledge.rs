@@ -1,4 +1,5 @@
-//! ShareAcknowledge (KIP-932, KIP-1222), and the acknowledgements in ShareFetch. The response waits until the new states are stored.
+//! ShareAcknowledge (KIP-932, KIP-1222), and the acknowledgements in ShareFetch.
+//! The response waits until the new states are stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ impl Handle for ShareAcknowledgeRequest {
             Err(error) => return call.done(&refused(error)),
         };
         let settings = deliveries::settings(broker, &member.group_id);
-        let (access, check) = (call.access(broker), checks::share_acknowledge::TOPIC);
+        let access = call.access(broker);
+        let check = checks::share_acknowledge::TOPIC;
         let acknowledger = Acknowledger {
             broker,
             access: &access,
@@ -98,7 +100,9 @@ pub(super) fn code_and_message(result: Result<(), Failure>) -> (i16, Option<Stri
 
 pub(super) fn by_topic<T>(partitions: impl IntoIterator<Item = (TopicPartition, T)>) -> BTreeMap<Uuid, Vec<T>> {
     let mut topics = BTreeMap::<Uuid, Vec<T>>::new();
-    partitions.into_iter().for_each(|((topic_id, _), partition)| topics.entry(topic_id).or_default().push(partition));
+    for ((topic_id, _), partition) in partitions {
+        topics.entry(topic_id).or_default().push(partition);
+    }
     topics
 }
 
@@ -176,7 +180,8 @@ pub(super) struct Applied(Vec<(TopicPartition, Result<Accepted, Failure>)>);
 impl Applied {
     /// Waits for all writes, and returns the result of each partition.
     pub(super) async fn results(self, broker: &Broker) -> Vec<(TopicPartition, Result<(), Failure>)> {
-        let (meters, mut results) = (&broker.coordinators.deliveries.meters, Vec::with_capacity(self.0.len()));
+        let meters = &broker.coordinators.deliveries.meters;
+        let mut results = Vec::with_capacity(self.0.len());
         for (id, applied) in self.0 {
             let result = stored(applied).await.map(|counts| {
                 for (meter, count) in meters.acknowledged.iter().zip(counts) {

@@ -1,4 +1,5 @@
-//! ShareFetch (KIP-932, KIP-1206, KIP-1222): applies acknowledgements, and locks records for the member while their states are stored.
+//! ShareFetch (KIP-932, KIP-1206, KIP-1222): applies acknowledgements, and locks records for the member while their
+//! states are stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,13 +28,16 @@ use crate::meters::Counted;
 use crate::network::{Done, Started};
 use crate::security::access::Access;
 
-/// The limit for the records of a response, except for its first batch. They stay in memory while the response waits for a write.
+/// The limit for the records of a response, except for its first batch.
+/// They stay in memory while the response waits for a write.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// The time that a fetch waits for the state of its new partitions, even if `max_wait_ms` is shorter or other partitions have records.
+/// The time that a fetch waits for the state of its new partitions, even if `max_wait_ms` is shorter or other
+/// partitions have records.
 const LOAD_WAIT: Duration = Duration::from_millis(200);
 /// The time after `max_wait_ms` in which a fetch still searches for the end of aborted records.
 const SKIP_WAIT: Duration = Duration::from_millis(100);
-/// A session forgets its denied and unknown partitions above this number. The metadata limits only the other partitions.
+/// A session forgets its denied and unknown partitions above this number.
+/// The metadata limits only the other partitions.
 const USELESS_PARTITIONS_MAX: usize = 1_000;
 
 impl Guard for ShareFetchRequest {
@@ -148,7 +152,8 @@ impl Target {
         matches!(&self.delivery, Err(Failure { code: ErrorCode::KafkaStorageError, .. }))
     }
 
-    /// Locks records until the response is full or the partition has no more. Skips aborted records only until `deadline`.
+    /// Locks records until the response is full or the partition has no more.
+    /// Skips aborted records only until `deadline`.
     async fn fill(&mut self, broker: &Broker, room: &mut Room, settings: &Settings, deadline: Instant) {
         let Ok(delivery) = self.delivery.clone() else { return };
         if let Err(error) = broker.check_current(&delivery.partition())
@@ -160,7 +165,8 @@ impl Target {
         self.was_open |= delivery.next_offset(0, settings).is_some();
         let mut has_more = self.was_open;
         while has_more && !room.is_full() {
-            let (demand, bytes_max) = (&room.demand, room.bytes_max - room.bytes);
+            let demand = &room.demand;
+            let bytes_max = room.bytes_max - room.bytes;
             let portion =
                 Portion { demand, holder: &room.holder, floor: self.floor, bytes_max, min_one_batch: room.bytes == 0 };
             match delivery.deliver(broker, portion, settings).await {
@@ -265,8 +271,10 @@ impl ShareFetch {
         let has_acknowledgements = requested.values().any(|batches| !batches.is_empty());
         let demand = demand(&request, &member, has_acknowledgements)?;
         let partitions = join_session(broker, call, &member, &request, &requested.keys().copied().collect::<Vec<_>>())?;
-        let (access, settings) = (call.access(broker), deliveries::settings(broker, &member.group_id));
-        let (check, is_renewal) = (checks::share_fetch::TOPIC, request.is_renew_ack);
+        let access = call.access(broker);
+        let settings = deliveries::settings(broker, &member.group_id);
+        let check = checks::share_fetch::TOPIC;
+        let is_renewal = request.is_renew_ack;
         let acknowledger =
             Acknowledger { broker, access: &access, check, member: &member, settings: &settings, is_renewal };
         let applied = if has_acknowledgements { acknowledger.apply(requested) } else { Applied::default() };
@@ -310,7 +318,8 @@ impl ShareFetch {
             self.await_records().await;
         }
         let acknowledged = applied.results(&self.broker).await;
-        // The stored acknowledgements have freed locks. A fuller response saves the member a round trip with another flush.
+        // The stored acknowledgements have freed locks.
+        // A fuller response saves the member a round trip with another flush.
         if !acknowledged.is_empty() && self.room.bytes > 0 && self.may_acquire() {
             self.acquire().await;
         }
@@ -335,7 +344,8 @@ impl ShareFetch {
 
     /// With key order, a member that holds locks must soon be able to acknowledge them.
     fn shorten_wait(&mut self) {
-        let (member_id, now_ms) = (&self.member.member_id, self.broker.node.host.clock.uptime_ms());
+        let member_id = &self.member.member_id;
+        let now_ms = self.broker.node.host.clock.uptime_ms();
         let ordered = self.deliveries().filter(|_| self.settings.orders_keys);
         let waits =
             ordered.filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, now_ms))?);
@@ -365,7 +375,8 @@ impl ShareFetch {
                 }
                 self.deadline = self.deadline.min(Instant::now() + STORAGE_ERROR_WAIT);
             }
-            let (_waiting, begun) = (Counted::new(&self.broker.meters.waiting_fetches), Instant::now());
+            let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
+            let begun = Instant::now();
             let is_hurried = tokio::select! {
                 biased;
                 () = self.call.peer.hurried() => true,
@@ -412,9 +423,15 @@ impl ShareFetch {
             ..Default::default()
         };
         new_leaders::add_to_share_fetch(&self.broker, &self.call, &mut response);
-        // Unlike a throttled Fetch, the response keeps its records. They would stay locked, and lose one of their deliveries.
-        self.call.throttle.iter().for_each(|throttle| throttle.charge_bytes(self.room.bytes));
-        self.call.respond(&response).noting(|notes| (notes.subject, notes.awaited) = (subject, self.awaited))
+        // Unlike a throttled Fetch, the response keeps its records.
+        // They would stay locked, and lose one of their deliveries.
+        if let Some(throttle) = &self.call.throttle {
+            throttle.charge_bytes(self.room.bytes);
+        }
+        self.call.respond(&response).noting(|notes| {
+            notes.subject = subject;
+            notes.awaited = self.awaited;
+        })
     }
 
     /// Returns the partitions that the session must report.

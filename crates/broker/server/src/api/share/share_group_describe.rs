@@ -18,7 +18,8 @@ use crate::security::access::Access;
 
 impl Handle for ShareGroupDescribeRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, with_operations) = (call.access(broker), self.include_authorized_operations);
+        let access = call.access(broker);
+        let with_operations = self.include_authorized_operations;
         let described: Vec<_> =
             self.group_ids.into_iter().map(|group_id| describe(broker, &access, group_id, with_operations)).collect();
         call.awaiting_broker(async move {

@@ -52,7 +52,8 @@ fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> 
     // Clients replace the message of this error with their own text, so only the log can name the remedy.
     groups::check_share_groups(broker).inspect_err(|rejection| {
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
-            let (client, group) = (call.peer.address, &request.group_id);
+            let client = call.peer.address;
+            let group = &request.group_id;
             let reason = rejection.message.as_deref().unwrap_or_default();
             tracing::warn!(%client, group, "the broker rejected a share consumer, because {reason}");
         }

@@ -1,5 +1,5 @@
-//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary (KIP-932):
-//! the requests of other brokers to the share coordinators.
+//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
+//! ReadShareGroupStateSummary (KIP-932): the requests of other brokers to the share coordinators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +47,8 @@ handlers! {
 }
 
 fn start<R: StateRequest>(request: &R, broker: &Broker, call: Call) -> Started {
-    let (group_id, operations) = (Arc::<str>::from(request.group_id()), request.operations());
+    let group_id = Arc::<str>::from(request.group_id());
+    let operations = request.operations();
     if group_id.is_empty() || has_empty_topic::<R>(&operations) {
         return call.done(&R::response(Vec::new()));
     }

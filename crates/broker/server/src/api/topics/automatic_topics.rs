@@ -25,7 +25,8 @@ const FAILURES_MAX: usize = 1_000;
 /// An error can quote a setting from the client.
 const FAILURE_BYTES_MAX: usize = 1_024;
 
-/// The internal topics of streams groups that the controller has refused: the error, and the uptime of the next attempt.
+/// The internal topics of streams groups that the controller has refused: the error, and the uptime of the next
+/// attempt.
 #[derive(Default)]
 pub(in crate::api) struct CreationFailures(Mutex<BTreeMap<String, (String, Duration)>>);
 
@@ -63,17 +64,20 @@ pub(in crate::api) async fn create(broker: &Arc<Broker>, call: &Call, creator: C
     }
     let request = request(broker, broker.coordinators.topic_creations.claim(names));
     if !request.topics.is_empty() {
-        let (broker, call) = (Arc::clone(broker), call.clone());
+        let broker = Arc::clone(broker);
+        let call = call.clone();
         let creation = tokio::spawn(async move {
             forward(&broker, call, creator, &request).await;
-            request.topics.iter().for_each(|topic| broker.coordinators.topic_creations.release(&topic.name));
+            for topic in request.topics.iter() {
+                broker.coordinators.topic_creations.release(&topic.name);
+            }
         });
         let _ = timeout(WAIT_MAX, creation).await;
     }
 }
 
-/// Starts to create the internal topics of a streams group for a client. Returns the errors of topics that have failed less than
-/// `retry_after` ago, and skips those topics.
+/// Starts to create the internal topics of a streams group for a client. Returns the errors of topics that have failed
+/// less than `retry_after` ago, and skips those topics.
 pub(in crate::api) fn create_in_background(
     broker: &Arc<Broker>,
     call: &Call,
@@ -97,7 +101,9 @@ async fn create_claimed(broker: Arc<Broker>, call: Call, request: CreateTopicsRe
         false => forward(&broker, call, Creator::Client, &request).await,
     };
     broker.api.creation_failures.note(&response, broker.node.host.clock.monotonic() + retry_after);
-    request.topics.iter().for_each(|topic| broker.coordinators.topic_creations.release(&topic.name));
+    for topic in request.topics.iter() {
+        broker.coordinators.topic_creations.release(&topic.name);
+    }
 }
 
 /// Returns an empty response if this broker is no longer the active controller.
@@ -122,15 +128,16 @@ async fn create_here(
 }
 
 fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
-    let (config, published) = (broker.node.config(), broker.node.published());
+    let config = broker.node.config();
+    let published = broker.node.published();
     let topics =
         names.into_iter().map(|name| internal_topics::creatable(&config, &published.image.cluster, name)).collect();
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
 async fn forward(broker: &Broker, call: Call, creator: Creator, request: &CreateTopicsRequest) -> CreateTopicsResponse {
-    let (call, start_offset) =
-        (Call { version: CreateTopicsRequest::MAX_VERSION, ..call }, broker.node.quorum.high_watermark());
+    let call = Call { version: CreateTopicsRequest::MAX_VERSION, ..call };
+    let start_offset = broker.node.quorum.high_watermark();
     let response = match creator {
         Creator::Client => forward_change(request, broker, &call).await,
         Creator::Broker => topic_creation::send(&broker.node, request).await,

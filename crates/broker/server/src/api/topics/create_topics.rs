@@ -53,7 +53,9 @@ fn without_hidden_configs(mut response: CreateTopicsResponse, access: &Access) -
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0 && !access.allows(check, &topic.name))
     {
         topic.topic_config_error_code = check.error.code();
-        (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+        topic.num_partitions = -1;
+        topic.replication_factor = -1;
+        topic.configs = Some(Vec::new());
     }
     response
 }

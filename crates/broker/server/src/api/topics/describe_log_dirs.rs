@@ -37,8 +37,8 @@ impl Handle for DescribeLogDirsRequest {
 fn describe(broker: &Broker, topics: Option<&[DescribableLogDirTopic]>) -> Vec<DescribeLogDirsResult> {
     let cordoned = broker.log_dirs.directories.ids_of(&broker.node.config().logs.cordoned_dirs);
     let describe = |directory: &ConfiguredDirectory| {
-        let (log_dir, is_cordoned) =
-            (directory.absolute_path().display().to_string(), directory.id.is_some_and(|id| cordoned.contains(&id)));
+        let log_dir = directory.absolute_path().display().to_string();
+        let is_cordoned = directory.id.is_some_and(|id| cordoned.contains(&id));
         let described = directory.online().map(|opened| describe_one(broker, opened, topics));
         let described = described
             .unwrap_or(Err(StorageError::Closed))
@@ -66,8 +66,12 @@ fn describe_one(
             });
         }
     };
-    opened.dir.logs().iter().for_each(|log| add(log, 0, false));
-    opened.dir.future_logs().iter().for_each(|log| add(log, lag(broker, log), true));
+    for log in opened.dir.logs().iter() {
+        add(log, 0, false);
+    }
+    for log in opened.dir.future_logs().iter() {
+        add(log, lag(broker, log), true);
+    }
     let topics = described.into_iter().map(|(name, mut partitions)| {
         partitions.sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_string(), partitions }

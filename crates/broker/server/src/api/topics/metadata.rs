@@ -78,7 +78,8 @@ fn missing_topics(broker: &Broker, call: &Call, request: &MetadataRequest) -> Ve
     else {
         return Vec::new();
     };
-    let (committed, access) = (broker.node.published(), call.access(broker));
+    let committed = broker.node.published();
+    let access = call.access(broker);
     let allowed =
         |name: &&str| access.allows(checks::metadata::TOPIC, name) && access.allows(checks::metadata::CREATION, name);
     let missing =
@@ -91,10 +92,12 @@ fn creates_topics(broker: &Broker, request: &MetadataRequest) -> bool {
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
-    // If the response names no controller, Yeoul's client asks other brokers. Other admin clients would wait, so they get one.
+    // If the response names no controller, Yeoul's client asks other brokers.
+    // Other admin clients would wait, so they get one.
     let may_be_outdated = request.confirm_controller && health::may_be_outdated(&broker.node);
     let committed = broker.node.published();
-    let (access, creates_topics) = (call.access(broker), creates_topics(broker, request));
+    let access = call.access(broker);
+    let creates_topics = creates_topics(broker, request);
     let view =
         View { cluster: call.view(broker, &committed.image), access, creates_topics, request, version: call.version };
     let topics = match view.topics() {
@@ -132,7 +135,8 @@ fn refused(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
     }
 }
 
-/// If all brokers are fenced, this one lists itself. After an empty list, librdkafka forgets all brokers and may never connect again.
+/// If all brokers are fenced, this one lists itself.
+/// After an empty list, librdkafka forgets all brokers and may never connect again.
 fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
     let described = |registered: &Arc<RegisterBrokerRecord>| {
         let endpoint = broker.node.endpoint_of(registered, call.peer.listener)?;
@@ -226,7 +230,8 @@ impl View<'_> {
     }
 
     fn partition(&self, partition_index: i32, partition: &Partition) -> MetadataResponsePartition {
-        let (leader, replica_nodes) = (self.cluster.leader(partition), self.listed(partition.replicas.clone()));
+        let leader = self.cluster.leader(partition);
+        let replica_nodes = self.listed(partition.replicas.clone());
         let error = match leader {
             Err(_) if self.version < LISTENER_ERROR_SINCE => ErrorCode::LeaderNotAvailable,
             Err(error) => error,

@@ -1,4 +1,5 @@
-//! RestoreTier: Yeoul's own API for `yeoul storage restore`. The broker checks the store, because a controller may have none.
+//! RestoreTier: Yeoul's own API for `yeoul storage restore`.
+//! The broker checks the store, because a controller may have none.
 
 use authorizer::checks::restore_tier;
 use futures::{StreamExt, TryStreamExt, stream};

@@ -11,7 +11,8 @@ use crate::network::Started;
 
 impl Handle for ListTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let access = call.access(broker);
+        let broker = Arc::clone(broker);
         Started::AwaitingBroker(Box::pin(async move { call.respond(&list_transactions(&broker, &access, self).await) }))
     }
 }

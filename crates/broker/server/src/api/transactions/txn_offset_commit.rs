@@ -25,7 +25,8 @@ const TOPIC_IDS_SINCE: i16 = 6;
 
 impl Handle for TxnOffsetCommitRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let (version, producer) = (call.version, Producer::new(self.producer_id, self.producer_epoch));
+        let version = call.version;
+        let producer = Producer::new(self.producer_id, self.producer_epoch);
         let transactional_id = self.transactional_id.as_str().into();
         let verification = Verification { api: TransactionalApi::TxnOffsetCommit(version), transactional_id, producer };
         let send = |request| {
@@ -37,7 +38,8 @@ impl Handle for TxnOffsetCommitRequest {
             )
         };
         let request = txn_offset_commit_request(self);
-        let (access, check) = (call.access(broker), checks::txn_offset_commit::TOPIC);
+        let access = call.access(broker);
+        let check = checks::txn_offset_commit::TOPIC;
         let rules = offset_commit::TopicRules { with_ids: version >= TOPIC_IDS_SINCE, access, check };
         let response = offset_commit::commit(&broker.node.published().image, &rules, request, send);
         Started::AwaitingBroker(Box::pin(

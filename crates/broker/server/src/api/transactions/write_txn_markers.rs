@@ -16,7 +16,8 @@ use crate::api::{Call, Handle};
 use crate::coordinators::transactions::markers::write_marker;
 use crate::network::Started;
 
-/// The limit for the unacknowledged markers of a request. Markers do not wait for a busy journal, so this limits their memory.
+/// The limit for the unacknowledged markers of a request.
+/// Markers do not wait for a busy journal, so this limits their memory.
 const IN_FLIGHT_MAX: usize = 1024;
 
 impl Handle for WriteTxnMarkersRequest {
@@ -38,7 +39,8 @@ pub(in crate::api) fn refused(request: &WriteTxnMarkersRequest, error: ErrorCode
 
 /// Returns the outcome for each partition, in the order of the request.
 async fn write_all(broker: &Arc<Broker>, markers: &[WritableTxnMarker]) -> Vec<ErrorCode> {
-    let (mut in_flight, mut errors) = (FuturesOrdered::new(), Vec::new());
+    let mut in_flight = FuturesOrdered::new();
+    let mut errors = Vec::new();
     for marker in markers {
         for topic in &marker.topics {
             for number in &topic.partition_indexes {

@@ -26,7 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SLICE_GROUPS: usize = 100;
 
 pub(crate) fn start(broker: &Broker) {
-    let (node, groups) = (Arc::clone(&broker.node), Arc::clone(&broker.coordinators.groups));
+    let node = Arc::clone(&broker.node);
+    let groups = Arc::clone(&broker.coordinators.groups);
     let writer = OffsetWriter { node, groups, served: Arc::clone(&broker.partitions.served), stored: BTreeMap::new() };
     let tier = Arc::clone(&broker.partitions.tier);
     broker.node.scheduler.periodic("offset-backup", Phase::Broker, |success| writer.run(tier, success));
@@ -50,7 +51,8 @@ struct Stored {
 
 impl OffsetWriter {
     async fn run(mut self, tier: Arc<Tier>, success: LastSuccess) {
-        let (node, mut published) = (Arc::clone(&self.node), self.node.published.clone());
+        let node = Arc::clone(&self.node);
+        let mut published = self.node.published.clone();
         loop {
             let Some(folder) = backup::folder(&node, &node.published().image) else {
                 self.stored.clear();
@@ -71,7 +73,8 @@ impl OffsetWriter {
 
     /// Returns whether it has stored a backup.
     async fn round(&mut self, folder: &Folder, interval: Duration) -> Result<bool, StoreError> {
-        let (mut has_stored, compared_at) = (false, Instant::now());
+        let mut has_stored = false;
+        let compared_at = Instant::now();
         for number in self.groups.partitions_led() {
             let Some(led) = self.led(number).filter(|led| led.log.log_end_offset() > 0) else { continue };
             let known = self
@@ -85,7 +88,8 @@ impl OffsetWriter {
                 continue;
             };
             if known.is_none_or(|known| known.hash != hash) {
-                let (epoch, offset) = (led.leader_epoch, led.log.log_end_offset());
+                let epoch = led.leader_epoch;
+                let offset = led.log.log_end_offset();
                 let key = folder.key(BackupName { subject: Subject::Groups(number), epoch, offset });
                 self.node.tier_store()?.put(&key, seal(&groups)).await?;
                 has_stored = true;

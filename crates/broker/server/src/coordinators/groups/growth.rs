@@ -1,7 +1,7 @@
 //! Stores the ends of the old partitions after a [growth that keeps the order of keys](metadata::growth).
 //!
-//! The leader of each old partition measures the end in its log, and appends it to a setting of the topic. So the end does not depend on
-//! the timestamps of producers, and all coordinators see the same end, also after a failover.
+//! The leader of each old partition measures the end in its log, and appends it to a setting of the topic. So the end
+//! does not depend on the timestamps of producers, and all coordinators see the same end, also after a failover.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ const APPEND: i8 = 2;
 
 /// A topic with the parents that this broker leads, and that may have records with moved keys.
 type Grown = (Arc<Topic>, Vec<Parent>);
-/// The log end offsets at the end of the delay, by topic id, partition and leader epoch. They wait for open transactions.
+/// The log end offsets at the end of the delay, by topic id, partition and leader epoch.
+/// They wait for open transactions.
 type LogEnds = BTreeMap<(Uuid, i32, i32), i64>;
 
 /// Starts the task, which runs until the broker stops.
@@ -37,7 +38,8 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 }
 
 async fn run(broker: &Broker) {
-    let (mut published, mut log_ends) = (broker.node.published.clone(), LogEnds::new());
+    let mut published = broker.node.published.clone();
+    let mut log_ends = LogEnds::new();
     let mut retry = RETRY;
     loop {
         let current = broker.node.published();
@@ -87,7 +89,8 @@ async fn update(
     let mut found = Vec::new();
     for parent in parents {
         let Some(led) = broker.partition_by_name(&topic.name, parent.partition).ok() else { continue };
-        let (log, key) = (&led.log, (topic.id, parent.partition, led.leader_epoch));
+        let log = &led.log;
+        let key = (topic.id, parent.partition, led.leader_epoch);
         match parent.end {
             // librdkafka commits only after a record, so it would never reach an end before the log start.
             Some(end) if end <= led.log_start_offset() => found.push((parent, led, 0)),
@@ -112,16 +115,18 @@ async fn update(
     if ends.is_empty() { Ok(()) } else { store(broker, topic, ends.join(",")).await }
 }
 
-/// Returns the offset after the last committed record below `log_end`, or 0. Groups need not commit markers and aborted records.
-/// `None` while a transaction below `log_end` is open, or if a read fails.
+/// Returns the offset after the last committed record below `log_end`, or 0. Groups need not commit markers and aborted
+/// records. `None` while a transaction below `log_end` is open, or if a read fails.
 async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) -> Option<i64> {
     if led.log.last_stable_offset() < log_end {
         return None;
     }
-    let (mut end, mut length) = (log_end, 1_i64);
+    let mut end = log_end;
+    let mut length = 1_i64;
     while end > led.log_start_offset() {
         let start = (end - length).max(led.log_start_offset());
-        let (mut offset, mut found) = (start, None);
+        let mut offset = start;
+        let mut found = None;
         while offset < end {
             let window = Window::read(broker, led, offset, ReadLimit::LastStable, false).await.ok()?;
             found = window.record_ends().take_while(|record_end| *record_end <= log_end).last().or(found);

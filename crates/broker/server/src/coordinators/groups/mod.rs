@@ -3,12 +3,14 @@
 //! # A heartbeat
 //!
 //! 1. The runtime of the group's `__consumer_offsets` partition receives the request.
-//! 2. If the state does not change, the broker responds at once. Otherwise it responds after the records with the change are durable.
-//! 3. In a consumer group (KIP-848), the heartbeat also runs the assignor if that is due, and moves the member one step towards its target.
-//!    In a streams group (KIP-1071), it does the same with tasks. Its reply lists missing internal topics, which the broker creates.
+//! 2. If the state does not change, the broker responds at once.
+//!    Otherwise it responds after the records with the change are durable.
+//! 3. In a consumer group (KIP-848), the heartbeat also runs the assignor if that is due, and moves the member one step
+//!    towards its target. In a streams group (KIP-1071), it does the same with tasks. Its reply lists missing internal
+//!    topics, which the broker creates.
 //! 4. `notices` logs and counts the cause of each rebalance. `resolver` matches regular expressions in the background.
-//! 5. In a share group (KIP-932), the heartbeat lists new partitions as initializing. `share_state` creates their state in the share
-//!    coordinators, and reports the outcome. A later heartbeat assigns them.
+//! 5. In a share group (KIP-932), the heartbeat lists new partitions as initializing. `share_state` creates their state
+//!    in the share coordinators, and reports the outcome. A later heartbeat assigns them.
 
 pub(crate) mod backup;
 pub(crate) mod group_replicas;
@@ -46,13 +48,15 @@ use crate::node::internal_topics::CONSUMER_OFFSETS;
 pub type Groups = TopicCoordinators<GroupCoordinatorState>;
 
 impl Groups {
-    /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded. Does not wait for it.
+    /// Removes the committed offsets of deleted topics, also from partitions that are still being loaded.
+    /// Does not wait for it.
     pub fn topics_deleted(&self, topics: &[String]) {
         self.announce(&Request::TopicsDeleted { topics: topics.to_vec() });
     }
 
-    /// Starts the groups at offset 0 of the partitions that `image` adds to `before`. Call it before [`set_image`](Self::set_image), which
-    /// lets members get these partitions. `delta` is `None` if it is unknown, and `now_ms` is the time since 1970.
+    /// Starts the groups at offset 0 of the partitions that `image` adds to `before`. Call it before
+    /// [`set_image`](Self::set_image), which lets members get these partitions. `delta` is `None` if it is unknown, and
+    /// `now_ms` is the time since 1970.
     pub(crate) fn start_new_partitions(&self, before: &Image, image: &Image, delta: Option<&Delta>, now_ms: i64) {
         let changed: Vec<_> = match delta {
             Some(delta) => delta.changed_partitions.keys().filter_map(|id| image.topics.by_id(*id)).collect(),
@@ -86,7 +90,8 @@ impl Groups {
         self.partitions_led().into_iter().filter_map(of_partition).flatten().collect()
     }
 
-    /// Ends a transaction in a partition now. The future returns the error for WriteTxnMarkers after the marker is committed.
+    /// Ends a transaction in a partition now. The future returns the error for WriteTxnMarkers after the marker is
+    /// committed.
     pub fn write_marker(
         &self,
         partition: i32,

@@ -23,7 +23,8 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
     match notice {
         Notice::Rebalance(group, group_type, rebalance) => {
             broker.meters.rebalances.note(group_type, rebalance.cause);
-            let (protocol, cause) = (group_type.name(), rebalance.cause.name());
+            let protocol = group_type.name();
+            let cause = rebalance.cause.name();
             tracing::info!(group = &*group, protocol, cause, "a group rebalances, because {rebalance}");
         }
         Notice::DroppedOut(group, dropout) => broker.meters.setbacks.lock().note_dropout(group, *dropout),

@@ -22,7 +22,8 @@ const CONNECTIONS_MAX: usize = 1_024;
 /// The time for an expression. A usual expression needs a few microseconds for each topic.
 const DURATION_MAX: Duration = Duration::from_secs(3);
 
-/// Resolves expressions on a single thread at most. Connections take turns, so that slow expressions of a client cannot starve others.
+/// Resolves expressions on a single thread at most.
+/// Connections take turns, so that slow expressions of a client cannot starve others.
 pub(crate) struct RegexResolver {
     all: Queue,
     by_connection: Mutex<BTreeMap<u64, Weak<Queue>>>,
@@ -73,10 +74,12 @@ impl RegexResolver {
     }
 }
 
-/// Finds the matching topics that the peer may describe, and passes them to the group's coordinator. Does not wait for it.
+/// Finds the matching topics that the peer may describe, and passes them to the group's coordinator.
+/// Does not wait for it.
 pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, group_id: String, regex: Arc<str>) {
     tokio::spawn(async move {
-        let (worker, connection_id) = (Arc::clone(&broker), peer.connection_id);
+        let worker = Arc::clone(&broker);
+        let connection_id = peer.connection_id;
         // The work fails only if the runtime stops.
         let work = async {
             tasks::spawn_blocking(move || resolve_now(&worker, &peer, &holder, group_id, regex))
@@ -112,7 +115,8 @@ fn resolve_now(broker: &Broker, peer: &Arc<Peer>, holder: &Holder, group_id: Str
 }
 
 fn matching_topics(broker: &Broker, image: &Image, regex: &str) -> Result<Vec<String>, &'static str> {
-    let (regex, started) = (TopicRegex::new(regex)?, broker.node.host.clock.monotonic());
+    let regex = TopicRegex::new(regex)?;
+    let started = broker.node.host.clock.monotonic();
     let mut topics = Vec::new();
     for topic in image.topics.iter() {
         if broker.node.host.clock.monotonic() - started > DURATION_MAX {
@@ -131,7 +135,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_with_many_expressions_delays_another_connection_by_a_single_expression() {
-        let (resolver, order) = (RegexResolver::default(), &Mutex::new(Vec::new()));
+        let resolver = RegexResolver::default();
+        let order = &Mutex::new(Vec::new());
         let work = |connection_id| {
             resolver.in_turn(connection_id, async move {
                 tokio::task::yield_now().await;

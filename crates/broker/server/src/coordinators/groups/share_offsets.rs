@@ -1,4 +1,5 @@
-//! Reads the start offsets of share groups from the share coordinators, and the end offsets for their lag from the partitions' leaders.
+//! Reads the start offsets of share groups from the share coordinators, and the end offsets for their lag from the
+//! partitions' leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,12 +70,14 @@ pub(crate) async fn describe(broker: &Arc<Broker>, group_id: &str, topics: &[Req
 }
 
 pub(crate) fn failed_group(group_id: &str, error: ErrorCode) -> DescribedGroup {
-    let (error_code, error_message) = (error.code(), Some(error.message().to_owned()));
+    let error_code = error.code();
+    let error_message = Some(error.message().to_owned());
     DescribedGroup { group_id: group_id.to_owned(), error_code, error_message, ..Default::default() }
 }
 
 pub(crate) fn failed_partition(partition_index: i32, error: ErrorCode) -> DescribedPartition {
-    let (error_code, error_message) = (error.code(), Some(error.message().to_owned()));
+    let error_code = error.code();
+    let error_message = Some(error.message().to_owned());
     DescribedPartition { error_code, error_message, ..without_state(partition_index) }
 }
 

@@ -1,4 +1,5 @@
-//! Reads the progress of share groups for the console and the metrics, which must not wait for a slow share coordinator.
+//! Reads the progress of share groups for the console and the metrics, which must not wait for a slow share
+//! coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,8 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The progress of a group in each topic.
 type Progress = Vec<(String, Vec<ShareOffset>)>;
 
-/// Returns the progress of share groups that this broker coordinates, in the order of `ids`. Omits the partitions without a start offset.
+/// Returns the progress of share groups that this broker coordinates, in the order of `ids`.
+/// Omits the partitions without a start offset.
 pub(crate) async fn read(broker: &Arc<Broker>, ids: Vec<Arc<str>>) -> Vec<Progress> {
     let deadline = Instant::now() + WAIT_MAX;
     let groups: Vec<_> = ids.into_iter().map(|id| of_group(broker, id, deadline)).collect();
@@ -46,6 +48,7 @@ async fn of_partition(broker: &Arc<Broker>, key: &SharePartitionKey, deadline: I
     let Ok(Ok(summary)) = timeout_at(deadline, persister::summarize(broker, key)).await else {
         return Some(unanswered);
     };
-    let (start_offset, complete_count) = (summary.start_offset, summary.delivery_complete_count);
+    let start_offset = summary.start_offset;
+    let complete_count = summary.delivery_complete_count;
     (start_offset >= 0).then_some(ShareOffset { start_offset: Some(start_offset), complete_count, ..unanswered })
 }

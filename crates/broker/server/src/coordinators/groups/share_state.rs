@@ -52,8 +52,8 @@ pub(crate) async fn change(
     Ok((change, failures))
 }
 
-/// Executes a change in the background, so that a closed connection cannot interrupt it. The future waits until the group has stored the
-/// outcome.
+/// Executes a change in the background, so that a closed connection cannot interrupt it. The future waits until the
+/// group has stored the outcome.
 pub(crate) fn start(
     broker: &Arc<Broker>,
     change: StateChange,
@@ -99,7 +99,8 @@ async fn change_partition(
 }
 
 fn warn(change: &StateChange, error: &StateError) {
-    let (group, error) = (&*change.group_id, error.code.name());
+    let group = &*change.group_id;
+    let error = error.code.name();
     let hint = "check that the topic __share_group_state exists and has leaders; \
                 it needs as many brokers as share.coordinator.state.topic.replication.factor";
     let verb = if change.action == StateAction::Delete { "delete" } else { "initialize" };

@@ -25,7 +25,8 @@ impl ShareStates {
         key: SharePartitionKey,
         operation: Operation,
     ) -> impl Future<Output = Result<Outcome, StateError>> + Send + use<> {
-        let (partition, action) = (self.partition_of(&key.to_string()).unwrap_or(-1), action(&operation));
+        let partition = self.partition_of(&key.to_string()).unwrap_or(-1);
+        let action = action(&operation);
         self.request_in_partition(partition, Request::Partition(key, operation)).map(move |reply| match reply {
             Ok(Reply::Decided(result)) => result,
             Ok(Reply::Failed(code)) | Err(code) => {

@@ -128,7 +128,8 @@ impl Deliveries {
         self.registry.lock().get(group_id, partition)
     }
 
-    /// Like [`get`](Deliveries::get), but starts to load the state if there is no delivery. The group must have a session.
+    /// Like [`get`](Deliveries::get), but starts to load the state if there is no delivery.
+    /// The group must have a session.
     pub(crate) fn get_or_start(broker: &Arc<Broker>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
         let mut registry = broker.coordinators.deliveries.registry.lock();
         registry.get(group_id, partition).unwrap_or_else(|| {
@@ -142,7 +143,8 @@ impl Deliveries {
         })
     }
 
-    /// Removes a delivery if it is idle and its group is unused. The next member then sees a reset or a deletion of the group.
+    /// Removes a delivery if it is idle and its group is unused.
+    /// The next member then sees a reset or a deletion of the group.
     pub(super) fn retire(&self, delivery: &Arc<Delivery>) -> bool {
         let mut registry = self.registry.lock();
         let is_unused = !registry.sessions.is_used(&delivery.key.group_id) && delivery.is_idle();
@@ -213,7 +215,8 @@ fn parse_offset_reset(text: &str) -> OffsetReset {
 
 /// Returns the current settings of a group: its own, or else the broker's defaults.
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
-    let (defaults, published) = (&broker.node.config().share_groups, broker.node.published());
+    let defaults = &broker.node.config().share_groups;
+    let published = broker.node.published();
     let own = published.image.configs.of_group(group_id);
     let Settings { allows_renewal, reads_committed, offset_reset, .. } = Settings::default();
     let deliveries_max = own.get(SHARE_DELIVERY_COUNT_LIMIT).and_then(|limit| i16::try_from(limit).ok());

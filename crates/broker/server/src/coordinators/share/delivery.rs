@@ -1,4 +1,5 @@
-//! One partition for one share group. Requests change its state under a lock, and its [driver](super::driver) stores the changes.
+//! One partition for one share group. Requests change its state under a lock, and its [driver](super::driver) stores
+//! the changes.
 
 use std::sync::Arc;
 
@@ -59,7 +60,8 @@ pub(super) struct State {
     pub(super) records: Option<SharePartition>,
     /// Whether the driver must read the stored state before members acquire further records.
     pub(super) must_read: bool,
-    /// Whether the topic may have grown with key order, and the group has yet to complete the older records of this partition's keys.
+    /// Whether the topic may have grown with key order, and the group has yet to complete the older records of this
+    /// partition's keys.
     pub(super) is_withheld: bool,
     pub(super) ended: Option<Failure>,
     /// Why the last write of dead letters has failed.
@@ -147,7 +149,8 @@ impl Delivery {
         self.inspect(SharePartition::is_idle).unwrap_or(true)
     }
 
-    /// Continues with the current leadership. Returns false if the delivery has ended, or if another broker can have led in between.
+    /// Continues with the current leadership. Returns false if the delivery has ended, or if another broker can have
+    /// led in between.
     pub(super) fn follow(&self, current: &Arc<Partition>) -> bool {
         let mut state = self.state.lock();
         let epochs = current.leader_epoch - state.partition.leader_epoch;
@@ -160,7 +163,8 @@ impl Delivery {
 
     /// Compares the state with the stored state before the next acquisition.
     ///
-    /// Nobody tells a leader about a reset or a deletion of a group. Both need an empty group, so a new session follows them.
+    /// Nobody tells a leader about a reset or a deletion of a group.
+    /// Both need an empty group, so a new session follows them.
     pub(crate) fn verify(&self) {
         self.state.lock().must_read = true;
         self.work.notify_one();
@@ -176,13 +180,18 @@ impl Delivery {
     /// Fails all requests from now on.
     pub(super) fn end(&self, failure: Failure) {
         let mut state = self.state.lock();
-        state.waiters.drain(..).for_each(|waiter| drop(waiter.send(Err(failure.clone()))));
-        (state.records, state.window, state.ended) = (None, None, Some(failure));
+        for waiter in state.waiters.drain(..) {
+            drop(waiter.send(Err(failure.clone())));
+        }
+        state.records = None;
+        state.window = None;
+        state.ended = Some(failure);
         state.charge_keys(None);
         self.changed.notify_waiters();
     }
 
-    /// Applies acknowledgements. Returns the number of records for each type, and the write that the response must wait for.
+    /// Applies acknowledgements. Returns the number of records for each type, and the write that the response must wait
+    /// for.
     pub(crate) fn acknowledge(
         &self,
         member_id: &str,
@@ -278,7 +287,8 @@ impl Delivery {
         let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
         let Some((demand, offset)) = next else { return Ok(Delivered::default()) };
         let delivered = self.acquire(broker, offset, &Portion { demand: &demand, ..*portion }, settings).await?;
-        let (batches, ranges) = (delivered.batches.clone(), delivered.acquisition.ranges.clone());
+        let batches = delivered.batches.clone();
+        let ranges = delivered.acquisition.ranges.clone();
         let is_compressed = batches.iter().any(keys::is_compressed);
         let trimmed = keys::with_opened(broker, is_compressed, move || keys::trim(batches, &ranges)).await;
         Ok(Delivered { batches: trimmed.unwrap_or(delivered.batches), ..delivered })
@@ -286,7 +296,8 @@ impl Delivery {
 
     /// Reads the log once for missing keys. The kept window stays, because the members need earlier batches.
     async fn read_keys(&self, broker: &Broker, holder: &Holder, settings: &Settings) -> Result<(), ErrorCode> {
-        let (partition, up_to) = (self.partition(), read_limit(settings));
+        let partition = self.partition();
+        let up_to = read_limit(settings);
         let missing = self.inspect(|records| records.missing_keys(settings)).flatten();
         let Some(mut wanted) = missing.filter(|it| it.start < partition.log.readable_end(up_to)) else { return Ok(()) };
         wanted.end = wanted.end.min(wanted.start.saturating_add(self.room_for_keys(broker, holder)));
@@ -302,7 +313,9 @@ impl Delivery {
         };
         let read = window.keys(broker, wanted).await?;
         let mut state = self.state.lock();
-        state.records.iter_mut().for_each(|records| records.add_keys(&read));
+        for records in state.records.iter_mut() {
+            records.add_keys(&read);
+        }
         state.charge_keys(Some(holder));
         self.work.notify_one();
         Ok(())

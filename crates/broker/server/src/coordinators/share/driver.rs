@@ -62,7 +62,8 @@ struct Driver {
 
 impl Driver {
     async fn leadership_ended(&self) -> ErrorCode {
-        let (mut published, key) = (self.broker.node.published.clone(), &self.delivery.key);
+        let mut published = self.broker.node.published.clone();
+        let key = &self.delivery.key;
         loop {
             let offset = published.get().offset;
             let continues = match self.broker.partition_by_id(key.topic_id, key.partition) {
@@ -96,7 +97,8 @@ impl Driver {
         }
     }
 
-    /// Completes when no session uses the partition. Loads must end then, or short sessions of many groups could accumulate them.
+    /// Completes when no session uses the partition.
+    /// Loads must end then, or short sessions of many groups could accumulate them.
     async fn retired(&self) {
         while !self.broker.coordinators.deliveries.retire(&self.delivery) {
             self.delivery.work.notified().await;
@@ -121,9 +123,11 @@ impl Driver {
         settings(&self.broker, &self.delivery.key.group_id)
     }
 
-    /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted the group.
+    /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted
+    /// the group.
     async fn load(&self, initialization: &mut Initialization) -> Result<(), Failure> {
-        let (begun, is_loaded) = (Instant::now(), self.delivery.inspect(|_| ()).is_some());
+        let begun = Instant::now();
+        let is_loaded = self.delivery.inspect(|_| ()).is_some();
         match self.read_and_recover().await {
             Ok(stored) => {
                 let continues =
@@ -150,7 +154,8 @@ impl Driver {
 
     /// Returns the stored state. Initializes it again if it is lost, or if the log has lost some of its records.
     async fn read_and_recover(&self) -> Result<StoredState, Failure> {
-        let (broker, delivery) = (&self.broker, &*self.delivery);
+        let broker = &self.broker;
+        let delivery = &*self.delivery;
         let read = || persister::read(broker, &delivery.key, delivery.partition().leader_epoch);
         let recovered = match read().await {
             Ok(stored) => {
@@ -179,7 +184,8 @@ impl Driver {
 
     fn replace(&self, records: SharePartition) {
         let mut state = self.delivery.state.lock();
-        (state.records, state.is_withheld) = (Some(records), true);
+        state.records = Some(records);
+        state.is_withheld = true;
         state.waiters.clear();
         self.has_loaded.notify_one();
         self.has_dead_records.notify_one();
@@ -250,7 +256,9 @@ impl Driver {
             (None, Ok(())) => {}
         }
         self.end_write(&write, result.is_ok());
-        waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
+        for waiter in waiters {
+            drop(waiter.send(result.clone()));
+        }
         self.delivery.changed.notify_waiters();
         self.has_dead_records.notify_one();
         // With key order, the next write can repeat this write.
@@ -262,7 +270,9 @@ impl Driver {
 
     fn end_write(&self, write: &StateWrite, is_stored: bool) {
         let mut state = self.delivery.state.lock();
-        state.records.iter_mut().for_each(|records| records.end_write(write, is_stored));
+        for records in state.records.iter_mut() {
+            records.end_write(write, is_stored);
+        }
         state.charge_keys(None);
     }
 
@@ -279,14 +289,16 @@ impl Driver {
         );
     }
 
-    /// After each load, withholds the partition until the group has completed the partitions from which this partition has received keys.
+    /// After each load, withholds the partition until the group has completed the partitions from which this partition
+    /// has received keys.
     async fn withhold(&self) -> Infallible {
         loop {
             self.has_loaded.notified().await;
             self.delivery.state.lock().is_withheld = true;
             loop {
                 let published = self.broker.node.published();
-                let (offset, parents) = (published.offset, self.parents(&published.image));
+                let offset = published.offset;
+                let parents = self.parents(&published.image);
                 drop(published);
                 if parents.is_empty() {
                     break;
@@ -321,7 +333,8 @@ impl Driver {
         loop {
             self.has_dead_records.notified().await;
             while !self.write_dead_letters().await {
-                // The waiting records keep this delivery in memory, so it must notice a reset or a deletion of the group.
+                // The waiting records keep this delivery in memory, so it must notice a reset or a deletion of the
+                // group.
                 if !Deliveries::with_sessions(&self.broker, |sessions| sessions.is_used(&self.delivery.key.group_id)) {
                     self.delivery.verify();
                 }
@@ -341,7 +354,9 @@ impl Driver {
         let mut state = self.delivery.state.lock();
         for range in dead.into_iter().filter(|range| range.first_offset < unwritten_from) {
             let written = DeadRecords { last_offset: range.last_offset.min(unwritten_from - 1), ..range };
-            state.records.iter_mut().for_each(|records| records.archive(&written));
+            for records in state.records.iter_mut() {
+                records.archive(&written);
+            }
             self.delivery.work.notify_one();
         }
         state.letter_error = result.err();

@@ -15,7 +15,8 @@ use crate::Broker;
 /// The limit for a decompressed batch. A task opens no further batch after it has decompressed this many bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 
-/// Runs work that opens batches. If it must decompress them, it waits for a permit and uses a thread that serves no connections.
+/// Runs work that opens batches. If it must decompress them, it waits for a permit and uses a thread that serves no
+/// connections.
 pub(super) async fn with_opened<T: Send + 'static>(
     broker: &Broker,
     is_compressed: bool,
@@ -54,7 +55,8 @@ impl Opener {
     /// Returns the records of a batch at the `wanted` offsets, or `None` if it cannot read them.
     fn keys(&mut self, batch: &[u8], wanted: &Range<i64>) -> Option<Vec<(i64, Key)>> {
         let (header, payload) = self.open(batch)?;
-        let (mut keys, mut previous) = (Vec::new(), -1);
+        let mut keys = Vec::new();
+        let mut previous = -1;
         if header.is_control() {
             return Some(keys);
         }
@@ -76,7 +78,8 @@ impl Opener {
         let stored = BatchHeader::parse(batch).ok().filter(|header| !header.is_legacy() && !self.is_exhausted())?;
         let ranges = &ranges[ranges.partition_point(|range| range.offsets.end <= stored.base_offset)..];
         let (mut header, payload) = self.open(batch)?;
-        let (mut kept, mut ranges) = (KeptRecords::default(), ranges.iter().peekable());
+        let mut kept = KeptRecords::default();
+        let mut ranges = ranges.iter().peekable();
         for record in records_with_ranges(header.records_count, &payload) {
             let (bytes, record) = record.ok()?;
             let offset = header.base_offset.checked_add(record.offset_delta.into())?;
@@ -97,9 +100,12 @@ fn hash(key: &[u8]) -> Key {
     Key::Hash(hasher.finish())
 }
 
-/// Reads keys from `wanted.start` on, in consecutive batches. The result passes `wanted.end` only over offsets without records.
+/// Reads keys from `wanted.start` on, in consecutive batches.
+/// The result passes `wanted.end` only over offsets without records.
 pub(super) fn read<'a>(batches: impl Iterator<Item = (&'a LogBatch, &'a Bytes)>, wanted: &Range<i64>) -> LogKeys {
-    let (mut opener, mut records, mut end) = (Opener::default(), Vec::new(), wanted.start);
+    let mut opener = Opener::default();
+    let mut records = Vec::new();
+    let mut end = wanted.start;
     for (LogBatch { offsets, is_deliverable }, content) in batches {
         if !is_deliverable {
             end = offsets.end;
@@ -179,7 +185,9 @@ mod tests {
     fn a_trimmed_batch_is_valid_and_contains_only_the_acquired_records() {
         let ranges = [3..5, 150..151, 199..201].map(|offsets| Acquired { offsets, delivery_count: 1 });
         let trimmed = trim(vec![batch(0..200, Compression::Zstd).1, batch(200..400, Compression::None).1], &ranges);
-        trimmed.iter().for_each(|batch| assert!(verify(batch).is_ok()));
+        for batch in trimmed.iter() {
+            assert!(verify(batch).is_ok());
+        }
         let found = trimmed.iter().flat_map(|batch| records(batch, usize::MAX).unwrap()).map(Result::unwrap);
         assert_eq!(Vec::from_iter(found.map(|it| (it.offset, it.timestamp))), [3, 4, 150, 199, 200].map(|it| (it, it)));
     }

@@ -1,6 +1,7 @@
 //! Queues whose items are sent in batches, by tasks that exist only while there is work.
 //!
-//! An item leaves at once if its lane may start another sender. Otherwise it shares the next batch with all items that wait.
+//! An item leaves at once if its lane may start another sender.
+//! Otherwise it shares the next batch with all items that wait.
 
 use std::collections::{BTreeMap, VecDeque};
 

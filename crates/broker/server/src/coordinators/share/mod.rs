@@ -2,14 +2,16 @@
 //!
 //! # A share fetch
 //!
-//! 1. `share_partition::Sessions` (pure) checks the epoch and orders the partitions. `share_partition::SharePartition` (pure) applies the
-//!    acknowledgements.
-//! 2. Each partition of a group has a task, its `driver`. It stores all changes since its last write, and expires locks.
+//! 1. `share_partition::Sessions` (pure) checks the epoch and orders the partitions. `share_partition::SharePartition`
+//!    (pure) applies the acknowledgements.
+//! 2. Each partition of a group has a task, its `driver`.
+//!    It stores all changes since its last write, and expires locks.
 //! 3. Meanwhile the fetch reads a `window` of batches into memory, and locks records in it.
-//! 4. The broker responds when the acknowledgements are stored. The response contains only the batches with locked records.
+//! 4. The broker responds when the acknowledgements are stored.
+//!    The response contains only the batches with locked records.
 //!
-//! With `yeoul.share.order=key`, step 3 first reads the `keys` of the records that may be in flight. The member receives only its share
-//! of the records whose key is free, and the response omits the other records of their batches.
+//! With `yeoul.share.order=key`, step 3 first reads the `keys` of the records that may be in flight. The member
+//! receives only its share of the records whose key is free, and the response omits the other records of their batches.
 
 pub(crate) mod coordinators;
 pub(crate) mod dead_letters;

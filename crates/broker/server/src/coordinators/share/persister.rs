@@ -1,11 +1,12 @@
 //! The broker's client of the share coordinators.
 //!
-//! Each function finds the coordinator of its share partition, and creates `__share_group_state` if necessary. It retries while the
-//! coordinator is unavailable. Concurrent operations on the same share partition therefore have no order.
+//! Each function finds the coordinator of its share partition, and creates `__share_group_state` if necessary. It
+//! retries while the coordinator is unavailable. Concurrent operations on the same share partition therefore have no
+//! order.
 //!
 //! # Errors
-//! A function returns the coordinator's error. After [`RETRY_TIME`], it fails with `COORDINATOR_NOT_AVAILABLE`, and the operation may
-//! still take effect.
+//! A function returns the coordinator's error. After [`RETRY_TIME`], it fails with `COORDINATOR_NOT_AVAILABLE`, and the
+//! operation may still take effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +134,8 @@ async fn attempt<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey,
 fn find_coordinator(broker: &Arc<Broker>, key: &SharePartitionKey) -> Option<i32> {
     let published = broker.node.published();
     let Some(partition) = partition_in(&published.image, SHARE_GROUP_STATE, &key.to_string()) else {
-        let (config, name) = (broker.node.config(), SHARE_GROUP_STATE.to_owned());
+        let config = broker.node.config();
+        let name = SHARE_GROUP_STATE.to_owned();
         request_topic(broker, internal_topics::creatable(&config, &broker.node.published().image.cluster, name));
         return None;
     };

@@ -35,7 +35,8 @@ pub(super) async fn move_back(
     start_offset: i64,
 ) -> Result<(), StateError> {
     persister::initialize(broker, &delivery.key, state_epoch, start_offset).await?;
-    let (group, partition) = (&*delivery.key.group_id, delivery.partition());
+    let group = &*delivery.key.group_id;
+    let partition = delivery.partition();
     tracing::warn!(
         group,
         topic = &*partition.log.id().topic,
@@ -53,7 +54,8 @@ pub(super) async fn start_again(
     start_offset: i64,
 ) -> Result<(), StateError> {
     persister::initialize(broker, &delivery.key, 0, start_offset).await?;
-    let (group, partition) = (&*delivery.key.group_id, delivery.partition());
+    let group = &*delivery.key.group_id;
+    let partition = delivery.partition();
     tracing::warn!(
         group,
         topic = &*partition.log.id().topic,
@@ -65,8 +67,8 @@ pub(super) async fn start_again(
     Ok(())
 }
 
-/// Whether a member has the partition. A group assigns only initialized partitions, and deletes state only while it has no members.
-/// So the missing state of an assigned partition is lost.
+/// Whether a member has the partition. A group assigns only initialized partitions, and deletes state only while it has
+/// no members. So the missing state of an assigned partition is lost.
 pub(super) async fn is_assigned(broker: &Broker, key: &SharePartitionKey) -> bool {
     let members = describe(broker, &key.group_id).await.into_iter().flat_map(|group| group.members);
     let mut topics = members.flat_map(|member| member.assignment.topic_partitions);

@@ -67,7 +67,8 @@ pub(super) async fn send<R: StateRequest>(
 
 async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
     while let Some(batch) = broker.coordinators.share_state_channel.0.take(&id, next_batch) {
-        let (mut operations, mut replies) = (ByTopic::new(), BTreeMap::new());
+        let mut operations = ByTopic::new();
+        let mut replies = BTreeMap::new();
         for Waiting { partition: (topic_id, index), operation, reply } in batch.into_values() {
             match operations.last_mut() {
                 Some((last, entries)) if *last == topic_id => entries.push((index, operation)),

@@ -203,7 +203,8 @@ impl ResponseEntry for state::PartitionResult {
             return Self::default();
         };
         let state_batches = convert_state_batches!(batches => state::StateBatch);
-        let (initialized_ms, writer_epoch) = (initialized_ms.unwrap_or(-1), writer_epoch.unwrap_or(-1));
+        let initialized_ms = initialized_ms.unwrap_or(-1);
+        let writer_epoch = writer_epoch.unwrap_or(-1);
         Self { state_epoch, initialized_ms, writer_epoch, start_offset, state_batches, ..Self::default() }
     }
 

@@ -1,6 +1,7 @@
 //! Consecutive batches of a log in memory. The leader needs their headers to choose records.
 //!
-//! A fetch usually needs only a part of a window. The following fetches of the group use the rest, and the disk sees large reads.
+//! A fetch usually needs only a part of a window. The following fetches of the group use the rest, and the disk sees
+//! large reads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ const SINGLE_USE_BYTES: usize = 256 * 1024;
 /// The time after which a partition frees an unused window.
 const UNUSED_MS: i64 = 1_000;
 
-/// A slice keeps the whole read from a file in memory. A response gets copies if the read is this many times larger than its batches.
+/// A slice keeps the whole read from a file in memory.
+/// A response gets copies if the read is this many times larger than its batches.
 const SLICE_OVERHEAD_MAX: usize = 4;
 
 /// The error of a read that must wait for the tier. The watchers of the log learn when to try again.
@@ -142,14 +144,17 @@ impl Window {
 
     /// Returns each batch that contains some of these records, and the offset after the last of them.
     pub(super) fn containing(&self, ranges: &[Acquired]) -> (Vec<Bytes>, i64) {
-        let (mut contents, mut next) = (Vec::new(), 0);
+        let mut contents = Vec::new();
+        let mut next = 0;
         for Acquired { offsets, .. } in ranges {
             let first = next.max(self.index_of(offsets.start));
             next = self.batches.partition_point(|batch| batch.offsets.start < offsets.end).max(first);
             contents.extend_from_slice(&self.contents[first..next]);
         }
         if self.is_from_file && contents.iter().map(Bytes::len).sum::<usize>() < self.bytes() / SLICE_OVERHEAD_MAX {
-            contents.iter_mut().for_each(|content| *content = Bytes::copy_from_slice(content));
+            for content in contents.iter_mut() {
+                *content = Bytes::copy_from_slice(content);
+            }
         }
         (contents, self.batches[..next].last().map_or(0, |last| last.offsets.end))
     }
@@ -186,8 +191,9 @@ async fn locate(broker: &Broker, partition: &Arc<Partition>, request: ReadReques
     if !partition.log.is_cold(request.offset) {
         return broker.reader().read(partition, request);
     }
-    let (node, tier, partition) =
-        (Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier), Arc::clone(partition));
+    let node = Arc::clone(&broker.node);
+    let tier = Arc::clone(&broker.partitions.tier);
+    let partition = Arc::clone(partition);
     let read = move || TierReader { node: &node, tier: &tier }.read(&partition, request);
     tasks::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?
 }
@@ -204,7 +210,8 @@ async fn load(log: &Arc<Log>, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> 
     }
 }
 
-/// `aborted` is sorted by producer and first offset. A marker follows its transaction, and members acknowledge it as a gap.
+/// `aborted` is sorted by producer and first offset.
+/// A marker follows its transaction, and members acknowledge it as a gap.
 fn is_aborted(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
     let begun = aborted
         .partition_point(|entry| (entry.producer_id, entry.first_offset) <= (header.producer_id, header.last_offset()));

@@ -22,7 +22,8 @@ pub(crate) enum LoadError {
     Damaged(#[from] StorageError),
 }
 
-/// Replays the whole log into the partition's coordinator. Can wait for the disk if the log [is cold](storage::Log::is_cold).
+/// Replays the whole log into the partition's coordinator. Can wait for the disk if the log
+/// [is cold](storage::Log::is_cold).
 pub(super) fn run(partition: &Partition<impl CoordinatorState>) {
     let end = partition.log().log_end_offset();
     let mut load = Load { partition, loader: Loader::new(), offset: partition.log().local_log_start_offset() };
@@ -74,7 +75,8 @@ impl<S: CoordinatorState> Load<'_, S> {
                 return false;
             };
             if let Err(error) = fed {
-                let (partition, offset) = (self.partition.log().id(), header.base_offset);
+                let partition = self.partition.log().id();
+                let offset = header.base_offset;
                 tracing::error!(%partition, offset, %error, "skipped an unreadable batch of coordinator records");
             }
             self.offset = header.next_offset();
@@ -83,7 +85,8 @@ impl<S: CoordinatorState> Load<'_, S> {
     }
 
     fn report(&self, end: i64) {
-        let (partition, broken) = (self.partition.log().id(), self.loader.broken_records());
+        let partition = self.partition.log().id();
+        let broken = self.loader.broken_records();
         if broken > 0 {
             tracing::error!(%partition, broken, "skipped unreadable coordinator records");
         }

@@ -21,7 +21,8 @@ impl Leases {
         Leases { table, by_key: BTreeMap::new() }
     }
 
-    /// Gives the next decision the room of its sender. The sender has more room in an existing key, so that its clients continue.
+    /// Gives the next decision the room of its sender.
+    /// The sender has more room in an existing key, so that its clients continue.
     pub(super) fn grant<S: CoordinatorState>(
         &self,
         coordinator: &mut Runtime<S>,

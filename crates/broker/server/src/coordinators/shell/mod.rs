@@ -1,8 +1,9 @@
-//! Does the I/O for the decisions of the [`coordinator`] crate. Groups and transactions differ only in their [`CoordinatorState`].
+//! Does the I/O for the decisions of the [`coordinator`] crate.
+//! Groups and transactions differ only in their [`CoordinatorState`].
 //!
-//! Each partition of an internal topic that this broker leads has one [`Runtime`](coordinator_runtime::Runtime) behind a lock that is
-//! held for microseconds, and one small task that sleeps until a deadline, a flush or a load. An empty partition has neither before its
-//! first request.
+//! Each partition of an internal topic that this broker leads has one [`Runtime`](coordinator_runtime::Runtime) behind
+//! a lock that is held for microseconds, and one small task that sleeps until a deadline, a flush or a load. An empty
+//! partition has neither before its first request.
 //!
 //! | event | handling |
 //! |---|---|
@@ -14,8 +15,9 @@
 //! | loading | by the task if the log is in memory, otherwise by a blocking thread |
 //!
 //! Clients get the same errors for a failed append as from Kafka (see `coordinator`), and retry: `NOT_COORDINATOR` for
-//! `KAFKA_STORAGE_ERROR`, and `INVALID_COMMIT_OFFSET_SIZE` or `UNKNOWN_SERVER_ERROR` for records that are too large. The journal accepts a
-//! coordinator's appends even while producers have to wait ([`Origin::Coordinator`](storage::Origin)), so that groups stay alive.
+//! `KAFKA_STORAGE_ERROR`, and `INVALID_COMMIT_OFFSET_SIZE` or `UNKNOWN_SERVER_ERROR` for records that are too large.
+//! The journal accepts a coordinator's appends even while producers have to wait
+//! ([`Origin::Coordinator`](storage::Origin)), so that groups stay alive.
 
 mod leadership;
 mod load;
@@ -90,8 +92,8 @@ pub trait CoordinatedTopic {
     /// Sets the number of partitions.
     fn set_partition_count(&self, partition_count: i32);
 
-    /// Starts to coordinate a partition. Requests fail with `COORDINATOR_LOAD_IN_PROGRESS` while its log loads in the background.
-    /// A partition that already has this log keeps its state. Must be called within a tokio runtime.
+    /// Starts to coordinate a partition. Requests fail with `COORDINATOR_LOAD_IN_PROGRESS` while its log loads in the
+    /// background. A partition that already has this log keeps its state. Must be called within a tokio runtime.
     fn lead(&self, partition: i32, partition_log: PartitionLog);
 
     /// Stops coordinating a partition. Waiting requests fail with `NOT_COORDINATOR`.
@@ -167,13 +169,17 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
             leading.has_stopped = true;
             std::mem::take(&mut leading.partitions)
         };
-        leadership.values().for_each(|partition| partition.resign(ErrorCode::CoordinatorNotAvailable));
+        for partition in leadership.values() {
+            partition.resign(ErrorCode::CoordinatorNotAvailable);
+        }
     }
 
     /// Changes the settings of all current and future coordinators.
     pub(crate) fn configure(&self, change: impl Fn(&mut S)) {
         change(&mut self.shared.empty_state.lock());
-        self.leading.read().active().for_each(|partition| partition.configure(&change));
+        for partition in self.leading.read().active() {
+            partition.configure(&change);
+        }
     }
 
     /// Reads the state of a partition with its uncommitted changes. Requests wait meanwhile, so `read` must be short.
@@ -189,9 +195,12 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
         self.partition_of(key).and_then(read).unwrap_or(0)
     }
 
-    /// Passes a request to each partition that is not empty. A partition that is loading, or that loses the append, repeats it later.
+    /// Passes a request to each partition that is not empty.
+    /// A partition that is loading, or that loses the append, repeats it later.
     pub fn announce(&self, request: &S::Request) {
-        self.leading.read().active().for_each(|partition| partition.announce(request.clone()));
+        for partition in self.leading.read().active() {
+            partition.announce(request.clone());
+        }
     }
 
     /// Waits for messages of the coordinators. Only a single task may wait.
@@ -207,8 +216,8 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
 
     /// Sends a request to the coordinator of its key. The request takes effect now, before the future is polled.
     ///
-    /// The reply contains `NOT_COORDINATOR` if another broker coordinates the key, and `COORDINATOR_NOT_AVAILABLE` if there is no
-    /// coordinator. The future itself fails only if the coordinator ended without a reply.
+    /// The reply contains `NOT_COORDINATOR` if another broker coordinates the key, and `COORDINATOR_NOT_AVAILABLE` if
+    /// there is no coordinator. The future itself fails only if the coordinator ended without a reply.
     pub fn request(&self, request: S::Request) -> impl Future<Output = Result<S::Reply, ErrorCode>> + Send + use<S> {
         self.request_for(None, request)
     }
@@ -244,8 +253,8 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
         )
     }
 
-    /// Like [`request_in_partition`](Self::request_in_partition), but fails with the error of `check`. The coordinator appends nothing
-    /// between the check and the records of this request.
+    /// Like [`request_in_partition`](Self::request_in_partition), but fails with the error of `check`. The coordinator
+    /// appends nothing between the check and the records of this request.
     pub(crate) fn request_checked(
         &self,
         partition: i32,

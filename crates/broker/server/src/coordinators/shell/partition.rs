@@ -1,4 +1,5 @@
-//! A partition of an internal topic: its coordinator, the waiting requests, and the effects that the coordinator requests.
+//! A partition of an internal topic: its coordinator, the waiting requests, and the effects that the coordinator
+//! requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ use super::{CoordinatorState, PartitionLog, Sender, Shared, ready_reply};
 const PAUSE_MS_MIN: i64 = 100;
 /// The maximum of this delay, in milliseconds.
 const PAUSE_MS_MAX: i64 = 5_000;
-/// The interval of checks whether the log was truncated to its durable end, in milliseconds. There is no notification for it.
+/// The interval of checks whether the log was truncated to its durable end, in milliseconds.
+/// There is no notification for it.
 const RECHECK_MS: i64 = 50;
 
 /// The coordinator of a partition that this broker leads.
@@ -86,7 +88,8 @@ pub(super) enum Step {
 impl<S: CoordinatorState> Partition<S> {
     /// Creates a partition. Its task loads the log.
     pub(super) fn new(partition_log: PartitionLog, shared: Arc<Shared<S>>) -> Arc<Self> {
-        let (log, mailbox) = (partition_log.log.clone(), Arc::new(Mailbox::new()));
+        let log = partition_log.log.clone();
+        let mailbox = Arc::new(Mailbox::new());
         let notify = mailbox.clone();
         let watch = log.watch(Arc::new(move || notify.wake()));
         let leases = Leases::new(shared.table.clone());
@@ -205,7 +208,8 @@ impl<S: CoordinatorState> Partition<S> {
         self.log.durable_end_offset() >= end
     }
 
-    /// Replays a batch. None if the load was cancelled: this broker no longer leads the partition, or it must load again.
+    /// Replays a batch. None if the load was cancelled: this broker no longer leads the partition, or it must load
+    /// again.
     pub(super) fn feed(&self, loader: &mut Loader, batch: &Bytes) -> Option<Result<(), BatchError>> {
         self.turn(|inner, _| {
             let is_loading = inner.load_at_ms.is_none();
@@ -241,7 +245,9 @@ impl<S: CoordinatorState> Partition<S> {
     /// Processes the append outcomes first, then the input, then the effects.
     fn turn_with<T>(&self, inner: &mut Inner<S>, input: impl FnOnce(&mut Inner<S>, Now) -> T) -> T {
         let now = self.now();
-        self.mailbox.take().into_iter().for_each(|outcome| inner.apply(outcome));
+        for outcome in self.mailbox.take() {
+            inner.apply(outcome);
+        }
         self.follow_high_watermark(inner, now);
         // `max.message.bytes` of the topic can change at any time.
         inner.coordinator.configure(|state| state.limit_batches(self.log.config().batch_bytes_max as usize));
@@ -252,9 +258,11 @@ impl<S: CoordinatorState> Partition<S> {
         output
     }
 
-    /// Releases the replies whose records are committed. Fails the others after the commit timeout, so that their clients retry.
+    /// Releases the replies whose records are committed.
+    /// Fails the others after the commit timeout, so that their clients retry.
     fn follow_high_watermark(&self, inner: &mut Inner<S>, now: Now) {
-        let (end_offset, high_watermark) = (self.log.acknowledged_end(), self.log.high_watermark());
+        let end_offset = self.log.acknowledged_end();
+        let high_watermark = self.log.high_watermark();
         inner.coordinator.high_watermark(high_watermark);
         inner.replication.take_if(|awaited| awaited.end_offset <= high_watermark);
         if inner.replication.take_if(|awaited| awaited.until_ms <= now.uptime_ms).is_some() {
@@ -331,9 +339,11 @@ impl<S: CoordinatorState> Partition<S> {
         })
     }
 
-    /// Records count as appended only when they are durable. After a disk error, later records can get the same offsets.
+    /// Records count as appended only when they are durable.
+    /// After a disk error, later records can get the same offsets.
     fn await_flush(&self, appended: &Appended, correlations: Vec<u64>) {
-        let (mailbox, last_offset) = (self.mailbox.clone(), appended.last_offset);
+        let mailbox = self.mailbox.clone();
+        let last_offset = appended.last_offset;
         appended.pending.when_acknowledged(Box::new(move |result| {
             let last_offset = result.map(|()| last_offset).map_err(|error| error.code());
             mailbox.push(AppendOutcome { correlations, last_offset });
@@ -394,7 +404,9 @@ impl<S: CoordinatorState> Inner<S> {
         match last_offset {
             Ok(last_offset) => {
                 self.failures = 0;
-                correlations.into_iter().for_each(|correlation| self.coordinator.appended(correlation, last_offset));
+                for correlation in correlations {
+                    self.coordinator.appended(correlation, last_offset);
+                }
             }
             Err(error) => self.coordinator.append_failed(correlations[0], error),
         }
@@ -437,6 +449,8 @@ fn joined(mut batches: Vec<Bytes>) -> Bytes {
         return batches.swap_remove(0);
     }
     let mut all = BytesMut::with_capacity(batches.iter().map(Bytes::len).sum());
-    batches.iter().for_each(|batch| all.extend_from_slice(batch));
+    for batch in batches.iter() {
+        all.extend_from_slice(batch);
+    }
     all.freeze()
 }

@@ -49,7 +49,8 @@ pub trait CoordinatorState:
     /// Returns the key that determines the partition of a request. `None` if the sender must name the partition.
     fn key(request: &Self::Request) -> Option<&str>;
 
-    /// Answers a request to all partitions for an empty partition, which then needs no coordinator. `None` for other requests.
+    /// Answers a request to all partitions for an empty partition, which then needs no coordinator.
+    /// `None` for other requests.
     fn reply_if_empty(request: &Self::Request) -> Option<Self::Reply>;
 
     /// Whether the request fails at once while the partition has too few in-sync replicas.

@@ -21,8 +21,8 @@ use crate::node::long_work::join_many;
 /// The first version with several transactions. Only brokers send it.
 pub(crate) const TRANSACTIONS_SINCE: i16 = 4;
 
-/// Passes each transaction to its coordinator on this broker now. The future returns the response. `client` is `None` if a
-/// broker sends the request.
+/// Passes each transaction to its coordinator on this broker now. The future returns the response. `client` is `None`
+/// if a broker sends the request.
 pub(crate) fn add_partitions_to_txn(
     broker: &Broker,
     client: Option<&Holder>,
@@ -37,7 +37,8 @@ pub(crate) fn add_partitions_to_txn(
     results.map(move |results| response(version, results))
 }
 
-/// Returns the response to a producer whose request has an error for some topics. `errors` is in the order of the topics.
+/// Returns the response to a producer whose request has an error for some topics.
+/// `errors` is in the order of the topics.
 pub(crate) fn refused_topics(
     request: &AddPartitionsToTxnRequest,
     errors: Vec<Option<ErrorCode>>,

@@ -1,4 +1,5 @@
-//! Delivers the messages of the transaction coordinators, and reports each outcome once. The coordinators retry after failures.
+//! Delivers the messages of the transaction coordinators, and reports each outcome once.
+//! The coordinators retry after failures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -134,7 +135,9 @@ async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
 
 async fn write_remotely(broker: &Broker, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
     let response = broker.node.ask_broker(leader, &batch.to_request()).await;
-    batch.outcomes(&response.unwrap_or_default()).for_each(|(attempt, outcomes)| report(broker, attempt, outcomes));
+    for (attempt, outcomes) in batch.outcomes(&response.unwrap_or_default()) {
+        report(broker, attempt, outcomes);
+    }
     (leader, batch)
 }
 
@@ -164,7 +167,8 @@ fn log_rejection(broker: &Broker, marker: &Marker, (topic, partition): &Partitio
     }
 }
 
-/// Only the coordinator raises the epoch of a transactional producer, so a higher epoch in a partition has another origin.
+/// Only the coordinator raises the epoch of a transactional producer, so a higher epoch in a partition has another
+/// origin.
 fn rejection_cause(error: ErrorCode) -> Option<&'static str> {
     (error == ErrorCode::InvalidProducerEpoch).then_some(
         "the partition has a higher epoch for this producer id than the coordinator has assigned. Another client with Write on the \

@@ -1,7 +1,8 @@
 //! Finds hanging transactions (KIP-664): they are open in a partition, but no coordinator will send their marker.
 //!
-//! The age of a transaction proves nothing, because its coordinator may be offline with a decided commit. The leader therefore asks the
-//! coordinators. It watches only the oldest transaction of a partition, which holds back the last stable offset.
+//! The age of a transaction proves nothing, because its coordinator may be offline with a decided commit. The leader
+//! therefore asks the coordinators. It watches only the oldest transaction of a partition, which holds back the last
+//! stable offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +37,8 @@ struct OpenTransaction {
 
 impl OpenTransaction {
     fn of(partition: &Partition) -> Option<OpenTransaction> {
-        let (id, producer) = (partition.log.id(), partition.log.oldest_open_transaction()?);
+        let id = partition.log.id();
+        let producer = partition.log.oldest_open_transaction()?;
         Some(OpenTransaction {
             topic: Arc::clone(&id.topic),
             partition: id.partition,
@@ -72,7 +74,8 @@ impl HangingTransactions {
     /// Returns the transactions that hang since this check. `coordinated` is `None` if a coordinator did not respond.
     fn note(&self, open: Vec<OpenTransaction>, coordinated: Option<&Coordinated>) -> Vec<OpenTransaction> {
         let mut denials = self.0.lock();
-        let (before, mut found) = (std::mem::take(&mut *denials), Vec::new());
+        let before = std::mem::take(&mut *denials);
+        let mut found = Vec::new();
         for open in open {
             let is_known = |all: &Coordinated| all.get(&open.producer_id).is_some_and(|state| open.belongs_to(state));
             let count = match (before.get(&open), coordinated.map(is_known)) {
@@ -98,7 +101,8 @@ pub(super) fn start(broker: &Arc<Broker>) {
 /// Returns whether the coordinators have answered all questions.
 async fn check(broker: Arc<Broker>) -> bool {
     let mut open = open_transactions(&broker);
-    let (suspects, mut coordinated) = (broker.coordinators.hanging_transactions.suspects(&open), None);
+    let suspects = broker.coordinators.hanging_transactions.suspects(&open);
+    let mut coordinated = None;
     if !suspects.is_empty() {
         coordinated = ask_coordinators(&broker, &suspects).await;
         // The coordinators do not know a transaction that has ended in the meantime.

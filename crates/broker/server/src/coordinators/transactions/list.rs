@@ -58,7 +58,8 @@ fn matching(
     if has_time() { Ok(states) } else { Err(ErrorCode::RequestTimedOut) }
 }
 
-/// Returns all transactional ids, or the first error. Skips partitions that have moved to another broker in the meantime.
+/// Returns all transactional ids, or the first error.
+/// Skips partitions that have moved to another broker in the meantime.
 fn merged(replies: Vec<Result<Reply, ErrorCode>>) -> Result<Vec<TransactionState>, ErrorCode> {
     let mut all = Vec::new();
     for reply in replies.into_iter().flatten() {

@@ -1,7 +1,7 @@
 //! Combines the markers for another broker into WriteTxnMarkers requests. Pure.
 //!
-//! A response waits for the slowest partition of its request. Therefore transactions share a request only if they have the same partitions
-//! on that broker. Each such set of partitions is a *lane* with at most one request in flight.
+//! A response waits for the slowest partition of its request. Therefore transactions share a request only if they have
+//! the same partitions on that broker. Each such set of partitions is a *lane* with at most one request in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,10 +86,13 @@ impl MarkerQueue {
     /// Returns the next request to send. Call [`finish`](Self::finish) after its response or its failure.
     pub(super) fn next_batch(&mut self) -> Option<MarkerBatch> {
         let mut attempts = self.take_ready();
-        // A response identifies a marker only by its producer id. A previous leadership can have left a marker with the same id.
+        // A response identifies a marker only by its producer id.
+        // A previous leadership can have left a marker with the same id.
         let mut producer_ids = BTreeSet::new();
         let repeated = attempts.extract_if(.., |attempt| !producer_ids.insert(attempt.marker.producer.id));
-        repeated.for_each(|attempt| self.push(attempt));
+        for attempt in repeated {
+            self.push(attempt);
+        }
         let lane = attempts.first()?.partitions.clone();
         self.in_flight.insert(lane.clone());
         Some(MarkerBatch { lane, attempts })
@@ -142,7 +145,9 @@ mod tests {
     #[test]
     fn a_request_contains_one_lane_and_each_producer_once() {
         let mut queue = MarkerQueue::default();
-        [(1, 0), (2, 1), (3, 0), (1, 0)].into_iter().for_each(|(id, partition)| queue.push(attempt(id, partition)));
+        for (id, partition) in [(1, 0), (2, 1), (3, 0), (1, 0)] {
+            queue.push(attempt(id, partition));
+        }
         let sent = batches(&mut queue);
         assert_eq!(producer_ids(&sent), [vec![1, 3], vec![2]]);
         queue.finish(&sent[0]);
@@ -152,7 +157,9 @@ mod tests {
     #[test]
     fn the_last_request_contains_all_remaining_lanes() {
         let mut queue = MarkerQueue::default();
-        (0..100).for_each(|number| queue.push(attempt(number.into(), number)));
+        for number in 0..100 {
+            queue.push(attempt(number.into(), number));
+        }
         let sent = producer_ids(&batches(&mut queue));
         assert_eq!((sent.len(), sent.concat()), (REQUESTS_MAX, (0..100).collect()));
         queue.push(attempt(100, 100));

@@ -28,7 +28,8 @@ pub(crate) fn write_marker(
     if partition.is_ok() && topic == CONSUMER_OFFSETS {
         return broker.coordinators.groups.write_marker(number, marker).left_future();
     }
-    let (appended, broker) = (partition.and_then(|partition| append(broker, partition, marker)), Arc::clone(broker));
+    let appended = partition.and_then(|partition| append(broker, partition, marker));
+    let broker = Arc::clone(broker);
     let outcome = async move { committed(&broker, appended?).await };
     outcome.map(|outcome| outcome.err().unwrap_or(ErrorCode::None)).right_future()
 }

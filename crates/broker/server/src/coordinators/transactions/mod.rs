@@ -2,9 +2,12 @@
 //!
 //! # A transaction
 //!
-//! 1. Before the first batch for a partition, its leader asks the coordinator to add or verify the partition (`verification`).
-//! 2. On EndTxn, the coordinator stores the outcome in `__transaction_state`. It responds when that record is committed.
-//! 3. The broker delivers a marker to each partition. When all markers are committed, the coordinator completes the transaction.
+//! 1. Before the first batch for a partition, its leader asks the coordinator to add or verify the partition
+//!    (`verification`).
+//! 2. On EndTxn, the coordinator stores the outcome in `__transaction_state`.
+//!    It responds when that record is committed.
+//! 3. The broker delivers a marker to each partition.
+//!    When all markers are committed, the coordinator completes the transaction.
 
 pub(crate) mod add_partitions;
 pub(crate) mod describe;
@@ -63,8 +66,8 @@ impl Transactions {
         })
     }
 
-    /// Passes the action of a producer to its coordinator, like [`ask`](Self::ask). `version` is the version of the action's API.
-    /// New state counts for `sender`.
+    /// Passes the action of a producer to its coordinator, like [`ask`](Self::ask). `version` is the version of the
+    /// action's API. New state counts for `sender`.
     pub(crate) fn act(
         &self,
         sender: Option<&Holder>,

@@ -29,7 +29,8 @@ impl ProducerIds {
 
     async fn take(&self, broker: &Broker) -> Result<i64, ErrorCode> {
         let mut block = self.block.lock().await;
-        // After a restore, the ids of an earlier block can be those of the lost cluster's producers. High ids come from the clock.
+        // After a restore, the ids of an earlier block can be those of the lost cluster's producers.
+        // High ids come from the clock.
         let is_high = |id| id >= controller::RESTORED_PRODUCER_ID_STEP;
         let next_id = broker.node.quorum.image().image.producer_ids.next_producer_id;
         if block.is_empty() || (is_high(next_id) && !is_high(block.end)) {

@@ -1,6 +1,7 @@
 //! Asks the transaction coordinator to confirm partitions before their first write in a transaction (KIP-890).
 //!
-//! With transaction version 2, the coordinator adds the partitions. With version 1, it checks that the producer has added them.
+//! With transaction version 2, the coordinator adds the partitions.
+//! With version 1, it checks that the producer has added them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,13 +32,15 @@ impl Verification {
         self.api.is_v2() || broker.node.config().transactions.verifies_partitions
     }
 
-    /// Whether a marker has invalidated the guard of a version 2 write. The marker of the previous transaction does that regularly.
+    /// Whether a marker has invalidated the guard of a version 2 write.
+    /// The marker of the previous transaction does that regularly.
     pub(crate) fn must_repeat(&self, log: &Log, guard: Option<VerificationGuard>) -> bool {
         let Producer { id, epoch } = self.producer;
         self.api.is_v2() && matches!(log.check_guard(id, epoch, guard), Err(ProducerError::Unverified(_)))
     }
 
-    /// Returns the client's error for a rejected write. If a marker follows [`must_repeat`](Self::must_repeat), the client repeats the write.
+    /// Returns the client's error for a rejected write. If a marker follows [`must_repeat`](Self::must_repeat), the
+    /// client repeats the write.
     pub(crate) fn client_error(&self, error: ProducerError) -> ErrorCode {
         match error {
             ProducerError::Unverified(_) if self.api.is_v2() => ErrorCode::ConcurrentTransactions,
@@ -82,11 +85,13 @@ impl Verification {
 pub(crate) struct Verdict(Result<BTreeMap<Partition, ErrorCode>, ErrorCode>);
 
 impl Verdict {
-    /// Fails unless the coordinator has confirmed the partition. Clients need the error's [`TransactionalApi::client_error`].
+    /// Fails unless the coordinator has confirmed the partition. Clients need the error's
+    /// [`TransactionalApi::client_error`].
     pub(crate) fn check(&self, partition: &Partition) -> Result<(), ErrorCode> {
         match self.0.as_ref().map_err(|error| *error)?.get(partition) {
             Some(ErrorCode::None) => Ok(()),
-            // The coordinator's metadata lacks another partition of the request. Clients would not retry after this code.
+            // The coordinator's metadata lacks another partition of the request.
+            // Clients would not retry after this code.
             Some(ErrorCode::OperationNotAttempted) | None => Err(ErrorCode::CoordinatorNotAvailable),
             Some(error) => Err(*error),
         }

@@ -19,10 +19,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Makes a controller a voter, and waits for the replicas of a broker. `endpoints` are the advertised controller listeners.
+/// Makes a controller a voter, and waits for the replicas of a broker.
+/// `endpoints` are the advertised controller listeners.
 pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
     join_voters(Arc::clone(&broker), endpoints).await;
-    let (id, leaderless) = (broker.node.id, wait_for_replicas(&broker).await.leaderless);
+    let id = broker.node.id;
+    let leaderless = wait_for_replicas(&broker).await.leaderless;
     if leaderless > 0 {
         let hint = "`yeoul topics --describe --unavailable-partitions` lists them";
         tracing::warn!(
@@ -45,7 +47,8 @@ pub(crate) async fn join_voters(broker: Arc<Broker>, endpoints: Vec<Listener>) {
 
 /// Removes the predecessor first, because two voters cannot have the same node id.
 async fn replace_voter(broker: &Broker, endpoints: &[Listener]) -> Result<(), Failure> {
-    let (voter_id, own_directory) = (broker.node.id, broker.node.quorum.directory_id());
+    let voter_id = broker.node.id;
+    let own_directory = broker.node.quorum.directory_id();
     let options = broker.node.client_options(Route::Controller, voter_id.to_string(), REQUEST_TIMEOUT);
     let survey = survey(&broker.node.quorum, &broker.node.config(), &options).await?;
     survey.check_vacancy(voter_id, Some(own_directory))?;
@@ -112,7 +115,9 @@ async fn wait_for_replicas(broker: &Broker) -> ReplicaCounts {
         }
         let logs = broker.log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
         let megabytes = logs.map(|log| log.size_bytes()).sum::<u64>() / 1_000_000;
-        let (id, in_sync, total) = (broker.node.id, counts.in_sync, counts.in_sync + counts.copying);
+        let id = broker.node.id;
+        let in_sync = counts.in_sync;
+        let total = counts.in_sync + counts.copying;
         tracing::info!("replacing node {id}: {in_sync} of {total} replicas are in sync, {megabytes} MB on disk");
         sleep(REPORT_INTERVAL).await;
     }

@@ -6,7 +6,8 @@
 //! | `preparation` | before the start: copies the metadata log, applies the rules, and formats the directories. Or it sets a damaged metadata log aside |
 //! | `completion` | after the start: replaces the voter, and reports the progress of the replicas |
 //!
-//! No file records the progress. Each step reads it from the directories and the metadata, so a restart continues the replacement.
+//! No file records the progress. Each step reads it from the directories and the metadata, so a restart continues the
+//! replacement.
 
 mod completion;
 mod preparation;

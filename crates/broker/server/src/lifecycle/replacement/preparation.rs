@@ -1,7 +1,8 @@
 //! Prepares the log directories of a replacement.
 //!
-//! A static quorum cannot distinguish a new disk from the lost disk. A voter with an empty log could therefore elect a leader that lacks
-//! committed records. So the node first copies the metadata log without a node id, and formats last. Until then, it cannot start as a voter.
+//! A static quorum cannot distinguish a new disk from the lost disk. A voter with an empty log could therefore elect a
+//! leader that lacks committed records. So the node first copies the metadata log without a node id, and formats last.
+//! Until then, it cannot start as a voter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,8 @@ impl Preparation<'_> {
         Ok(())
     }
 
-    /// Sets an unusable metadata log aside, if another controller leads the cluster. The partitions stay. The node then starts as a recovering voter.
+    /// Sets an unusable metadata log aside, if another controller leads the cluster. The partitions stay. The node then
+    /// starts as a recovering voter.
     pub(crate) async fn set_metadata_log_aside(&self, reason: &StartError) -> Result<(), StartError> {
         let node = &self.config.node;
         tracing::warn!(%reason, "replacing node {}: looking for an active controller, to copy its metadata log", node.id);
@@ -143,7 +145,8 @@ impl Preparation<'_> {
 
     async fn check(&self, quorum: &Quorum, remaining: &[Uuid]) -> Result<(), Obstacle> {
         let survey = survey(quorum, self.config, &self.client_options()).await?;
-        let (node_id, copy) = (self.config.node.id, quorum.image());
+        let node_id = self.config.node.id;
+        let copy = quorum.image();
         survey.check_vacancy(node_id, None)?;
         survey.check_copy(node_id, &copy)?;
         if self.replacement.accepts_data_loss { Ok(()) } else { rules::check_records(&copy.image, node_id, remaining) }
@@ -179,7 +182,9 @@ impl Preparation<'_> {
     fn report_wait(&self, obstacle: &Obstacle) {
         let status = format!("replacing node {}: waiting, because {obstacle}", self.config.node.id);
         tracing::info!("{status}");
-        self.options.on_wait.into_iter().for_each(|report| report(&status));
+        if let Some(report) = self.options.on_wait {
+            report(&status);
+        }
     }
 
     fn refusal(&self, reason: &dyn std::fmt::Display) -> StartError {

@@ -60,7 +60,8 @@ impl Survey {
         (before.leader_epoch == after.leader_epoch).then_some(Survey { before, after }).ok_or(Obstacle::NoLeader)
     }
 
-    /// Checks that no other process uses the node id, and that the leader has a majority without it. A deposed leader has none.
+    /// Checks that no other process uses the node id, and that the leader has a majority without it.
+    /// A deposed leader has none.
     pub(super) fn check_vacancy(&self, node_id: i32, own_directory: Option<Uuid>) -> Result<(), Obstacle> {
         let is_predecessor = |replica: &&ReplicaState| {
             replica.replica_id == node_id && Some(replica.replica_directory_id) != own_directory
@@ -81,9 +82,11 @@ impl Survey {
         })
     }
 
-    /// Checks that the copy has each record that the predecessor may have confirmed, and that the cluster has noticed its end.
+    /// Checks that the copy has each record that the predecessor may have confirmed, and that the cluster has noticed
+    /// its end.
     pub(super) fn check_copy(&self, node_id: i32, copy: &CommittedImage) -> Result<(), Obstacle> {
-        let (cluster, end) = (&copy.image.cluster, replicas(&self.before).map(|replica| replica.log_end_offset).max());
+        let cluster = &copy.image.cluster;
+        let end = replicas(&self.before).map(|replica| replica.log_end_offset).max();
         match cluster.broker(node_id) {
             _ if Some(copy.offset) < end => Err(Obstacle::Copying),
             Some(broker) if !broker.fenced => Err(Obstacle::Unfenced),

@@ -1,4 +1,5 @@
-//! Exports request spans to a collector, as OTLP JSON over HTTP. Without `yeoul.traces.endpoint`, tracing is off and costs nothing.
+//! Exports request spans to a collector, as OTLP JSON over HTTP.
+//! Without `yeoul.traces.endpoint`, tracing is off and costs nothing.
 //!
 //! Requests never wait for the collector: spans that it does not accept in time are dropped and counted.
 

@@ -151,7 +151,8 @@ impl Event {
         }
     }
 
-    /// Whether Kafka's requests would show the viewer the same names and values. Metadata lists the brokers for every client.
+    /// Whether Kafka's requests would show the viewer the same names and values.
+    /// Metadata lists the brokers for every client.
     pub(crate) fn is_visible(&self, permissions: &Permissions) -> bool {
         let resources = [(ResourceType::Topic, self.topic()), (ResourceType::Group, self.group())];
         let allows_all = |operation| {

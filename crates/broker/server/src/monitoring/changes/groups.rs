@@ -1,8 +1,8 @@
 //! Notes offset resets, and applications that join a group.
 //!
-//! A reset is an OffsetCommit without a member. Consumers that assign their own partitions send the same request, so two rules exclude
-//! them. A forward move with a leader epoch comes from a client that has read the records. A connection that moves forward three times in a
-//! row is a consumer, and its later commits cost one atomic load.
+//! A reset is an OffsetCommit without a member. Consumers that assign their own partitions send the same request, so
+//! two rules exclude them. A forward move with a leader epoch comes from a client that has read the records. A
+//! connection that moves forward three times in a row is a consumer, and its later commits cost one atomic load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,8 @@ pub(crate) struct PossibleReset {
 }
 
 impl PossibleReset {
-    /// Reads the current offsets. Call it before the commit starts. `request` contains only existing and permitted partitions.
+    /// Reads the current offsets. Call it before the commit starts.
+    /// `request` contains only existing and permitted partitions.
     pub(crate) fn begin(
         broker: &Broker,
         peer: &Arc<Peer>,
@@ -58,7 +59,9 @@ impl PossibleReset {
         let previous = Box::pin(
             broker.coordinators.groups.request(Request::OffsetFetch { request: fetch, require_stable: false }),
         );
-        let (log, peer, topics) = (Arc::clone(log), Arc::clone(peer), request.topics.clone());
+        let log = Arc::clone(log);
+        let peer = Arc::clone(peer);
+        let topics = request.topics.clone();
         Some(Box::new(PossibleReset { log, peer, group, topics, previous }))
     }
 
@@ -72,7 +75,8 @@ impl PossibleReset {
         if moves.is_empty() || !is_reset(&log, &peer, &moves) {
             return;
         }
-        let (time_ms, by) = (log.clock.now_ms(), author_name(peer.identity.principal.as_str()));
+        let time_ms = log.clock.now_ms();
+        let by = author_name(peer.identity.principal.as_str());
         for (topic, Move { partitions, skipped, repeated, .. }) in moves.into_iter().filter(|(_, it)| it.partitions > 0)
         {
             let event =

@@ -46,7 +46,9 @@ impl History {
     /// Starts from the records of a snapshot.
     pub(super) fn at(end_offset: i64, snapshot: Vec<MetadataRecord>) -> History {
         let mut history = History { end_offset, ..History::default() };
-        snapshot.into_iter().for_each(|record| drop(history.apply(record)));
+        for record in snapshot {
+            drop(history.apply(record));
+        }
         history
     }
 

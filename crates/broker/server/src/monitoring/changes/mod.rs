@@ -84,7 +84,8 @@ impl ChangeLog {
     /// Starts the updates that do not run yet, and waits for a short time.
     async fn update(self: &Arc<Self>, broker: &Arc<Broker>, node_ids: &[i32]) {
         let (updates, is_recent) = {
-            let (mut sources, now) = (self.sources.lock(), self.clock.monotonic());
+            let mut sources = self.sources.lock();
+            let now = self.clock.monotonic();
             sources.others.retain(|id, _| node_ids.contains(id));
             let start = |id: &i32| sources.updates.entry(*id).or_insert_with(|| self.start_update(broker, *id)).clone();
             let updates: Vec<_> = node_ids.iter().map(start).collect();
@@ -94,7 +95,8 @@ impl ChangeLog {
     }
 
     fn start_update(self: &Arc<Self>, broker: &Arc<Broker>, node_id: i32) -> Shared<BoxFuture<'static, ()>> {
-        let (log, broker) = (Arc::clone(self), Arc::clone(broker));
+        let log = Arc::clone(self);
+        let broker = Arc::clone(broker);
         let task = tokio::spawn(async move {
             if node_id == broker.node.id {
                 let log = Arc::clone(&log);
@@ -145,7 +147,9 @@ fn catch_up(history: &mut Option<History>, quorum: &Quorum) -> Result<(), Quorum
         if batches.is_empty() {
             break;
         }
-        batches.into_iter().for_each(|batch| history.add(batch));
+        for batch in batches {
+            history.add(batch);
+        }
     }
     Ok(())
 }
@@ -162,7 +166,8 @@ pub(crate) async fn of_cluster(broker: &Arc<Broker>) -> Changes {
         node_ids.retain(|id| !sources.answering.contains(id));
         (sources.logged.clone(), sources.others.clone())
     };
-    let (is_loading, (logged, mut since_ms)) = (logged.is_none(), logged.unwrap_or_default());
+    let is_loading = logged.is_none();
+    let (logged, mut since_ms) = logged.unwrap_or_default();
     let mut list = notes::merge(&logged, &others.values().map(Arc::as_ref).chain([&own]).collect::<Vec<_>>());
     if list.len() > CHANGES_MAX {
         list.truncate(CHANGES_MAX);

@@ -129,7 +129,8 @@ fn first_joins<'a>(notes: &[&'a Notes]) -> impl Iterator<Item = &'a Change> {
     first.into_values()
 }
 
-/// Returns `None` if concurrent requests of several principals explain the change. A wrong name would be worse than none.
+/// Returns `None` if concurrent requests of several principals explain the change.
+/// A wrong name would be worse than none.
 fn author_of(logged: &Logged, authors: &BTreeMap<&Target, Vec<&Author>>) -> Option<String> {
     let (targets, value) = targets_of(&logged.event);
     let candidates = targets.iter().filter_map(|target| authors.get(target)).flatten();

@@ -41,7 +41,8 @@ struct Effects {
 impl ChangeLog {
     /// Notes a request that has ended. `offsets` are those of the metadata records that were committed while it ran.
     pub(crate) fn note_request(&self, origin: Origin, offsets: Range<i64>, describe: Describe) {
-        let (principal, time_ms) = (author_name(&origin.principal), self.clock.now_ms());
+        let principal = author_name(&origin.principal);
+        let time_ms = self.clock.now_ms();
         let mut effects = Effects::default();
         Entries::describe(origin, describe, &mut |entry| effects.add(entry));
         let mut notes = self.notes.lock();

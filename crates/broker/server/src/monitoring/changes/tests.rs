@@ -32,7 +32,8 @@ fn retention(value: Option<&str>) -> MetadataRecord {
 }
 
 fn retention_changed(from: Option<&str>, to: Option<&str>) -> Event {
-    let (owner, name) = (SettingOwner::Topic("t".into()), "retention.ms".into());
+    let owner = SettingOwner::Topic("t".into());
+    let name = "retention.ms".into();
     Event::SettingChanged { owner, name, from: from.map(Into::into), to: to.map(Into::into), is_sensitive: false }
 }
 
@@ -40,7 +41,8 @@ fn retention_changed(from: Option<&str>, to: Option<&str>) -> Event {
 fn replay(snapshot: &[MetadataRecord], batches: Vec<Vec<MetadataRecord>>) -> History {
     let mut history = History::at(10, [&[broker(1)], snapshot].concat());
     for records in batches {
-        let (base_offset, end_offset) = (history.end_offset, history.end_offset + records.len() as i64);
+        let base_offset = history.end_offset;
+        let end_offset = history.end_offset + records.len() as i64;
         history.add(PastBatch { base_offset, end_offset, time_ms: base_offset, records });
     }
     history
@@ -88,7 +90,8 @@ fn a_snapshot_gives_the_old_values_but_no_changes() {
 
 #[test]
 fn an_aborted_transaction_leaves_no_change() {
-    let (begin, abort) = (BeginTransactionRecord::default().into(), AbortTransactionRecord::default().into());
+    let begin = BeginTransactionRecord::default().into();
+    let abort = AbortTransactionRecord::default().into();
     assert_eq!(events(vec![vec![begin, topic()], vec![partition(0)], vec![abort]]), []);
 }
 

@@ -7,7 +7,8 @@ use host::threads::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// The limit for the console's listener. A new connection replaces one without a current request, or waits if there is none.
+/// The limit for the console's listener. A new connection replaces one without a current request, or waits if there is
+/// none.
 pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The time that a client has for its next request before a new connection can replace it.
 const GRACE: Duration = Duration::from_millis(100);
@@ -76,7 +77,8 @@ mod tests {
 
     #[test]
     fn a_connection_is_replaced_only_after_it_had_time_for_a_request() {
-        let (early, now) = (Instant::now(), Instant::now() + GRACE);
+        let early = Instant::now();
+        let now = Instant::now() + GRACE;
         assert_eq!(replaceable(&[Stage::Busy, Stage::Idle(now), Stage::New(now)], now), None);
         assert_eq!(replaceable(&[Stage::Busy, Stage::Idle(early), Stage::New(now)], now), Some(1));
         assert_eq!(replaceable(&[Stage::Busy, Stage::Idle(early), Stage::New(early)], now), Some(2));

@@ -67,7 +67,8 @@ impl Uploads {
 /// Passes all requests that `routes` does not know to the console.
 pub(super) fn with_console(routes: Router, console: Router) -> Router {
     let cores = tokio::runtime::Handle::current().metrics().num_workers();
-    let (requests, turns) = (Arc::new(Semaphore::new(REQUESTS_MAX)), Semaphore::new((cores / 2).clamp(1, 4)));
+    let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let turns = Semaphore::new((cores / 2).clamp(1, 4));
     let unsent = Arc::new(Semaphore::new(UNSENT_MIB_MAX));
     let console = Arc::new(Console {
         routes: TowerToHyperService::new(console),
@@ -138,8 +139,8 @@ pub(super) fn limited(body: Body) -> Body {
     if body.is_end_stream() {
         return body;
     }
-    let (chunks, deadline) =
-        (Body::new(Limited::new(body, BODY_BYTES_MAX)).into_data_stream(), Instant::now() + BODY_TIMEOUT);
+    let chunks = Body::new(Limited::new(body, BODY_BYTES_MAX)).into_data_stream();
+    let deadline = Instant::now() + BODY_TIMEOUT;
     Body::from_stream(futures::stream::try_unfold(chunks, move |mut chunks| async move {
         let chunk = timeout_at(deadline, chunks.next()).await?.transpose().map_err(io::Error::other)?;
         Ok::<_, io::Error>(chunk.map(|chunk| (chunk, chunks)))
@@ -156,7 +157,8 @@ mod tests {
     fn uploads_leave_places_for_other_addresses_and_for_pages() {
         let uploads = Uploads::default();
         let fill = |last: u8| std::iter::from_fn(|| uploads.admit([10, 0, 0, last].into())).collect::<Vec<_>>();
-        let (first, second) = (fill(1), fill(2));
+        let first = fill(1);
+        let second = fill(2);
         assert_eq!([first.len(), second.len(), fill(3).len()], [24, 12, 0]);
         drop(first);
         assert_eq!(fill(3).len(), 24);

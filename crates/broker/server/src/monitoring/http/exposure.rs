@@ -62,7 +62,8 @@ impl Guard {
         })
     }
 
-    /// A node that cannot check a login hides the names instead of refusing the request, so that Prometheus can still watch it.
+    /// A node that cannot check a login hides the names instead of refusing the request, so that Prometheus can still
+    /// watch it.
     async fn names(&self, request: &Parts) -> Result<Names, Refusal> {
         let Some(address) = request.extensions.get::<HttpPeer>().map(|peer| peer.address) else {
             return Ok(Names::Hidden);
@@ -91,7 +92,8 @@ impl Guard {
         Ok(Some(credential.viewer(address)))
     }
 
-    /// Returns the user of a request without a login. Programs may use any host name, but web pages must not (DNS rebinding).
+    /// Returns the user of a request without a login.
+    /// Programs may use any host name, but web pages must not (DNS rebinding).
     pub(super) fn anonymous(&self, request: &Parts, address: SocketAddr) -> Result<Viewer, Refusal> {
         let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let is_own = self.own_hosts.iter().any(|own| is_trusted_host(host, own)) || is_trusted_host(host, "");
@@ -187,7 +189,8 @@ fn is_browser(headers: &HeaderMap) -> bool {
         || ["origin", "referer", "sec-fetch-site"].into_iter().any(|name| headers.contains_key(name))
 }
 
-/// Whether no foreign DNS server can point this `Host` at the broker. The port does not matter, because tunnels change it.
+/// Whether no foreign DNS server can point this `Host` at the broker.
+/// The port does not matter, because tunnels change it.
 fn is_trusted_host(host: &str, listener_host: &str) -> bool {
     let without_port = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let name = without_port.map_or(host, |(name, _)| name).to_ascii_lowercase();

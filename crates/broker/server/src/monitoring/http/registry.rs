@@ -1,4 +1,5 @@
-//! The HTTP listener of the schema registry. It checks the sender and the media types, and passes each request on as CallRegistry.
+//! The HTTP listener of the schema registry. It checks the sender and the media types, and passes each request on as
+//! CallRegistry.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -76,7 +77,9 @@ pub(crate) async fn start(
     if site.inspector.is_loopback() {
         return Ok(Some(HttpListener::start(listener, address, with_host_check(routes, name), tls, CONNECTIONS_MAX)));
     }
-    site.exposure(tls.is_some()).inspect(|warning| tracing::warn!("{warning}"));
+    if let Some(warning) = site.exposure(tls.is_some()) {
+        tracing::warn!("{warning}");
+    }
     Ok(Some(HttpListener::start(listener, address, routes, tls, CONNECTIONS_MAX)))
 }
 
@@ -122,7 +125,8 @@ fn share_is_full() -> Response {
 }
 
 async fn receive(body: Body, lease: &mut Lease) -> Result<Bytes, Response> {
-    let (mut chunks, mut bytes) = (limited(body).into_data_stream(), Vec::new());
+    let mut chunks = limited(body).into_data_stream();
+    let mut bytes = Vec::new();
     let refusal = |_| Response::error(413, "The body of the request exceeds 4 MiB, or takes more than 10 s");
     while let Some(chunk) = chunks.try_next().await.map_err(refusal)? {
         if !lease.grow_to(bytes.len() + chunk.len()) {
@@ -145,7 +149,8 @@ impl RegistrySite {
         let body = receive(body, lease).await?;
         check_media_types(&head.headers, !body.is_empty())?;
         let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() }.to_owned();
-        let (path, query) = (head.uri.path().to_owned(), head.uri.query().unwrap_or_default().to_owned());
+        let path = head.uri.path().to_owned();
+        let query = head.uri.query().unwrap_or_default().to_owned();
         Ok(self.inspector.call_registry(viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body }).await)
     }
 
@@ -187,7 +192,8 @@ impl RegistrySite {
 const NO_USERS: &str = "The schema registry needs a login, but no listener has users with passwords. Enable SCRAM or PLAIN on a \
                         listener, or set yeoul.registry.anonymous.enable=true";
 
-/// A browser names the page in `Origin` with each request that can write. The registry has no pages, but a proxy can add some.
+/// A browser names the page in `Origin` with each request that can write.
+/// The registry has no pages, but a proxy can add some.
 fn check_origin(head: &Parts) -> Result<(), Response> {
     let is_foreign = match head.headers.get("sec-fetch-site") {
         Some(site) => site != "same-origin",

@@ -1,4 +1,5 @@
-//! Gives each principal a share of the registry's listener, so that its slow requests leave connections and memory to the others.
+//! Gives each principal a share of the registry's listener, so that its slow requests leave connections and memory to
+//! the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ mod tests {
     fn a_principal_leaves_connections_and_memory_to_the_others() {
         let shares = Shares::default();
         let fill = |name: &str| Vec::from_iter(std::iter::from_fn(|| shares.admit(name.into())));
-        let (mut first, second) = (fill("a"), fill("b"));
+        let mut first = fill("a");
+        let second = fill("b");
         assert_eq!([first.len(), second.len()], [240, 120]);
         assert!(first[0].grow_to(1000) && !first[0].grow_to(1 << 20));
         assert!(shares.admit("c".into()).unwrap().grow_to(4 << 20));

@@ -76,9 +76,11 @@ fn address(config: &BrokerConfig, has_default: bool) -> Option<(&str, u16)> {
     has_default.then_some((DEFAULT_HOST, DEFAULT_PORT))
 }
 
-/// Whether a Kafka listener on this machine may use the default port. The settings do not name the client ports of other nodes.
+/// Whether a Kafka listener on this machine may use the default port.
+/// The settings do not name the client ports of other nodes.
 fn may_need_default_port(config: &BrokerConfig) -> bool {
-    let (network, node) = (&config.network, &config.node);
+    let network = &config.network;
+    let node = &config.node;
     let listeners = network.listeners.iter().chain(&network.controller_listeners);
     let own_ports: Vec<u16> = listeners.map(|listener| listener.port).collect();
     let voters = node.voters.iter().map(|voter| (&voter.host, voter.port));

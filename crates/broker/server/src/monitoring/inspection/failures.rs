@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn ten_failures_delay_only_that_name_at_that_address() {
-        let (mut failures, address) = (Failures::default(), IpAddr::from([10, 0, 0, 1]));
+        let mut failures = Failures::default();
+        let address = IpAddr::from([10, 0, 0, 1]);
         for _ in 0..10 {
             assert_eq!(failures.wait_ms(address, "mina", 0), None);
             failures.add(address, "mina", 0);
@@ -83,7 +84,9 @@ mod tests {
     #[test]
     fn a_flood_of_names_blocks_its_network_and_needs_limited_memory() {
         let mut failures = Failures::default();
-        (0..20_000).for_each(|count| failures.add([1, 0, 0, 0, 0, 0, 0, count].into(), &count.to_string(), 0));
+        for count in 0..20_000 {
+            failures.add([1, 0, 0, 0, 0, 0, 0, count].into(), &count.to_string(), 0);
+        }
         assert!(failures.0.len() <= FAILURE_KEYS_MAX);
         assert!(failures.wait_ms([1, 0, 0, 0, 9, 9, 9, 9].into(), "mina", 0).is_some());
     }

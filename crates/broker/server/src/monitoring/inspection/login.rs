@@ -148,7 +148,8 @@ struct Attempt {
     address: SocketAddr,
 }
 
-/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the limit.
+/// Counts a failure when it is dropped. A client that hangs up during the delay of a failure thus cannot escape the
+/// limit.
 struct Guess<'a> {
     inspector: &'a Inspector,
     address: IpAddr,
@@ -171,7 +172,8 @@ impl Inspector {
     /// An unknown name and a wrong password have the same result and duration. A repeated success takes microseconds.
     ///
     /// # Errors
-    /// Only [`LoginError::Rejected`] counts as a wrong guess of this address. The other errors say nothing about the password.
+    /// Only [`LoginError::Rejected`] counts as a wrong guess of this address.
+    /// The other errors say nothing about the password.
     pub async fn log_in(&self, name: &str, password: Secret, address: SocketAddr) -> Result<Credential, LoginError> {
         let wait_ms = self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
         if let Some(wait_ms) = wait_ms {
@@ -197,10 +199,12 @@ impl Inspector {
             return Err(LoginError::Rejected);
         }
         let attempt = Attempt { broker, listener, name: name.to_owned(), password, address };
-        let (shared, (reply, result)) = (Arc::clone(&self.0), tokio::sync::oneshot::channel());
+        let shared = Arc::clone(&self.0);
+        let (reply, result) = tokio::sync::oneshot::channel();
         // The check has its own task, so that a client cannot shorten the delay by closing its connection.
         tokio::spawn(async move {
-            let (checks, mut reply) = (&shared.password_checks, reply);
+            let checks = &shared.password_checks;
+            let mut reply = reply;
             let _place = tokio::select! {
                 biased;
                 () = reply.closed() => return,
@@ -214,7 +218,8 @@ impl Inspector {
         result.await.unwrap_or(Err(LoginError::Busy))
     }
 
-    /// Whether a session may continue. False after the user's SCRAM credential was deleted or replaced, and while the broker is not serving.
+    /// Whether a session may continue. False after the user's SCRAM credential was deleted or replaced, and while the
+    /// broker is not serving.
     pub fn is_current(&self, credential: &Credential) -> bool {
         self.broker().is_some_and(|broker| credential.is_current(&broker))
     }
@@ -280,8 +285,8 @@ impl Attempt {
             return;
         };
         let user: String = self.name.chars().take(LOGGED_CHARS_MAX).collect();
-        let (listener, cause) =
-            (self.broker.node.listener_name(self.listener), "wrong name or password in the console or for metrics");
+        let listener = self.broker.node.listener_name(self.listener);
+        let cause = "wrong name or password in the console or for metrics";
         tracing::warn!(listener, address = %self.address, user, cause, suppressed, "failed authentication");
     }
 }

@@ -1,4 +1,5 @@
-//! Decides from the settings whether the console needs a login, and which listener provides users and certificate. Pure.
+//! Decides from the settings whether the console needs a login, and which listener provides users and certificate.
+//! Pure.
 
 use config::keys::broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH};
 use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
@@ -45,8 +46,8 @@ impl LoginMode {
     }
 }
 
-/// Whether the HTTP listener must hide names from requests without a login. A broker follows the console's listener, and a node that is
-/// only a controller follows its controller listeners.
+/// Whether the HTTP listener must hide names from requests without a login. A broker follows the console's listener,
+/// and a node that is only a controller follows its controller listeners.
 pub fn is_secured(config: &BrokerConfig) -> bool {
     match console_listener(config) {
         Ok(Some(listener)) => authenticates(config, listener),
@@ -55,7 +56,8 @@ pub fn is_secured(config: &BrokerConfig) -> bool {
     }
 }
 
-/// Returns the listener in `yeoul.console.listener.name`, or else the most protected one. `None` if the node is not a broker.
+/// Returns the listener in `yeoul.console.listener.name`, or else the most protected one.
+/// `None` if the node is not a broker.
 fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
     let listeners = &config.network.listeners;
     let Some(name) = config.monitoring.console_listener.as_ref().filter(|_| !listeners.is_empty()) else {
@@ -75,7 +77,8 @@ fn most_protected<'a>(config: &BrokerConfig, listeners: impl Iterator<Item = &'a
     })
 }
 
-/// Returns the listener for the commands on pages. In a container, the console's listener is on loopback and only provides the login.
+/// Returns the listener for the commands on pages.
+/// In a container, the console's listener is on loopback and only provides the login.
 pub(super) fn command_listener(config: &BrokerConfig) -> Option<&Listener> {
     let own = console_listener(config).ok()?;
     let is_reachable = |listener: &&Listener| !config::is_loopback(&listener.host);
@@ -124,7 +127,8 @@ fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
 }
 
 fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<Mechanism> {
-    let (values, key) = (config.values(), SASL_ENABLED_MECHANISMS);
+    let values = config.values();
+    let key = SASL_ENABLED_MECHANISMS;
     let names =
         values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key)).filter(|_| has_sasl(listener));
     names.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim())).collect()
@@ -151,7 +155,9 @@ mod tests {
         properties.set("listeners", "A://:9092,B://:9094,CONTROLLER://:9093");
         properties.set("inter.broker.listener.name", "A");
         properties.set("listener.security.protocol.map", format!("A:{a},B:{b},CONTROLLER:PLAINTEXT"));
-        pairs.iter().for_each(|pair| properties.set_pair(pair).unwrap());
+        for pair in pairs.iter() {
+            properties.set_pair(pair).unwrap();
+        }
         BrokerConfig::of_stopped_node(&properties).unwrap().0
     }
 

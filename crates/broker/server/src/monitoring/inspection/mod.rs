@@ -1,10 +1,12 @@
 //! The interface between the console and the broker.
 //!
-//! The console reads the metadata and the sample directly, and filters them with [`Permissions`]. Everything else is a Kafka request that
-//! [`Inspector::send`] passes to the normal handlers. ACLs, quotas and the audit trail therefore apply as to any other client.
+//! The console reads the metadata and the sample directly, and filters them with [`Permissions`]. Everything else is a
+//! Kafka request that [`Inspector::send`] passes to the normal handlers. ACLs, quotas and the audit trail therefore
+//! apply as to any other client.
 //!
 //! 1. `send` encodes the request, and `api::inspect` runs it with the viewer's principal and address.
-//! 2. For another broker, the request travels in the private request Inspect. That broker accepts it only from a registered broker.
+//! 2. For another broker, the request travels in the private request Inspect.
+//!    That broker accepts it only from a registered broker.
 //! 3. `monitoring::changes` notes the author of each successful change.
 
 mod failures;
@@ -135,7 +137,8 @@ impl Inspector {
         })))
     }
 
-    /// Returns the state of the node. Outside of [`State::Serving`], the metadata is empty, and all requests and permission checks fail.
+    /// Returns the state of the node. Outside of [`State::Serving`], the metadata is empty, and all requests and
+    /// permission checks fail.
     pub fn state(&self) -> State {
         match self.0.status.stage() {
             _ if !self.0.initial_config.node.roles.broker => State::ControllerOnly,
@@ -195,9 +198,11 @@ impl Inspector {
         &self.0.login_mode
     }
 
-    /// Returns the listener that the commands on a page should use, with the address that this broker advertises for it.
+    /// Returns the listener that the commands on a page should use, with the address that this broker advertises for
+    /// it.
     pub fn bootstrap_listener(&self) -> Option<config::Listener> {
-        let (image, config) = (self.image(), self.config());
+        let image = self.image();
+        let config = self.config();
         let name = login_mode::command_listener(&config)?.name.clone();
         let endpoint = image.cluster.broker(self.node_id())?.end_points.iter().find(|it| it.name == name)?;
         let protocol = config.network.listeners.iter().find(|listener| listener.name == name)?.protocol;

@@ -56,14 +56,15 @@ pub enum SendError {
 }
 
 impl Inspector {
-    /// Sends a request once as the viewer, and waits up to 15 s. Send admin requests to [`node_id`](Inspector::node_id), which forwards them.
+    /// Sends a request once as the viewer, and waits up to 15 s. Send admin requests to
+    /// [`node_id`](Inspector::node_id), which forwards them.
     ///
-    /// Produce, Fetch, OffsetCommit and OffsetFetch use the last version that names topics. Other requests use the last stable version.
-    /// Produce needs `acks` other than 0. The records of a Fetch response are in memory.
+    /// Produce, Fetch, OffsetCommit and OffsetFetch use the last version that names topics. Other requests use the last
+    /// stable version. Produce needs `acks` other than 0. The records of a Fetch response are in memory.
     ///
     /// # Errors
-    /// [`SendError::NotServing`] before it sends anything. After [`SendError::Unanswered`], the request may have taken effect.
-    /// [`SendError::Rejected`] if the broker does not accept the request. Error codes are in the response.
+    /// [`SendError::NotServing`] before it sends anything. After [`SendError::Unanswered`], the request may have taken
+    /// effect. [`SendError::Rejected`] if the broker does not accept the request. Error codes are in the response.
     pub async fn send<R: Request>(&self, viewer: &Viewer, node_id: i32, request: &R) -> Result<R::Response, SendError> {
         self.send_within(viewer, node_id, request, TIMEOUT).await
     }
@@ -88,13 +89,15 @@ impl Inspector {
         inspect::decode::<R>(response?, version).map_err(|_| SendError::Unanswered { node_id })
     }
 
-    /// Sends a request for one partition to its leader. Repeats it for up to 2 s while that broker does not know the partition yet.
+    /// Sends a request for one partition to its leader.
+    /// Repeats it for up to 2 s while that broker does not know the partition yet.
     ///
-    /// Other errors are final, because the batch has no producer id. Even `NOT_LEADER_OR_FOLLOWER` can follow an append that the next leader
-    /// keeps. For an unknown partition, this broker responds with Kafka's error.
+    /// Other errors are final, because the batch has no producer id. Even `NOT_LEADER_OR_FOLLOWER` can follow an append
+    /// that the next leader keeps. For an unknown partition, this broker responds with Kafka's error.
     ///
     /// # Errors
-    /// [`SendError::NoLeader`] if the partition is offline, or those of [`send`](Inspector::send), which it does not retry.
+    /// [`SendError::NoLeader`] if the partition is offline, or those of [`send`](Inspector::send), which it does not
+    /// retry.
     pub async fn produce(
         &self,
         viewer: &Viewer,
@@ -143,7 +146,8 @@ impl Inspector {
         self.config().monitoring.registry_listener.is_some() || self.image().topics.by_name(registry::TOPIC).is_some()
     }
 
-    /// Sends a request to the cluster's schema registry as the viewer. A status from 500 on means that the state is unknown.
+    /// Sends a request to the cluster's schema registry as the viewer.
+    /// A status from 500 on means that the state is unknown.
     pub async fn registry(&self, viewer: &Viewer, request: registry::Request) -> registry::Response {
         let registry::Request { method, path, query, body } = request;
         self.call_registry(viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body: body.into() }).await
@@ -170,7 +174,8 @@ impl Inspector {
         }
     }
 
-    /// The first FindCoordinator of a cluster creates `__consumer_offsets`. If the viewer may not send it, this broker denies the request.
+    /// The first FindCoordinator of a cluster creates `__consumer_offsets`.
+    /// If the viewer may not send it, this broker denies the request.
     async fn coordinator(&self, viewer: &Viewer, group: &str) -> Result<i32, SendError> {
         let leader =
             || partition_in(&self.image(), CONSUMER_OFFSETS, group).map(|partition| partition.leading_broker());
@@ -214,7 +219,8 @@ async fn exchange(
     frame: Bytes,
     time_limit: Duration,
 ) -> Result<Bytes, SendError> {
-    let (peer, rejected) = (viewer.peer(broker), |reason| SendError::Rejected { node_id, reason });
+    let peer = viewer.peer(broker);
+    let rejected = |reason| SendError::Rejected { node_id, reason };
     if node_id != broker.node.id {
         let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
         return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;

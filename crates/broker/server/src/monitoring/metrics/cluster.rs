@@ -45,7 +45,8 @@ pub(super) fn of_process(status: &BrokerStatus) -> Vec<Family> {
 /// Returns Kafka's controller metrics, from the metadata that this broker has applied.
 pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
     let published = broker.node.published();
-    let (topics, cluster) = (&published.image.topics, &published.image.cluster);
+    let topics = &published.image.topics;
+    let cluster = &published.image.cluster;
     let partition_count = topics.iter().map(|topic| topic.partition_count()).sum();
     let registered = cluster.brokers().count();
     let active = cluster.brokers().filter(|known| !known.fenced).count();
@@ -98,7 +99,8 @@ fn offline_partition_count(image: &Image) -> usize {
 
 /// Returns the state of this node in the metadata quorum.
 pub(super) fn of_quorum(broker: &Broker) -> [Family; 4] {
-    let (quorum, leadership) = (&broker.node.quorum, broker.node.quorum.leadership().get());
+    let quorum = &broker.node.quorum;
+    let leadership = broker.node.quorum.leadership().get();
     let leader_id = leadership.leader_id.unwrap_or(-1);
     let values = [
         ("kafka_server_raft_metrics_current_leader", "Node id of the quorum's leader, or -1", leader_id.into()),

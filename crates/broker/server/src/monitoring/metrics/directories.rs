@@ -30,12 +30,16 @@ pub(super) fn of_directories(log_dirs: &[Arc<LogDir>]) -> Vec<Family> {
     let label = |path: &String| vec![("logDirectory", path.clone())];
     let gauges = DIRECTORY_METRICS.iter().map(|(name, help, of)| {
         let mut family = Family::gauge(name, help);
-        usages.iter().for_each(|(path, usage)| family.add(label(path), of(usage)));
+        for (path, usage) in usages.iter() {
+            family.add(label(path), of(usage));
+        }
         family
     });
     let mut stalls =
         Family::counter("yeoul_journal_stalls", "Times that appends waited while the disk made no progress for 10 s");
-    usages.iter().for_each(|(path, usage)| stalls.add(label(path), Value::Counter(usage.journal_stalls)));
+    for (path, usage) in usages.iter() {
+        stalls.add(label(path), Value::Counter(usage.journal_stalls));
+    }
     let mut writes = Family::histogram(
         "kafka_log_logflushstats_logflushrateandtimems",
         "Time for a write that producers wait for, including the flush",

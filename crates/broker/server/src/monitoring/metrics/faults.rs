@@ -40,8 +40,10 @@ const MOVE_REASONS: [(&str, MoveReason); 3] = [
 ];
 
 pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
-    let (health, faults) = (&broker.node.health, &broker.partitions.replicas.faults);
-    let (found, published) = (broker.partitions.faults(), broker.node.published());
+    let health = &broker.node.health;
+    let faults = &broker.partitions.replicas.faults;
+    let found = broker.partitions.faults();
+    let published = broker.node.published();
     let leaderless = published.image.topics.indexed(Index::Leaderless);
     let lost = leaderless.filter(|(_, _, partition)| controller::empty_leader(&published.image, partition).is_some());
     let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);

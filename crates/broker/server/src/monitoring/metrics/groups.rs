@@ -63,7 +63,8 @@ pub(crate) async fn groups_of(broker: &Broker) -> Vec<GroupOffsets> {
     groups
 }
 
-/// Like [`groups_of`]. The positions of share groups take the place of committed offsets, so that the same metrics show their lag.
+/// Like [`groups_of`]. The positions of share groups take the place of committed offsets, so that the same metrics show
+/// their lag.
 pub(super) async fn with_share_positions(broker: &Arc<Broker>) -> Vec<GroupOffsets> {
     let mut groups = groups_of(broker).await;
     let mut shares: Vec<_> = groups.iter_mut().filter(|group| group.group_type == GroupType::Share.name()).collect();
@@ -105,7 +106,8 @@ pub(crate) struct NextRecords {
 }
 
 impl NextRecords {
-    /// Removes the entries that the last scrape did not use. A scrape must not wait for a hanging disk, so it then uses only the cache.
+    /// Removes the entries that the last scrape did not use.
+    /// A scrape must not wait for a hanging disk, so it then uses only the cache.
     fn begin(&mut self, has_hanging_disk: bool) {
         self.known = std::mem::take(&mut self.used);
         self.downloads_left = LAG_DOWNLOADS_MAX;
@@ -239,7 +241,8 @@ fn lags(
     let committed = groups.flat_map(|group| group.committed.iter().map(move |committed| (&group.id, committed)));
     for (group, (topic, number, offset)) in committed.take(SERIES_MAX) {
         let labels = || -> Labels {
-            let (topic, partition) = (topic.clone(), number.to_string());
+            let topic = topic.clone();
+            let partition = number.to_string();
             vec![("consumergroup", group.clone()), ("topic", topic), ("partition", partition)]
         };
         offsets.add(labels(), Value::whole(*offset));

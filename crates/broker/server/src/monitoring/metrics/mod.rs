@@ -1,4 +1,5 @@
-//! Metrics as OpenMetrics text, collected when they are requested. `docs/metrics.md` describes the names, which are Kafka's.
+//! Metrics as OpenMetrics text, collected when they are requested.
+//! `docs/metrics.md` describes the names, which are Kafka's.
 
 mod audit;
 mod budgets;
@@ -68,7 +69,9 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
         families.extend(more);
     }
     if names == Names::Hidden {
-        families.iter_mut().for_each(Family::remove_names);
+        for family in families.iter_mut() {
+            family.remove_names();
+        }
     }
     family::text(families)
 }

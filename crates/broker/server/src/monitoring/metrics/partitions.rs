@@ -168,7 +168,9 @@ pub(super) fn log_start_offset(broker: &Broker, log: &Log) -> i64 {
 fn of_logs(broker: &Broker, logs: &[Arc<Log>]) -> Vec<Family> {
     let family = |(name, help, of): &LogMetric| {
         let mut family = Family::gauge(name, help);
-        logs.iter().take(SERIES_MAX).for_each(|log| family.add(labels(log), of(broker, log)));
+        for log in logs.iter().take(SERIES_MAX) {
+            family.add(labels(log), of(broker, log));
+        }
         family
     };
     let left_out = logs.len().saturating_sub(SERIES_MAX);

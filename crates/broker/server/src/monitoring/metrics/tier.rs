@@ -14,11 +14,13 @@ const TOPIC_METRICS: [(&str, &str); 3] = [
 
 /// Returns nothing if the cluster does not use tiered storage.
 pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
-    let (image, tier) = (&broker.node.published().image, &broker.partitions.tier);
+    let image = &broker.node.published().image;
+    let tier = &broker.partitions.tier;
     if image.tiers.id().is_none() {
         return Vec::new();
     }
-    let (statuses, mut topics) = (tier.status(), BTreeMap::<&str, [u64; 3]>::new());
+    let statuses = tier.status();
+    let mut topics = BTreeMap::<&str, [u64; 3]>::new();
     for status in &statuses {
         let Some(topic) = image.topics.by_id(status.topic_id) else { continue };
         let [tiered_bytes, waiting_bytes, waiting_segments] = topics.entry(&topic.name).or_default();

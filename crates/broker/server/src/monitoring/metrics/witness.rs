@@ -35,7 +35,8 @@ fn of_sample(sample: &Sample, witness: &Witness) -> impl Iterator<Item = Family>
     for (label, state) in STATES {
         states.add(vec![("state", label.to_owned())], Value::flag(witness.state == state));
     }
-    let (led, unprotected) = (sample.witnessed(WitnessRole::Leads), sample.unprotected_topics().count());
+    let led = sample.witnessed(WitnessRole::Leads);
+    let unprotected = sample.unprotected_topics().count();
     let led = gauge("yeoul_witness_led_partitions", "Partitions in which only the witness is in sync", led);
     let unprotected =
         gauge("yeoul_witness_unprotected_topics", "Topics that the witness does not protect", unprotected);

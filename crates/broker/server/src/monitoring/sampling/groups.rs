@@ -17,7 +17,8 @@ const ID_BYTES_MAX: usize = 512;
 
 /// Returns the groups, and whether some are missing because a coordinator loads its log.
 pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
-    let (mut groups, mut is_loading) = (Vec::<GroupReading>::new(), false);
+    let mut groups = Vec::<GroupReading>::new();
+    let mut is_loading = false;
     for partition in broker.coordinators.groups.partitions_led() {
         let mut after: Option<Arc<str>> = None;
         loop {
@@ -52,7 +53,9 @@ pub(super) fn entries(group: &GroupReading) -> usize {
 }
 
 fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
-    let (mut slice, mut size, now_ms) = (Vec::new(), 0, broker.node.host.clock.now_ms());
+    let mut slice = Vec::new();
+    let mut size = 0;
+    let now_ms = broker.node.host.clock.now_ms();
     for (summary, offsets) in state.summaries(live, after) {
         let collision = state.collision(live, &summary.id).cloned().map(Box::new);
         let is_rebalancing = !matches!(summary.state, "Stable" | "Empty");

@@ -17,13 +17,15 @@ pub(super) fn of(committed: &CommittedImage, config: &BrokerConfig) -> Layout {
     let brokers: Vec<_> = ids.map(|id| (id, image.cluster.is_active(id))).collect();
     let is_active = |id: i32| brokers.binary_search(&(id, true)).is_ok();
     let topics = image.topics.iter().map(|topic| of_topic(image, topic, &settings(topic), &is_active)).collect();
-    let (witness, is_taken_over) = (image.cluster.witness(), image.features.is_taken_over());
+    let witness = image.cluster.witness();
+    let is_taken_over = image.features.is_taken_over();
     Layout { brokers, witness, is_taken_over, topics, ..Layout::default() }
 }
 
 fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
     let mut partitions = Vec::with_capacity(topic.partition_count());
-    let (mut absent_replicas, mut in_sync_replicas) = (Vec::new(), Vec::new());
+    let mut absent_replicas = Vec::new();
+    let mut in_sync_replicas = Vec::new();
     for (number, partition) in topic.partitions() {
         let replicas = || expected_replicas(partition);
         let is_in_sync = |id: &i32| partition.isr.contains(id) && is_active(*id);

@@ -37,9 +37,9 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
         let in_time = on_disk.into_iter().take_while(|_| uptime() < deadline);
         let mut downloads = LAG_DOWNLOADS_MAX;
         run_blocking(|| {
-            in_time.for_each(|(led, offset, lookup)| {
+            for (led, offset, lookup) in in_time {
                 *lookup = lookup_of(broker.reader().next_message(&led, offset, &mut downloads))
-            })
+            }
         });
     }
     lookups

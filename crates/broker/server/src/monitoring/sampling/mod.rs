@@ -1,10 +1,11 @@
-//! Takes the sample for the console, `yeoul lag` and `yeoul status`: every minute, and every 5 seconds while somebody looks.
-//! A broker without a console starts at the first request for a report.
+//! Takes the sample for the console, `yeoul lag` and `yeoul status`: every minute, and every 5 seconds while somebody
+//! looks. A broker without a console starts at the first request for a report.
 //!
 //! 1. A single task asks each broker for its counters, offsets, groups and disks. It waits at most a second.
 //!    It also asks the active controller for its voters, and then probes the nodes that did not answer.
-//! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next messages.
-//!    If a group is behind, they also count the keys of hot partitions, and the coordinators name open transactions.
+//! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next
+//!    messages. If a group is behind, they also count the keys of hot partitions, and the coordinators name open
+//!    transactions.
 //! 3. Each page restricts the newest sample to the ACLs of its viewer.
 //!
 //! See `docs/decisions/console-sample.md`.
@@ -135,7 +136,9 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 /// Takes no sample at the start, because the first page demands it.
 async fn run(broker: Arc<Broker>) {
     let sampler = &broker.monitoring.sampler;
-    let (mut rounds, mut started, mut demands) = (Rounds::default(), Instant::now(), 0);
+    let mut rounds = Rounds::default();
+    let mut started = Instant::now();
+    let mut demands = 0;
     loop {
         sampler.until_due(started, demands).await;
         started = Instant::now();
@@ -149,16 +152,19 @@ async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Runs work on this many partitions, offsets and members. Large work leaves the worker's connections to another thread.
+/// Runs work on this many partitions, offsets and members.
+/// Large work leaves the worker's connections to another thread.
 pub(crate) fn by_size<T>(entries: usize, work: impl FnOnce() -> T) -> T {
     if entries <= SMALL_ENTRIES { work() } else { run_blocking(work) }
 }
 
 impl Inspector {
-    /// Returns the newest sample, without the resources that the viewer may not describe. `None` unless the broker serves clients.
+    /// Returns the newest sample, without the resources that the viewer may not describe.
+    /// `None` unless the broker serves clients.
     ///
-    /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics, and if a sample is cheap.
-    /// Call it once for each page. For the next 30 seconds, the broker takes a sample every 5 seconds.
+    /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics,
+    /// and if a sample is cheap. Call it once for each page.
+    /// For the next 30 seconds, the broker takes a sample every 5 seconds.
     pub async fn sample(&self, permissions: &Permissions) -> Option<Arc<Sample>> {
         let sample = newest(&self.serving()?.broker).await?;
         Some(restricted(&sample, permissions.0.as_ref()?))
@@ -172,7 +178,8 @@ pub(crate) async fn newest(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
     broker.monitoring.sampler.look(topic_count).await
 }
 
-/// Returns a sample with all resources that has started after this call. `None` if that takes longer than [`FRESH_WAIT_MAX`].
+/// Returns a sample with all resources that has started after this call.
+/// `None` if that takes longer than [`FRESH_WAIT_MAX`].
 pub(crate) async fn fresh(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
     start(broker);
     let sampler = &broker.monitoring.sampler;

@@ -148,7 +148,8 @@ fn bytes_from(log: &Log, size_bytes: u64, offset: i64) -> u64 {
 
 fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>, now_seconds: u64) -> LogReading {
     let tiered = led.tier().map(|tier| (tier.pointer.bytes.unsigned_abs(), tier.pointer.end));
-    let (log, counts) = (&led.log, led.counts());
+    let log = &led.log;
+    let counts = led.counts();
     let (memory_offset, in_memory_since_ms) = log.memory_start();
     let reads = led.meter.reads_so_far().map(|reads| reads.recent(now_seconds)).unwrap_or_default();
     LogReading {

@@ -33,7 +33,8 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) async fn next(&mut self, broker: &Arc<Broker>) -> (Arc<Sample>, Cost) {
-        let (started, mut waited) = (Instant::now(), Duration::ZERO);
+        let started = Instant::now();
+        let mut waited = Duration::ZERO;
         self.update_layout(broker);
         let readings = self.ask_nodes(broker, &mut waited).await;
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -87,7 +88,9 @@ async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, wait
     for (leader, keys) in ask_leaders(broker, Kind::HotKeys, lookups::hot_keys, &hot, waited).await {
         let counted =
             hot.get(&leader).into_iter().flatten().zip(keys).filter_map(|(position, key)| Some((*position, key?)));
-        counted.for_each(|(position, key)| draft.set_hot_key(position, key));
+        for (position, key) in counted {
+            draft.set_hot_key(position, key);
+        }
     }
     if producers.is_empty() {
         return;
@@ -96,7 +99,8 @@ async fn add_clues(broker: &Arc<Broker>, draft: &mut Draft, entries: usize, wait
     let states = timeout(WAIT_MAX, ask_coordinators(broker, &producers)).await.ok().flatten().unwrap_or_default();
     *waited += started.elapsed();
     let open = states.into_iter().filter(|(_, state)| !state.topics.is_empty()).map(|(producer_id, state)| {
-        let (since_ms, timeout_ms) = (state.transaction_start_time_ms, state.transaction_timeout_ms);
+        let since_ms = state.transaction_start_time_ms;
+        let timeout_ms = state.transaction_timeout_ms;
         (producer_id, Transaction { id: Some(state.transactional_id), since_ms, timeout_ms })
     });
     draft.set_transactions(open.collect());
@@ -133,7 +137,8 @@ fn ask(
 
 /// Leaves out the brokers without a valid answer. Adds the time until the last answer to `waited`.
 async fn answers<T: Wire>(mut asked: JoinSet<Option<(i32, Bytes)>>, waited: &mut Duration) -> BTreeMap<i32, T> {
-    let (started, mut payloads) = (Instant::now(), Vec::new());
+    let started = Instant::now();
+    let mut payloads = Vec::new();
     while let Some(answer) = asked.join_next().await {
         payloads.extend(answer.ok().flatten());
     }

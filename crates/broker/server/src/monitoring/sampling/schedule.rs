@@ -44,7 +44,8 @@ impl Cost {
         }
     }
 
-    /// Returns the pause after a sample. Each change demands a sample, so a series of changes would otherwise occupy a core.
+    /// Returns the pause after a sample. Each change demands a sample, so a series of changes would otherwise occupy a
+    /// core.
     pub(super) fn pause(self) -> Duration {
         if self.entries <= SMALL_ENTRIES { Duration::ZERO } else { (self.work * 3).min(PAUSE_MAX) }
     }

@@ -1,5 +1,5 @@
-//! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only changes. Pure,
-//! except for `sessionless` and the task in `expiry`: the caller passes the time and random numbers.
+//! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only
+//! changes. Pure, except for `sessionless` and the task in `expiry`: the caller passes the time and random numbers.
 
 pub(crate) mod expiry;
 
@@ -107,7 +107,8 @@ impl Remembered {
     }
 
     fn note_activity(&mut self) {
-        (self.idle_responses, self.subscription) = (0, None);
+        self.idle_responses = 0;
+        self.subscription = None;
     }
 
     /// Stores the state that the response contains, and returns whether it differs from the last one.
@@ -215,8 +216,8 @@ impl FetchSessions {
         self.sessions.lock().remove(&session_id);
     }
 
-    /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
-    /// Also forgets the parked partitions of each connection that has no fetch in progress.
+    /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can
+    /// still continue. Also forgets the parked partitions of each connection that has no fetch in progress.
     pub(crate) fn release_unused(&self, uptime_ms: i64) {
         let _dropped_without_lock = std::mem::take(&mut *self.sessionless.lock());
         self.sessions.lock().retain(|_, session| {
@@ -411,7 +412,9 @@ impl Session {
         });
         let forgotten: host::HashSet<PartitionKey> = forgotten.collect();
         if !forgotten.is_empty() {
-            forgotten.iter().for_each(|key| drop(self.parked.remove(key)));
+            for key in forgotten.iter() {
+                drop(self.parked.remove(key));
+            }
             self.partitions.retain(|key, _| !forgotten.contains(key));
         }
     }

@@ -1,14 +1,15 @@
 //! A session skips its idle partitions, so that the cost of a fetch does not grow with their number.
 //!
-//! After some responses without a change, the session watches a partition. It parks the partition one response later, because that read
-//! began after the watch. No change can then fall between the last read and the watch.
+//! After some responses without a change, the session watches a partition. It parks the partition one response later,
+//! because that read began after the watch. No change can then fall between the last read and the watch.
 
 use std::sync::Arc;
 
 use super::{PartitionKey, Remembered, RequestedPartition, Session};
 use crate::node::inbox::Inbox;
 
-/// Each change of a parked partition ends the wait of a follower, also a new high watermark. So its busy partitions must not be parked.
+/// Each change of a parked partition ends the wait of a follower, also a new high watermark.
+/// So its busy partitions must not be parked.
 pub(super) const IDLE_RESPONSES: u8 = 16;
 /// Shrinking a smaller map saves no time.
 const CAPACITY_MIN: usize = 16;
@@ -20,8 +21,9 @@ pub(crate) type Changes = Arc<Inbox<PartitionKey, ()>>;
 pub(crate) type Subscription = Box<dyn Send>;
 
 impl Session {
-    /// Watches and parks idle partitions after a response. `keys` are the partitions of the plan. `watch` receives an index into them, and
-    /// returns `None` if the partition has more to send. `was_woken` says that records have ended the wait of this fetch.
+    /// Watches and parks idle partitions after a response. `keys` are the partitions of the plan. `watch` receives an
+    /// index into them, and returns `None` if the partition has more to send.
+    /// `was_woken` says that records have ended the wait of this fetch.
     pub(crate) fn park_idle<'a>(
         &mut self,
         keys: impl Iterator<Item = &'a PartitionKey>,

@@ -1,7 +1,8 @@
 //! Parking for consumers without a session, such as librdkafka. Each of their requests names all partitions.
 //!
-//! The broker keeps the checked partitions of a connection, and watches their logs. It parks a partition if the consumer is at its end.
-//! Each response has the current offsets of a parked partition, which need no lookup, no lock and no allocation.
+//! The broker keeps the checked partitions of a connection, and watches their logs. It parks a partition if the
+//! consumer is at its end. Each response has the current offsets of a parked partition, which need no lookup, no lock
+//! and no allocation.
 
 use std::sync::Arc;
 
@@ -82,7 +83,8 @@ impl Entry {
     /// Returns `None` if the fetch must read the partition.
     fn parked(&self, up_to: ReadLimit) -> Option<Answer> {
         let Checked { log, tier_start, .. } = self.checked.as_ref()?;
-        let (high_watermark, local_start) = (log.high_watermark(), log.local_log_start_offset());
+        let high_watermark = log.high_watermark();
+        let local_start = log.local_log_start_offset();
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
         let end = if up_to == ReadLimit::LastStable { last_stable_offset } else { high_watermark };
         let log_start_offset = tier_start.unwrap_or(local_start);
@@ -93,7 +95,8 @@ impl Entry {
 }
 
 impl FetchSessions {
-    /// Takes the partitions of a connection for a request. Returns `None` if the request must use [`begin`](FetchSessions::begin).
+    /// Takes the partitions of a connection for a request. Returns `None` if the request must use
+    /// [`begin`](FetchSessions::begin).
     pub(crate) fn take_sessionless(
         &self,
         request: &FetchRequest,
@@ -142,7 +145,9 @@ impl Sessionless {
     pub(crate) fn check(&mut self, conditions: &Conditions) -> bool {
         let holds = self.conditions == *conditions;
         if !holds {
-            self.entries.values_mut().for_each(|entry| entry.checked = None);
+            for entry in self.entries.values_mut() {
+                entry.checked = None;
+            }
         }
         holds
     }
@@ -179,12 +184,14 @@ impl Sessionless {
         self.order.push(index);
         let entry = &mut self.entries[index];
         entry.checked.take_if(|_| entry.requested.current_leader_epoch != requested.current_leader_epoch);
-        (entry.requested, entry.answer) = (requested, Answer::Open);
+        entry.requested = requested;
+        entry.answer = Answer::Open;
         std::mem::replace(&mut entry.round, self.round) != self.round
     }
 
-    /// Returns the further partitions that the fetch must read, and notes the offsets of the others. Unless `looks_at_all` is set, it
-    /// looks only at the logs that have reported a change. The report comes a moment after the change.
+    /// Returns the further partitions that the fetch must read, and notes the offsets of the others. Unless
+    /// `looks_at_all` is set, it looks only at the logs that have reported a change.
+    /// The report comes a moment after the change.
     pub(crate) fn unpark(&mut self, up_to: ReadLimit, looks_at_all: bool) -> Vec<(PartitionKey, RequestedPartition)> {
         // Take the reports before reading the offsets, so that each later change wakes the fetch.
         let reported = Vec::from_iter(self.changes.take().keys().filter_map(|key| self.entries.get_index_of(key)));
@@ -211,7 +218,9 @@ impl Sessionless {
     pub(crate) fn note(&mut self, key: &PartitionKey, partition: Option<&Arc<Partition>>, data: PartitionData) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         let watch = |partition: &Arc<Partition>| {
-            let (key, changes, log) = (key.clone(), Arc::clone(&self.changes), Arc::clone(&partition.log));
+            let key = key.clone();
+            let changes = Arc::clone(&self.changes);
+            let log = Arc::clone(&partition.log);
             let _watch = log.watch(Arc::new(move || changes.put(key.clone(), ())));
             let tier_start = partition.tier().map(|tier| tier.pointer.start);
             Some(Checked { partition: Arc::clone(partition), log, tier_start, _watch }).filter(Checked::is_readable)

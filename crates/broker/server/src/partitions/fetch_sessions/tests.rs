@@ -92,7 +92,8 @@ fn a_session_may_begin_without_partitions() {
 #[test]
 fn a_session_with_fetched_epochs_ends_in_a_version_that_cannot_report_their_divergence() {
     for (last_fetched_epoch, expected) in [(-1, None), (0, Some(ErrorCode::FetchSessionIdNotFound))] {
-        let (sessions, mut initial) = (with_slots(10), request(0, 0, &[(0, 5)]));
+        let sessions = with_slots(10);
+        let mut initial = request(0, 0, &[(0, 5)]);
         initial.topics[0].partitions[0].last_fetched_epoch = last_fetched_epoch;
         sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap();
         assert_eq!(refusal(sessions.begin(&request(77, 1, &[]), VERSION, alice(), 0, 0)), None);
@@ -162,10 +163,14 @@ fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()
 
 #[test]
 fn a_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() {
-    let (sessions, mut epochs, watches) = (with_slots(10), 0.., Arc::new(()));
+    let sessions = with_slots(10);
+    let mut epochs = 0..;
+    let watches = Arc::new(());
     let mut fetch = |partitions| fetch_idle(&sessions, &request(77, epochs.next().unwrap(), partitions), &watches);
     let changes = fetch(&[(0, 5), (1, 5), (2, 5)]).session.unwrap().lock().changes();
-    (0..=parking::IDLE_RESPONSES).for_each(|_| assert_eq!(fetch(&[]).partitions.len(), 3));
+    for _ in 0..=parking::IDLE_RESPONSES {
+        assert_eq!(fetch(&[]).partitions.len(), 3);
+    }
     assert_eq!(offsets(&fetch(&[])), []);
     changes.put(key(2), ());
     assert_eq!(offsets(&fetch(&[(0, 4)])), [(2, 5), (0, 4)]);
@@ -174,9 +179,12 @@ fn a_session_skips_an_idle_partition_until_it_changes_or_the_request_names_it() 
 #[test]
 fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
     for (replica_id, expected) in [(-1, Ok(vec![(0, 5)])), (2, Err(ErrorCode::FetchSessionIdNotFound))] {
-        let (sessions, watches) = (with_slots(10), Arc::new(()));
+        let sessions = with_slots(10);
+        let watches = Arc::new(());
         fetch_idle(&sessions, &FetchRequest { replica_id, ..request(0, 0, &[(0, 5)]) }, &watches);
-        (1..30).for_each(|epoch| drop(fetch_idle(&sessions, &request(77, epoch, &[]), &watches)));
+        for epoch in 1..30 {
+            drop(fetch_idle(&sessions, &request(77, epoch, &[]), &watches));
+        }
         sessions.release_unused(UNUSED_MIN_MS);
         assert_eq!(Arc::strong_count(&watches), 2);
         sessions.release_unused(UNUSED_MIN_MS + 1);
@@ -187,7 +195,8 @@ fn an_unused_session_ends_its_watches_and_only_a_consumer_can_continue() {
 
 #[test]
 fn another_principal_can_neither_use_nor_close_a_session() {
-    let (sessions, bob) = (with_slots(10), Principal::user("bob"));
+    let sessions = with_slots(10);
+    let bob = Principal::user("bob");
     let bob = Owner { principal: &bob, ..alice() };
     sessions.begin(&request(0, 0, &[(0, 5)]), VERSION, alice(), 0, 77).unwrap();
     assert_eq!(
@@ -200,7 +209,8 @@ fn another_principal_can_neither_use_nor_close_a_session() {
 
 #[test]
 fn a_change_of_the_acls_ends_the_parking() {
-    let (sessions, watches) = (with_slots(10), Arc::new(()));
+    let sessions = with_slots(10);
+    let watches = Arc::new(());
     fetch_idle(&sessions, &request(0, 0, &[(0, 5)]), &watches);
     let plans: Vec<_> =
         (1..30).map(|epoch| offsets(&fetch_idle(&sessions, &request(77, epoch, &[]), &watches))).collect();
@@ -211,7 +221,8 @@ fn a_change_of_the_acls_ends_the_parking() {
 
 #[test]
 fn a_session_that_outgrows_its_room_ends_and_frees_its_bytes() {
-    let (sessions, many) = (with_slots(10), Vec::from_iter((0..5_000).map(|number| (number, 0))));
+    let sessions = with_slots(10);
+    let many = Vec::from_iter((0..5_000).map(|number| (number, 0)));
     assert_eq!(sessions.begin(&request(0, 0, &many), VERSION, alice(), 0, 77).unwrap().session_id, 0);
     assert_eq!(sessions.begin(&request(0, 0, &many[..9]), VERSION, alice(), 0, 77).unwrap().session_id, 77);
     let grown = sessions.begin(&request(77, 1, &many), VERSION, alice(), 0, 0);

@@ -1,4 +1,5 @@
-//! The faults of replicas, for the console and the metrics. Readers get a copy, because a replica can wait for a hanging disk.
+//! The faults of replicas, for the console and the metrics.
+//! Readers get a copy, because a replica can wait for a hanging disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +20,8 @@ pub(crate) struct Faults(Mutex<Found>);
 struct Found {
     current: Vec<ReplicaFault>,
     unusable: Vec<ReplicaFault>,
-    /// The last move of each partition, with its uptime. It stays as long as the controller pauses the preferred election.
+    /// The last move of each partition, with its uptime.
+    /// It stays as long as the controller pauses the preferred election.
     moves: BTreeMap<PartitionId, (i64, ReplicaFault)>,
     move_counts: BTreeMap<i8, u64>,
 }
@@ -77,6 +79,7 @@ pub(crate) fn of_log(log: &Log, fault: Fault, broker: i32) -> ReplicaFault {
 /// The name of the directory is `TOPIC-PARTITION.ID-stray`.
 fn of_saved_records(dir: &Path, broker: i32) -> Option<ReplicaFault> {
     let (topic, partition) = dir.file_stem()?.to_str()?.rsplit_once('-')?;
-    let (partition, path) = (partition.parse().ok()?, Some(dir.display().to_string()));
+    let partition = partition.parse().ok()?;
+    let path = Some(dir.display().to_string());
     Some(ReplicaFault { fault: Fault::SavedRecords, broker, topic: topic.into(), partition, path })
 }

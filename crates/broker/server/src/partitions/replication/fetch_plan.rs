@@ -1,4 +1,5 @@
-//! Plans the requests of a fetcher: the follower's side of a fetch session (KIP-227), and the delays after errors. Pure.
+//! Plans the requests of a fetcher: the follower's side of a fetch session (KIP-227), and the delays after errors.
+//! Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -103,7 +104,8 @@ impl FetchPlan {
         self.retries.first().map(|(until, _)| until.saturating_sub(now))
     }
 
-    /// Returns the next request without the follower's id and the size of the response, or `None` if there is nothing to fetch now.
+    /// Returns the next request without the follower's id and the size of the response, or `None` if there is nothing
+    /// to fetch now.
     pub(super) fn next_request(&mut self, now: Duration) -> Option<FetchRequest> {
         while let Some(&(_, id)) = self.retries.first().filter(|(until, _)| *until <= now) {
             self.insert(id, NextFetch { position: self.delayed[&id].1, failures: 0, producers: Producers::Idle }, now);
@@ -133,7 +135,8 @@ impl FetchPlan {
         if self.session_epoch != INITIAL_EPOCH {
             return changed.into_iter().partition(|id| self.positions.contains_key(id));
         }
-        // Without a session, the leader fills the response in the order of the request. The last partitions must not starve.
+        // Without a session, the leader fills the response in the order of the request.
+        // The last partitions must not starve.
         let mut all = Vec::from_iter(self.positions.keys().copied());
         all.rotate_left(self.full_requests % self.positions.len());
         self.full_requests += 1;
@@ -187,7 +190,9 @@ mod tests {
     fn plan(session_id: i32) -> FetchPlan {
         let (config, _) = BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).unwrap();
         let mut plan = FetchPlan::new(config.replication);
-        (0..3).for_each(|number| plan.insert((TOPIC, number), next(0, 0), NOW));
+        for number in 0..3 {
+            plan.insert((TOPIC, number), next(0, 0), NOW);
+        }
         assert_eq!(numbers(&plan.next_request(NOW).unwrap()), [0, 1, 2]);
         plan.continue_session(session_id);
         plan

@@ -1,6 +1,7 @@
 //! Fetches the records of all partitions that have the same leader, log directory and [`Lane`].
 //!
-//! The fetcher sends its next request only when the disk has the last response, so a slow disk delays only its own partitions.
+//! The fetcher sends its next request only when the disk has the last response, so a slow disk delays only its own
+//! partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// A throttled fetcher notices a new rate after this time.
 const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// After this many responses with only errors, a fetcher connects again. An outdated DNS answer can have led it to another broker.
+/// After this many responses with only errors, a fetcher connects again.
+/// An outdated DNS answer can have led it to another broker.
 const REFUSALS_MAX: u32 = 5;
 
 /// New positions. `None` removes the partition from the fetcher.
@@ -123,8 +125,9 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
-        // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that long, so a change
-        // interrupts the request. The next request is not held and has time to complete, so that frequent changes cannot starve the fetcher.
+        // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that
+        // long, so a change interrupts the request. The next request is not held and has time to complete, so that
+        // frequent changes cannot starve the fetcher.
         let wait_max = fetcher.node.config().replication.fetch_wait_max;
         let grace = if was_interrupted { wait_max } else { Duration::ZERO };
         if was_interrupted {
@@ -155,7 +158,8 @@ impl Fetcher {
     async fn next_request(&mut self, inbox: &FetcherInbox) -> FetchRequest {
         loop {
             let allowed_bytes = self.wait_for_quota().await;
-            let (now, changes) = (self.node.host.clock.monotonic(), inbox.take());
+            let now = self.node.host.clock.monotonic();
+            let changes = inbox.take();
             let producers = changes.values().flatten().map(|next| next.producers).max().unwrap_or(Producers::Idle);
             let is_slow = producers == Producers::Outpacing;
             for (id, next) in changes {
@@ -175,7 +179,8 @@ impl Fetcher {
             match self.plan.delay(now) {
                 Some(delay) => timeout(delay, inbox.filled()).await.unwrap_or_default(),
                 None => {
-                    (self.connection, self.failures) = (None, 0);
+                    self.connection = None;
+                    self.failures = 0;
                     self.plan.restart_session();
                     inbox.filled().await;
                 }
@@ -233,21 +238,25 @@ impl Fetcher {
         }
     }
 
-    /// Adds the broker epoch (KIP-903), and the log start offsets that became durable after the replicas chose their positions.
+    /// Adds the broker epoch (KIP-903), and the log start offsets that became durable after the replicas chose their
+    /// positions.
     fn complete(&self, request: &mut FetchRequest) -> Result<(), Failure> {
         let replica_epoch = Some(self.node.epoch()).filter(|epoch| *epoch >= 0).ok_or(Failure::Unregistered)?;
         request.replica_state = ReplicaState { replica_id: self.node.id, replica_epoch };
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
                 let replica = self.replicas.get((topic.topic_id, partition.partition));
-                replica.inspect(|replica| add_offsets(partition, &replica.log()));
+                if let Some(replica) = replica {
+                    add_offsets(partition, &replica.log());
+                }
             }
         }
         Ok(())
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
-        let (config, committed) = (self.node.config(), self.node.quorum.image());
+        let config = self.node.config();
+        let committed = self.node.quorum.image();
         let address = self.node.inter_broker_address(&committed, self.id.leader);
         let address = address.ok_or_else(|| Failure::NoListener(config.network.inter_broker_listener.clone()))?;
         let client_id = format!("broker-{}-fetcher-{}", self.node.id, self.id.number);
@@ -290,7 +299,8 @@ impl Fetcher {
         for topic in response.responses {
             answers.extend(topic.partitions.into_iter().filter_map(|data| {
                 let id = (topic.topic_id, data.partition_index);
-                let (position, replica) = (self.plan.take_answered(id)?, self.replica(id)?);
+                let position = self.plan.take_answered(id)?;
+                let replica = self.replica(id)?;
                 let answer = answer_in(&data, &replica);
                 Some(Answered { replica, position, answer, records: records_in(data.records, &mut small_parts) })
             }));
@@ -303,7 +313,8 @@ impl Fetcher {
         answers
     }
 
-    /// A witness stores the producers of the history before its first batch, because a returning broker takes its base snapshot from the witness.
+    /// A witness stores the producers of the history before its first batch, because a returning broker takes its base
+    /// snapshot from the witness.
     async fn copy_history(&self, answered: &mut Answered) {
         let FetchPosition { offset, last_fetched_epoch, leader_epoch, .. } = answered.position;
         let Ok(first) = BatchHeader::parse(&answered.records) else { return };
@@ -314,7 +325,8 @@ impl Fetcher {
         if let Err(error) =
             truncations::copy_base_snapshot(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
         {
-            (answered.answer, answered.records) = (FetchAnswer::Error(error), Bytes::new());
+            answered.answer = FetchAnswer::Error(error);
+            answered.records = Bytes::new();
         }
     }
 
@@ -323,14 +335,16 @@ impl Fetcher {
         self.replicas.get(id).filter(|replica| replica.directory().id == self.id.directory)
     }
 
-    /// OFFSET_OUT_OF_RANGE contains no offsets, so the follower asks for them. If that fails, the answer remains an error.
+    /// OFFSET_OUT_OF_RANGE contains no offsets, so the follower asks for them.
+    /// If that fails, the answer remains an error.
     async fn add_offset_ranges(&self, answers: &mut [Answered]) {
         let is_outside = |answered: &&mut Answered| answered.answer == FetchAnswer::Error(ErrorCode::OffsetOutOfRange);
         let outside: Vec<_> = answers.iter_mut().filter(is_outside).collect();
         if outside.is_empty() {
             return;
         }
-        let (starts, ends) = (self.list_offsets(&outside, EARLIEST).await, self.list_offsets(&outside, LATEST).await);
+        let starts = self.list_offsets(&outside, EARLIEST).await;
+        let ends = self.list_offsets(&outside, LATEST).await;
         for answered in outside {
             let key = (answered.replica.log().id().topic.to_string(), answered.replica.id.1);
             if let Some((&log_start, &log_end)) = starts.get(&key).zip(ends.get(&key)) {
@@ -342,7 +356,8 @@ impl Fetcher {
     /// Returns the leader's offsets by topic name and partition number.
     async fn list_offsets(&self, answers: &[&mut Answered], timestamp: i64) -> BTreeMap<(String, i32), i64> {
         let partitions = answers.iter().map(|Answered { replica, position, .. }| {
-            let (partition_index, current_leader_epoch) = (replica.id.1, position.leader_epoch);
+            let partition_index = replica.id.1;
+            let current_leader_epoch = position.leader_epoch;
             (
                 replica.log().id().topic.to_string(),
                 ListOffsetsPartition { partition_index, current_leader_epoch, timestamp },
@@ -362,7 +377,8 @@ impl Fetcher {
 
 fn add_offsets(partition: &mut FetchPartition, log: &Log) {
     partition.log_start_offset = log.local_log_start_offset();
-    // The leader then reports each new high watermark at once. Only followers with consumers need this additional round trip.
+    // The leader then reports each new high watermark at once.
+    // Only followers with consumers need this additional round trip.
     if log.has_consumers() {
         partition.high_watermark = log.high_watermark();
     }
@@ -370,7 +386,8 @@ fn add_offsets(partition: &mut FetchPartition, log: &Log) {
 
 fn answer_in(data: &PartitionData, replica: &LocalReplica) -> FetchAnswer {
     let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
-    let (high_watermark, log_start) = (data.high_watermark, data.log_start_offset);
+    let high_watermark = data.high_watermark;
+    let log_start = data.log_start_offset;
     match ErrorCode::from(data.error_code) {
         ErrorCode::None if leader.epoch >= 0 => {
             FetchAnswer::DivergingEpoch { leader, local: replica.epoch_end(leader.epoch) }
@@ -393,11 +410,13 @@ fn records_in(records: Records, small_parts: &mut SmallParts) -> Bytes {
     }
 }
 
-/// Passes the answers to the replicas, and waits for the flush. The replicas then put their new positions into the inbox.
+/// Passes the answers to the replicas, and waits for the flush.
+/// The replicas then put their new positions into the inbox.
 async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     let Some(first) = answers.first() else { return };
     let acknowledgements = first.replica.directory().acknowledgements;
-    let (mut appended, mut diverged) = (Vec::new(), Vec::new());
+    let mut appended = Vec::new();
+    let mut diverged = Vec::new();
     for Answered { replica, position, answer, records } in &answers {
         match replica.fetch_answered(position, *answer, records) {
             Some(DiskWork::Flush(pending)) => appended.push(pending),
@@ -410,7 +429,9 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     }
     // After a failed flush, the log discards the records, and the follower fetches them again.
     let _ = acknowledgements.wait(appended).await;
-    answers.iter().for_each(|answered| answered.replica.log_advanced());
+    for answered in answers.iter() {
+        answered.replica.log_advanced();
+    }
     if let Some(lsn) = answers.iter().filter_map(|answered| answered.replica.take_new_log_start()).max() {
         let _ = acknowledgements.wait_for_journal(lsn).await;
     }

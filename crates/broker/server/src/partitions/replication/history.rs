@@ -29,7 +29,8 @@ async fn restore(node: &Node, replica: &LocalReplica) {
     let _ = tasks::spawn_blocking(move || log.store_history(snapshot)).await;
 }
 
-/// Asks the replicas that have all committed records. Returns an empty snapshot if all have lost theirs, and `None` while one is silent.
+/// Asks the replicas that have all committed records.
+/// Returns an empty snapshot if all have lost theirs, and `None` while one is silent.
 async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<ProducerEntry>> {
     let committed = node.quorum.image();
     let partition = committed.image.topics.by_id(replica.id.0)?.partition(replica.id.1)?;

@@ -1,7 +1,7 @@
 //! Selects the fetcher of a follower.
 //!
-//! A fetcher waits for the leader's disk and for its own. Producers wait for in-sync replicas, so these never share a fetcher with
-//! replicas that copy old records.
+//! A fetcher waits for the leader's disk and for its own. Producers wait for in-sync replicas, so these never share a
+//! fetcher with replicas that copy old records.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ pub(super) enum Lane {
     InSync,
     /// Replicas that have left the ISR. They copy at full speed, because their partitions lack redundancy.
     Recovery,
-    /// Replicas that a reassignment adds. They copy in small responses, because flushes for producers wait behind large writes.
+    /// Replicas that a reassignment adds. They copy in small responses, because flushes for producers wait behind large
+    /// writes.
     Reassignment,
     /// Like `Reassignment`, for all replicas outside the ISR to which `follower.replication.throttled.rate` applies.
     Throttled,
@@ -46,7 +47,8 @@ struct Progress {
 }
 
 impl Progress {
-    /// Ignores a response that other partitions have filled. Otherwise, any write would seem to outpace a follower that waits for its turn.
+    /// Ignores a response that other partitions have filled.
+    /// Otherwise, any write would seem to outpace a follower that waits for its turn.
     fn of(offset: i64, answer: FetchAnswer) -> Option<Progress> {
         let FetchAnswer::Records { empty, high_watermark, .. } = answer else { return None };
         (!empty || offset >= high_watermark).then_some(Progress { offset, high_watermark })
@@ -72,7 +74,8 @@ pub(super) struct FetcherLink {
     /// `None` before the first response in this lane.
     progress: Option<Progress>,
     producers: Producers,
-    /// The follower has reached the high watermark, so the leader waits for it. The metadata does not show it in the ISR yet.
+    /// The follower has reached the high watermark, so the leader waits for it.
+    /// The metadata does not show it in the ISR yet.
     is_joining: bool,
 }
 
@@ -96,7 +99,9 @@ impl FetcherLink {
         if lane != self.fetcher.lane && !self.is_joining {
             let unanswered = self.unanswered;
             self.switch(shared, lane);
-            unanswered.into_iter().for_each(|next| self.send(next));
+            if let Some(next) = unanswered {
+                self.send(next);
+            }
         }
     }
 

@@ -67,8 +67,8 @@ fn report(replica: &LocalReplica, reason: MoveReason) {
     tracing::warn!(partition = %replica.log().id(), "{message}");
 }
 
-/// Keeps the moves whose leaders accept no connection, while enough other replicas do. A follower with a wrong certificate, a broken network
-/// or a slow disk must not take over.
+/// Keeps the moves whose leaders accept no connection, while enough other replicas do. A follower with a wrong
+/// certificate, a broken network or a slow disk must not take over.
 async fn confirm_unreachable(
     node: &Node,
     replicas: &Replicas,

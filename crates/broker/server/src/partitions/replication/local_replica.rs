@@ -49,7 +49,8 @@ impl Role {
         topic: &TopicConfig,
         broker: &BrokerConfig,
     ) -> Role {
-        let (node_id, config) = (broker.node.id, &broker.replication);
+        let node_id = broker.node.id;
+        let config = &broker.replication;
         let partition = PartitionState {
             leader: (known.leader >= 0).then_some(known.leader),
             leader_epoch: known.leader_epoch,
@@ -111,8 +112,13 @@ struct Location {
 
 impl Location {
     fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
-        let changed = move || replica.upgrade().iter().for_each(|replica| replica.log_advanced());
-        // The clocks of the followers start with the append. Otherwise their disks would seem quicker than the leader's.
+        let changed = move || {
+            if let Some(replica) = replica.upgrade() {
+                replica.log_advanced();
+            }
+        };
+        // The clocks of the followers start with the append.
+        // Otherwise their disks would seem quicker than the leader's.
         let _flushes = log.watch_up_to(ReadLimit::Follower, Arc::new(changed));
         Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
     }
@@ -179,10 +185,11 @@ impl LocalReplica {
         self.location.load().directory.clone()
     }
 
-    /// Lets a leader continue with the complete copy of its log, so that producers keep waiting for the followers. After an error, they
-    /// would send their records again. Returns whether the replica uses `log` now.
+    /// Lets a leader continue with the complete copy of its log, so that producers keep waiting for the followers.
+    /// After an error, they would send their records again. Returns whether the replica uses `log` now.
     pub(super) fn continue_with(self: &Arc<Self>, log: &Arc<Log>, directory: &OpenDirectory) -> bool {
-        let (mut state, former) = (self.state.lock(), self.log());
+        let mut state = self.state.lock();
+        let former = self.log();
         if Arc::ptr_eq(&former, log) {
             return true;
         }
@@ -204,8 +211,11 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
-        (state.throttles_followers, state.tier) = (role.throttles_followers, role.tier);
-        state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
+        state.throttles_followers = role.throttles_followers;
+        state.tier = role.tier;
+        if let Some(fetcher) = &mut state.fetcher {
+            fetcher.assign(&self.shared, role.lane);
+        }
         let now = self.now(&state);
         state.rules.assign(now, &role.partition, role.settings);
         if is_new_epoch {
@@ -249,13 +259,15 @@ impl LocalReplica {
         output
     }
 
-    /// For the rules, the log of a leader ends with the records that followers can read. A full disk can replace later ones in this epoch.
+    /// For the rules, the log of a leader ends with the records that followers can read.
+    /// A full disk can replace later ones in this epoch.
     fn now(&self, state: &State) -> Now {
         let log = &self.location.load().log;
         let flushed = log.acknowledged_end();
         let end = if state.leads { log.readable_end(ReadLimit::Follower) } else { log.log_end_offset() };
         // A truncation on another thread changes the offsets separately.
-        let (start, flushed) = (log.local_log_start_offset().min(end), flushed.min(end));
+        let start = log.local_log_start_offset().min(end);
+        let flushed = flushed.min(end);
         let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
         let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
         let latest_epoch = log.latest_epoch();
@@ -273,7 +285,9 @@ impl LocalReplica {
             match effect {
                 Effect::Fetch { position, backoff, .. } => {
                     state.failures = state.failures.saturating_add(u32::from(backoff));
-                    state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
+                    if let Some(fetcher) = &mut state.fetcher {
+                        fetcher.fetch(&self.shared, position, state.failures);
+                    }
                 }
                 Effect::AppendFetched { .. } if self.shared.witness.as_ref().is_some_and(Witness::is_full) => {
                     self.shared.withdrawals.put(self.id, ());
@@ -295,7 +309,9 @@ impl LocalReplica {
                 }
                 Effect::RaiseHighWatermark { offset } => {
                     self.log().raise_high_watermark(offset);
-                    state.former_log.upgrade().inspect(|former| former.raise_high_watermark(offset));
+                    if let Some(former) = state.former_log.upgrade() {
+                        former.raise_high_watermark(offset);
+                    }
                     self.changed.notify_waiters();
                 }
                 Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
@@ -339,19 +355,23 @@ impl LocalReplica {
         self.input(Replica::log_advanced);
     }
 
-    /// `write_ms` has the mean duration of the writes since the last tick, for each log directory that has finished any.
+    /// `write_ms` has the mean duration of the writes since the last tick, for each log directory that has finished
+    /// any.
     pub(super) fn tick(&self, write_ms: &BTreeMap<Uuid, i64>) {
         self.input(|rules, now| {
             // The log calls no watcher when it discards appends after a disk error.
             rules.log_advanced(now);
-            write_ms.get(&self.location.load().directory.id).inspect(|write_ms| rules.disk_measured(now, **write_ms));
+            if let Some(write_ms) = &write_ms.get(&self.location.load().directory.id) {
+                rules.disk_measured(now, **write_ms);
+            }
             rules.tick(now);
             let log_start = now.log.visible_start();
             if rules.low_watermark(log_start).is_ok_and(|low| low < Some(log_start)) {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
                 self.log().wake_watchers();
             }
-            // A full follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
+            // A full follower withdraws only when it misses records.
+            // Otherwise its next fetch would return it to the ISR.
             let is_full_leader = self.location.load().directory.is_full() && rules.check_leader(None).is_ok();
             if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
@@ -412,7 +432,9 @@ impl LocalReplica {
             _ => {}
         }
         let now = self.now(&state);
-        state.fetcher.iter_mut().for_each(|fetcher| fetcher.answered(position, answer));
+        if let Some(fetcher) = &mut state.fetcher {
+            fetcher.answered(position, answer);
+        }
         let kept_records = state.rules.keeps_records();
         match self.gap_in(records) {
             Some(gap) => state.rules.gap_fetched(now, position, answer, gap),
@@ -444,8 +466,8 @@ impl LocalReplica {
         rules.slow_followers(now_ms).map(|id| (Fault::SlowFollower, id)).chain(own).collect()
     }
 
-    /// Leaves the ISR, and then replaces the log with a copy from broker `leader`. The caller has read that whole log without an error.
-    /// `None` ends this wish.
+    /// Leaves the ISR, and then replaces the log with a copy from broker `leader`. The caller has read that whole log
+    /// without an error. `None` ends this wish.
     pub(crate) fn start_anew(&self, leader: Option<i32>) {
         self.input(|rules, now| rules.start_anew(now, leader));
     }
@@ -481,7 +503,8 @@ impl LocalReplica {
 
 /// The leader.
 impl LocalReplica {
-    /// Notes the position of a follower. Returns the end of the last common epoch if the follower must truncate its log.
+    /// Notes the position of a follower. Returns the end of the last common epoch if the follower must truncate its
+    /// log.
     pub(crate) fn follower_fetched(&self, fetch: &FollowerFetch) -> Result<Option<EpochEnd>, ErrorCode> {
         self.input(|rules, now| {
             let low_watermark = rules.low_watermark(now.log.visible_start());
@@ -527,7 +550,8 @@ impl LocalReplica {
         check(&state.rules)
     }
 
-    /// Waits until all in-sync replicas have the records below `end_offset`, which this leader has flushed in `leader_epoch`.
+    /// Waits until all in-sync replicas have the records below `end_offset`, which this leader has flushed in
+    /// `leader_epoch`.
     pub(crate) async fn committed(
         &self,
         leader_epoch: i32,

@@ -17,12 +17,14 @@
 //!
 //! # The way of a record
 //!
-//! 1. The publisher gives each log its role. A partition with several replicas gets a `replica::Replica` (pure) on each of its brokers.
+//! 1. The publisher gives each log its role. A partition with several replicas gets a `replica::Replica` (pure) on each
+//!    of its brokers.
 //! 2. The follower's `fetcher` appends the record and flushes it, while the leader flushes too.
 //!    A `replica::Quota` can limit the rate of replicas that catch up.
 //! 3. The offset in its next fetch tells the leader that the record is on disk.
 //!    After its own flush, the leader raises the high watermark, and answers acks=all.
-//! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with AlterPartition.
+//! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with
+//!    AlterPartition.
 
 pub(crate) mod faults;
 mod fetch_plan;
@@ -109,7 +111,8 @@ impl Shared {
 
 impl Replicas {
     pub(crate) fn new(node: &Node) -> Arc<Replicas> {
-        let (node_id, clock) = (node.id, Arc::clone(&node.host.clock));
+        let node_id = node.id;
+        let clock = Arc::clone(&node.host.clock);
         let witness = node.is_witness().then(Witness::default);
         let (fetchers, new_fetchers, proposals, withdrawals, leader_moves, below_tier) = Default::default();
         let shared = Arc::new(Shared {
@@ -187,7 +190,8 @@ impl Replicas {
         }
     }
 
-    /// Asks the controller to continue a partition without this broker, if the partition has enough other in-sync replicas.
+    /// Asks the controller to continue a partition without this broker, if the partition has enough other in-sync
+    /// replicas.
     pub(crate) fn withdraw(&self, id: PartitionId) {
         self.shared.withdrawals.put(id, ());
     }
@@ -202,14 +206,18 @@ impl Replicas {
         for broker in broker_ids.iter().map(|id| local_replica::broker_in(image, *id)) {
             let partitions = image.topics.indexed(Index::Broker(broker.id));
             let replicas = partitions.filter_map(|(topic, number, _)| self.get((topic.id, number)));
-            replicas.for_each(|replica| replica.broker_changed(broker));
+            for replica in replicas {
+                replica.broker_changed(broker);
+            }
         }
     }
 }
 
 /// Runs the tasks of the replication until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Arc<Directories>) {
-    node.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
+    if let Some(warning) = node.config().replication.selector.warning() {
+        tracing::warn!("{warning}");
+    }
     let jobs = &node.scheduler;
     jobs.spawn("replication", Phase::Broker, serve_inboxes(Arc::clone(node), Arc::clone(replicas)));
     jobs.periodic("producer-restore", Phase::Broker, |success| {
@@ -255,7 +263,8 @@ async fn start_fetchers(node: &Arc<Node>, replicas: &Arc<Replicas>) {
 
 async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directories>, success: LastSuccess) {
     let interval = (node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
-    let (mut earlier, mut outage) = (BTreeMap::new(), None);
+    let mut earlier = BTreeMap::new();
+    let mut outage = None;
     loop {
         tokio::time::sleep(interval).await;
         let mean_write_ms = |opened: &OpenDirectory| {
@@ -266,11 +275,18 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
         };
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
         let all = replicas.all();
-        replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
-        // Each log has its own flag, because followers of the metadata log in the same directory must wait for the flush.
+        if let Some(witness) = &replicas.shared.witness {
+            witness.note_partitions(all.len());
+        }
+        // Each log has its own flag, because followers of the metadata log in the same directory must wait for the
+        // flush.
         let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
-        all.iter().for_each(|replica| replica.log().set_unflushed_fetchable(can_renew_epochs));
-        all.iter().for_each(|replica| replica.tick(&write_ms));
+        for replica in all.iter() {
+            replica.log().set_unflushed_fetchable(can_renew_epochs);
+        }
+        for replica in all.iter() {
+            replica.tick(&write_ms);
+        }
         if std::mem::replace(&mut outage, witness::outage(&node, &all)) != outage {
             outage.iter().for_each(|outage| tracing::warn!("{outage}"));
         }
@@ -279,7 +295,8 @@ async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directo
     }
 }
 
-/// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync replicas.
+/// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync
+/// replicas.
 async fn store_high_watermarks(
     node: Arc<Node>,
     replicas: Arc<Replicas>,

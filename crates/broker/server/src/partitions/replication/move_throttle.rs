@@ -1,7 +1,8 @@
 //! Throttles the reassignments for which the operator has set no rate. Pure.
 //!
-//! A move at full speed saturates the CPU or the disk, and producers then wait. While producers write, the fetchers of new replicas
-//! therefore take turns. They share a single schedule, because separate pauses add up to full speed if there are several leaders.
+//! A move at full speed saturates the CPU or the disk, and producers then wait. While producers write, the fetchers of
+//! new replicas therefore take turns. They share a single schedule, because separate pauses add up to full speed if
+//! there are several leaders.
 
 use std::time::Duration;
 
@@ -45,7 +46,8 @@ mod tests {
 
     /// Returns the number of fetches that start in a second.
     fn fetches(fetchers: usize, work: Duration, has_producers: bool) -> usize {
-        let (mut throttle, mut starts) = (MoveThrottle::default(), vec![Duration::ZERO; fetchers]);
+        let mut throttle = MoveThrottle::default();
+        let mut starts = vec![Duration::ZERO; fetchers];
         let mut count = 0;
         while let Some(start) = starts.iter_mut().min().filter(|start| **start < 1000 * MILLI) {
             let now = *start + work;

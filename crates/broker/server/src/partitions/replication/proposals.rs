@@ -75,7 +75,8 @@ pub(super) fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId,
     let mut answers = BTreeMap::new();
     for topic in response.topics {
         for partition in topic.partitions {
-            let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
+            let leader_epoch = partition.leader_epoch;
+            let partition_epoch = partition.partition_epoch;
             let answer = match ErrorCode::from(partition.error_code) {
                 ErrorCode::None => Ok(AlteredIsr { leader_epoch, partition_epoch, isr: partition.isr }),
                 error => Err(error),

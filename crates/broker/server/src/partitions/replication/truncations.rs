@@ -22,7 +22,8 @@ use crate::partitions::scrub::peer_reads;
 
 /// The delay before a failed truncation is repeated.
 const RETRY: Retry = Retry::after(Duration::from_secs(1));
-/// A truncation waits for the repair of a damaged batch during this many retries. A repair copies much less than a new copy does.
+/// A truncation waits for the repair of a damaged batch during this many retries.
+/// A repair copies much less than a new copy does.
 const REPAIR_RETRIES: u64 = 15;
 
 #[derive(Clone, Copy)]
@@ -58,7 +59,8 @@ pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: TruncationReques
     }
 }
 
-/// Checks that the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
+/// Checks that the leader is whole, because the follower can have the last copy of a damaged record.
+/// Apache Kafka cannot tell.
 async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Result<(), ErrorCode> {
     let log = replica.log();
     match peer_reads::verify(node, leader, replica.id, log.local_log_start_offset()..log.acknowledged_end()).await {
@@ -84,7 +86,8 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
     }
 }
 
-/// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
+/// Saves the committed records, and then truncates.
+/// A replica whose records cannot be saved keeps them, and stays out of sync.
 async fn run(node: Arc<Node>, leader: i32, mut truncations: TruncationRequests) {
     for (replica, truncation) in &truncations {
         report(&replica.log(), truncation);
@@ -108,7 +111,8 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: TruncationRequests) 
     }
 }
 
-/// Copies the base producer snapshots of the logs that start again. Removes the truncations that must wait for theirs, and returns them.
+/// Copies the base producer snapshots of the logs that start again.
+/// Removes the truncations that must wait for theirs, and returns them.
 async fn take_without_base_snapshot(
     node: &Node,
     leader: i32,
@@ -123,8 +127,8 @@ async fn take_without_base_snapshot(
     truncations.extract_if(.., |_| are_ready.next() == Some(false)).collect()
 }
 
-/// Stores the producers of the records below `offset`, which a replica is about to skip. As a leader, it would otherwise append their
-/// retries. Does nothing after the leader epoch.
+/// Stores the producers of the records below `offset`, which a replica is about to skip. As a leader, it would
+/// otherwise append their retries. Does nothing after the leader epoch.
 pub(super) async fn copy_base_snapshot(
     node: &Node,
     leader: i32,
@@ -137,7 +141,8 @@ pub(super) async fn copy_base_snapshot(
         Ok(snapshot) if snapshot.is_empty() => return Ok(()),
         snapshot => snapshot?,
     };
-    let (log, is_witness) = (replica.log(), node.is_witness());
+    let log = replica.log();
+    let is_witness = node.is_witness();
     let store =
         move || if is_witness { log.store_history(snapshot) } else { log.prepare_full_truncation(offset, snapshot) };
     let stored = tasks::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
@@ -150,11 +155,14 @@ pub(super) async fn copy_base_snapshot(
 /// Returns whether the truncation can begin. Blocks on disk I/O.
 fn save(replica: &LocalReplica, truncation: &TruncationRequest, should_warn: bool) -> bool {
     let TruncationRequest { offset, leader_epoch, kind } = *truncation;
-    let (log, starts_anew) = (replica.log(), kind == TruncationKind::NewCopy);
+    let log = replica.log();
+    let starts_anew = kind == TruncationKind::NewCopy;
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
     }
-    let (partition, from, dir) = (log.id(), log.log_end_offset(), replica.directory().dir);
+    let partition = log.id();
+    let from = log.log_end_offset();
+    let dir = replica.directory().dir;
     let saved = if starts_anew { dir.save_before_new_copy(&log) } else { dir.save_before_truncation(&log, offset) };
     match &saved {
         Ok(Some(dir)) if starts_anew => {
@@ -173,7 +181,8 @@ fn save(replica: &LocalReplica, truncation: &TruncationRequest, should_warn: boo
     saved.is_ok()
 }
 
-/// Repeats the truncations until they succeed or their leader epochs end. Each retry has one log, so that a damaged log delays no other.
+/// Repeats the truncations until they succeed or their leader epochs end.
+/// Each retry has one log, so that a damaged log delays no other.
 async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: TruncationRequests) {
     let Err(error) = attempt(truncations.clone(), execute).await else { return };
     tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
@@ -188,7 +197,8 @@ async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Trunca
                     replica.withdraw();
                 }
                 if retries >= REPAIR_RETRIES && can_copy_again(node, leader, &replica).await {
-                    let (log, directory) = (replica.log(), replica.directory());
+                    let log = replica.log();
+                    let directory = replica.directory();
                     result = attempt(alone, move |_| discard(&log, &directory, truncation.leader_epoch)).await;
                 } else if retries == REPAIR_RETRIES {
                     tracing::error!(
@@ -226,7 +236,8 @@ async fn can_copy_again(node: &Node, leader: i32, replica: &LocalReplica) -> boo
     has_source && !replica.is_electable()
 }
 
-/// Sets the records aside, so that the follower starts like a new replica. It must not be electable. Blocks on disk I/O.
+/// Sets the records aside, so that the follower starts like a new replica. It must not be electable.
+/// Blocks on disk I/O.
 fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Result<(), AppendError> {
     let _truncating = directory.truncating.lock();
     let saved = directory.dir.save_before_new_copy(log)?;
@@ -238,7 +249,9 @@ fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Resu
 }
 
 fn report(log: &Log, truncation: &TruncationRequest) {
-    let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
+    let partition = log.id();
+    let from = log.log_end_offset();
+    let to = truncation.offset;
     if truncation.kind == TruncationKind::NewCopy {
         tracing::warn!(
             %partition,
@@ -269,7 +282,8 @@ fn execute(truncations: &TruncationRequests) -> Result<(), AppendError> {
     Ok(directory.dir.truncate_logs(&shortened)?)
 }
 
-/// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys. Blocks on disk I/O.
+/// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys.
+/// Blocks on disk I/O.
 fn offset_to_copy_from(replica: &LocalReplica, offset: i64) -> Result<Option<i64>, AppendError> {
     let log = replica.log();
     if !log.truncation_loses_keys(offset)? {
@@ -288,8 +302,8 @@ fn offset_to_copy_from(replica: &LocalReplica, offset: i64) -> Result<Option<i64
     Ok(Some(log.local_log_start_offset()))
 }
 
-/// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report
-/// records to its new leader and remove them afterwards. Blocks on disk I/O.
+/// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a
+/// follower could report records to its new leader and remove them afterwards. Blocks on disk I/O.
 pub(crate) fn complete(
     log: &Arc<Log>,
     directory: &OpenDirectory,

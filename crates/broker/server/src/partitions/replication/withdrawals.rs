@@ -1,9 +1,10 @@
 //! Removes this broker from the in-sync replicas of partitions whose records it cannot store, or must copy again.
 //!
-//! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or wait for a follower
-//! until `replica.lag.time.max.ms` ends.
+//! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or
+//! wait for a follower until `replica.lag.time.max.ms` ends.
 //!
-//! A leader that stays after a full disk may have [fenced](storage::Log::fenced_epoch) its epoch. It then asks for the next one.
+//! A leader that stays after a full disk may have [fenced](storage::Log::fenced_epoch) its epoch.
+//! It then asks for the next one.
 
 use protocol::Uuid;
 use protocol::messages::AlterPartitionRequest;

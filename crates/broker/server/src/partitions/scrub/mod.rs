@@ -1,4 +1,5 @@
-//! Finds damaged and missing records in the segments, and repairs them from other replicas. `docs/decisions/repair.md` has the reasons.
+//! Finds damaged and missing records in the segments, and repairs them from other replicas.
+//! `docs/decisions/repair.md` has the reasons.
 //!
 //! | module | task |
 //! |---|---|
@@ -43,7 +44,8 @@ pub(crate) struct Scrub {
 struct Finding {
     report: DamagedReplica,
     accepted: AcceptedLoss,
-    /// Whether the repair waits for a new copy, although other batches than the original ones could fill a corrupt range.
+    /// Whether the repair waits for a new copy, although other batches than the original ones could fill a corrupt
+    /// range.
     can_mix: bool,
     /// The uptime of the next attempt, or of the end of the report after a repair.
     due_ms: i64,
@@ -70,7 +72,9 @@ impl Scrub {
         logs.retain(|log| selects(&log.id().topic, log.id().partition));
         let mut requested = self.requested.lock();
         if action == ScrubAction::Start {
-            logs.iter().for_each(|log| _ = requested.entry(id_of(log)).or_insert_with(|| log.size_bytes()));
+            for log in logs.iter() {
+                _ = requested.entry(id_of(log)).or_insert_with(|| log.size_bytes());
+            }
         }
         let unchecked_bytes = logs.iter().filter_map(|log| requested.get(&id_of(log)).copied()).reduce(|a, b| a + b);
         let mut findings = self.findings.lock();
@@ -109,7 +113,9 @@ impl Scrub {
                 "found damaged records. Reads of these offsets fail until the broker has copied them from another replica. Check the \
                  disk. `yeoul scrub --status` shows the repair"
             );
-            let (topic, partition, state) = (log.id().topic.to_string(), log.id().partition, RepairState::Repairing);
+            let topic = log.id().topic.to_string();
+            let partition = log.id().partition;
+            let state = RepairState::Repairing;
             let report =
                 DamagedReplica { broker, topic, partition, corrupt_ranges, lost: Vec::new(), state, obstacle: None };
             findings
@@ -120,7 +126,8 @@ impl Scrub {
 
 impl Finding {
     fn retry(&mut self) {
-        (self.report.state, self.due_ms) = (RepairState::Repairing, 0);
+        self.report.state = RepairState::Repairing;
+        self.due_ms = 0;
     }
 }
 
@@ -130,7 +137,8 @@ fn id_of(log: &Log) -> PartitionId {
 
 /// Runs the checks of each log directory, and the repairs, until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Directories) {
-    let (served, scrub) = (Arc::clone(&partitions.served), Arc::clone(&partitions.scrub));
+    let served = Arc::clone(&partitions.served);
+    let scrub = Arc::clone(&partitions.scrub);
     let scrubber = Scrubber { node: Arc::clone(node), served, scrub };
     for opened in directories.online() {
         let name = format!("scrub:{}", opened.dir.path().display());

@@ -1,7 +1,9 @@
-//! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says where its corrupt range ends.
+//! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says
+//! where its corrupt range ends.
 //!
-//! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the [`RepairResponse`] (u8), and then its
-//! batches or its offset (i64). A negative offset in the request stands for [`Wanted::FirstCorruptRange`].
+//! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the
+//! [`RepairResponse`] (u8), and then its batches or its offset (i64). A negative offset in the request stands for
+//! [`Wanted::FirstCorruptRange`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,7 +32,8 @@ const DAMAGED: u8 = 2;
 pub(crate) enum Wanted {
     /// The batches from this offset on.
     Offset(i64),
-    /// The start of the first known corrupt range, as [`RepairResponse::DamagedBelow`]. Each other answer means that the replica knows none.
+    /// The start of the first known corrupt range, as [`RepairResponse::DamagedBelow`].
+    /// Each other answer means that the replica knows none.
     FirstCorruptRange,
 }
 
@@ -113,7 +116,8 @@ pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: R
     Ok(())
 }
 
-/// Answers the request of another broker. A witness refuses [`Wanted::FirstCorruptRange`], so that it never passes for a whole log.
+/// Answers the request of another broker. A witness refuses [`Wanted::FirstCorruptRange`], so that it never passes for
+/// a whole log.
 pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());

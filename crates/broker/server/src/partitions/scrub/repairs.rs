@@ -56,17 +56,22 @@ impl Scrubber {
     }
 
     async fn repair_replica(&self, id: PartitionId, mut finding: Finding) {
-        let (published, clock) = (self.node.published(), &self.node.host.clock);
+        let published = self.node.published();
+        let clock = &self.node.host.clock;
         let known = published.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
         let known = known.filter(|known| self.keeps_log(id, known) && !finding.report.state.is_whole());
         let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
         let Some(partition) = self.served.in_any_role(id.0, id.1) else { return };
-        let (before, begin_ms, log) = (finding.report.clone(), clock.uptime_ms(), Arc::clone(&partition.log));
+        let before = finding.report.clone();
+        let begin_ms = clock.uptime_ms();
+        let log = Arc::clone(&partition.log);
         let mut attempt =
             Attempt { scrubber: self, id, partition, known, finding: &mut finding, has_changed_log: false, copy: None };
         attempt.run().await;
         let Attempt { partition, has_changed_log, copy, .. } = attempt;
-        partition.replica.iter().for_each(|replica| replica.start_anew(copy.clone().and_then(Result::ok)));
+        if let Some(replica) = &partition.replica {
+            replica.start_anew(copy.clone().and_then(Result::ok));
+        }
         if (finding.report.state, &finding.report.obstacle) != (before.state, &before.obstacle) {
             announce(&finding);
         }
@@ -98,13 +103,16 @@ impl Attempt<'_> {
         };
         let Ok((corrupt_ranges, repairs)) = spawn_blocking(find).await else { return };
         let Finding { report, accepted, can_mix, .. } = &mut *self.finding;
-        (report.obstacle, *can_mix) = (None, false);
+        report.obstacle = None;
+        *can_mix = false;
         if corrupt_ranges.is_empty() {
             report.lost.clone_from(&accepted.offsets);
             report.state = if report.lost.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
             return;
         }
-        (report.corrupt_ranges, report.lost, report.state) = (corrupt_ranges, Vec::new(), RepairState::Repairing);
+        report.corrupt_ranges = corrupt_ranges;
+        report.lost = Vec::new();
+        report.state = RepairState::Repairing;
         for repair in repairs {
             let outcome = self.repair(repair).await;
             let report = &mut self.finding.report;
@@ -147,13 +155,16 @@ impl Attempt<'_> {
         Ok(RepairState::Repairing)
     }
 
-    /// Advances the repair. An offset is lost only if each replica says so, because a silent one can have the last copy.
+    /// Advances the repair. An offset is lost only if each replica says so, because a silent one can have the last
+    /// copy.
     async fn ask_replicas(&self, repair: &mut Repair, offset: i64) -> Result<(), Obstacle> {
-        let (node, isr) = (&self.scrubber.node, &self.known.isr);
+        let node = &self.scrubber.node;
+        let isr = &self.known.isr;
         let witness = node.quorum.image().image.cluster.witness().filter(|id| self.known.has_committed_records(*id));
         let mut others = Vec::from_iter(self.known.replicas.iter().copied().chain(witness).filter(|id| *id != node.id));
         others.sort_by_key(|id| !isr.contains(id));
-        let (mut lost_below, mut silent) = (i64::MAX, None);
+        let mut lost_below = i64::MAX;
+        let mut silent = None;
         for broker in others {
             let response = peer_reads::ask(node, broker, self.id, Wanted::Offset(offset)).await.ok();
             let lacks_below = response
@@ -180,13 +191,15 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the broker from which the replica can copy its whole log. Only a follower outside the ISR can do so, so a leader hands over.
+    /// Returns the broker from which the replica can copy its whole log.
+    /// Only a follower outside the ISR can do so, so a leader hands over.
     async fn prepare_new_copy(&self) -> Result<i32, Obstacle> {
         // Its new copy would begin at the high watermark, and lack the records that the absent broker needs.
         if self.scrubber.node.is_witness() {
             return Err("The witness cannot repair this much damage. Start all brokers".to_owned());
         }
-        let (metadata::Partition { leader, isr, .. }, own) = (self.known, self.scrubber.node.id);
+        let metadata::Partition { leader, isr, .. } = self.known;
+        let own = self.scrubber.node.id;
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
         let cluster = &self.scrubber.node.quorum.image().image.cluster;
         let has_spare = isr.len() > self.partition.in_sync_min
@@ -209,7 +222,9 @@ impl Attempt<'_> {
             .await
             .is_ok()
             {
-                self.partition.replica.iter().for_each(|replica| replica.hand_over(source));
+                if let Some(replica) = &self.partition.replica {
+                    replica.hand_over(source);
+                }
                 return Ok(source);
             }
         }
@@ -218,7 +233,8 @@ impl Attempt<'_> {
 }
 
 fn announce(Finding { report, .. }: &Finding) {
-    let (topic, number) = (&report.topic, report.partition);
+    let topic = &report.topic;
+    let number = report.partition;
     let partition = format_args!("{topic}-{number}");
     match report.state {
         RepairState::Repaired => {

@@ -27,7 +27,8 @@ impl Scrubber {
     }
 
     async fn check_monthly(&self, dir: &LogDir, success: LastSuccess) {
-        let (mut due, first_hour) = (Instant::now(), self.node.host.clock.now_ms().unsigned_abs() / 3_600_000);
+        let mut due = Instant::now();
+        let first_hour = self.node.host.clock.now_ms().unsigned_abs() / 3_600_000;
         for hour in first_hour.. {
             due += HOUR;
             sleep_until(due).await;
@@ -73,7 +74,8 @@ impl Scrubber {
     async fn check(&self, log: &Arc<Log>, mut scans: Vec<Scan>, bytes_per_second: u64, checked: impl Fn(u64)) {
         let mut retry = RETRY;
         while let Some(mut scan) = scans.pop() {
-            let (begin, this) = (Instant::now(), self.clone());
+            let begin = Instant::now();
+            let this = self.clone();
             let step = spawn_blocking(move || {
                 let step = scan.step();
                 if matches!(step, Ok(0)) {

@@ -19,7 +19,8 @@ use crate::node::{LastSuccess, Node, long_work};
 /// Many changes in a row share a backup.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Makes tail backups and uploads wait for the backup of the schemas. Otherwise, a restored cluster could not decode their records.
+/// Makes tail backups and uploads wait for the backup of the schemas.
+/// Otherwise, a restored cluster could not decode their records.
 #[derive(Default)]
 pub(crate) struct SchemaBackupBarrier {
     waiting: Mutex<Vec<oneshot::Sender<Result<(), StoreError>>>>,
@@ -43,7 +44,9 @@ impl SchemaBackupBarrier {
         self.added.notified().await;
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let result = check.await;
-        waiting.into_iter().for_each(|sender| drop(sender.send(result.clone())));
+        for sender in waiting {
+            drop(sender.send(result.clone()));
+        }
     }
 }
 
@@ -55,7 +58,9 @@ pub(crate) fn folder(node: &Node, image: &Image) -> Option<Folder> {
 /// Runs until the node stops. Without tiered topics, it has no timer.
 pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) {
     let has_work = |image: &Image| folder(&node, image).is_some() && image.cluster.tier_caretaker() == Some(node.id);
-    let (mut published, mut stored, mut compared_at) = (node.published.clone(), None::<Image>, Instant::now());
+    let mut published = node.published.clone();
+    let mut stored = None::<Image>;
+    let mut compared_at = Instant::now();
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
         // The leaders delete tail backups one interval after a new start, so that start must be in the store sooner.
         let interval = Duration::from_millis(node.config().tier.backup_interval_ms) / 2;
@@ -101,7 +106,8 @@ pub(super) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), Store
     Ok(())
 }
 
-/// Shows the newest backup to the controller. Only its log is sure to have every committed change, so lag never passes for a loss.
+/// Shows the newest backup to the controller. Only its log is sure to have every committed change, so lag never passes
+/// for a loss.
 async fn leave_lost_changes(node: &Node, image: &Image, folder: &Folder) -> Result<(), StoreError> {
     let store = node.tier_store()?;
     let names = store.list(folder.as_str()).await?.into_iter().filter_map(|file| BackupName::parse(&file.key));

@@ -45,7 +45,8 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
     }
 }
 
-/// Deletes a topic's folder, and after the last tiered topic also the backups. Returns false if the metadata did not confirm it.
+/// Deletes a topic's folder, and after the last tiered topic also the backups.
+/// Returns false if the metadata did not confirm it.
 pub(super) async fn sweep(node: &Node, seen: &Tiers, deletion: &TierDeletionRecord) -> Result<bool, StoreError> {
     let &TierDeletionRecord { topic_id, generation, .. } = deletion;
     let is_deleted = |current: &Tiers| may_delete_topic(seen, current, deletion);

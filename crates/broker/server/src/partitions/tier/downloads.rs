@@ -1,4 +1,5 @@
-//! Downloads manifests, indexes and chunks. Each download has its own task, so it serves all readers and survives their timeouts.
+//! Downloads manifests, indexes and chunks. Each download has its own task, so it serves all readers and survives their
+//! timeouts.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ const EXPIRY_CHECK: Duration = Duration::from_secs(30);
 
 /// `None` while the download runs.
 type Download<V> = watch::Receiver<Option<Result<Arc<V>, TierError>>>;
-/// The folder, the end offset and the start offset. A tiered offset never changes its record, so a new manifest outdates no chunk.
+/// The folder, the end offset and the start offset.
+/// A tiered offset never changes its record, so a new manifest outdates no chunk.
 type ChunkKey = (Folder, i64, i64);
 
 #[derive(Default)]
@@ -119,7 +121,8 @@ impl<K: Ord + Clone + Send + 'static, V: Send + Sync + 'static> SharedCache<K, V
         if self.has_expiry_task.swap(true, Ordering::Relaxed) {
             return;
         }
-        let (cache, clock) = (Arc::clone(self), Arc::clone(&node.host.clock));
+        let cache = Arc::clone(self);
+        let clock = Arc::clone(&node.host.clock);
         node.scheduler.spawn("tier-cache-expiry", Phase::Broker, async move {
             loop {
                 sleep(EXPIRY_CHECK).await;
@@ -140,21 +143,25 @@ impl<M: Message + Send + Sync + 'static> SharedCache<String, M> {
     }
 
     fn begin(self: &Arc<Self>, node: &Node, key: String) -> Result<Download<M>, TierError> {
-        let (store, mut entries) = (node.tier_store()?, self.entries.lock());
+        let store = node.tier_store()?;
+        let mut entries = self.entries.lock();
         if let Some(download) = entries.get(&key) {
             return Ok(download.clone());
         }
         let (sender, download) = watch::channel(None);
         entries.begin(key.clone(), download.clone(), 0);
         self.expire_later(node);
-        let (cache, clock, bytes_max) = (Arc::clone(self), Arc::clone(&node.host.clock), node.memory.tier_bytes / 4);
+        let cache = Arc::clone(self);
+        let clock = Arc::clone(&node.host.clock);
+        let bytes_max = node.memory.tier_bytes / 4;
         node.scheduler.spawn("tier-download", Phase::Broker, async move {
             let _request = cache.requests.acquire().await;
             let file = store.get(&key).await;
             let bytes = file.as_ref().map_or(0, Bytes::len) * DECODED_FACTOR;
             let damaged = |error| TierError::Damaged { key: key.clone(), error };
             let result = file.map_err(TierError::from).and_then(|file| unseal(file).map(Arc::new).map_err(damaged));
-            let (now_ms, mut entries) = (clock.uptime_ms(), cache.entries.lock());
+            let now_ms = clock.uptime_ms();
+            let mut entries = cache.entries.lock();
             entries.remove(&key);
             if result.is_ok() {
                 entries.make_room(bytes, bytes_max, Need::Awaited, now_ms);
@@ -172,7 +179,8 @@ async fn completed<V>(mut download: Download<V>) -> Result<Arc<V>, TierError> {
 }
 
 impl Tier {
-    /// Returns a manifest from the cache or the store. An empty name gives an empty manifest. The caller reports errors.
+    /// Returns a manifest from the cache or the store. An empty name gives an empty manifest.
+    /// The caller reports errors.
     pub(crate) async fn manifest(
         &self,
         node: &Node,
@@ -192,7 +200,8 @@ impl Tier {
         self.downloads.indexes.get(node, folder.index_key(object)).await
     }
 
-    /// Call this before the erasures change. A chunk can have the records of an erasure that the metadata is about to forget.
+    /// Call this before the erasures change. A chunk can have the records of an erasure that the metadata is about to
+    /// forget.
     pub(crate) fn forget_chunks(&self) {
         *self.downloads.chunks.entries.lock() = Cache::default();
     }
@@ -242,7 +251,8 @@ impl Downloads {
     /// Takes the source if its download starts.
     fn try_begin(&self, node: &Arc<Node>, source: &mut Option<ChunkSource>, need: Need) -> Option<Download<Chunk>> {
         let (key, bytes) = source.as_ref().map(|source| (source.chunk.key.clone(), source.memory_bytes()))?;
-        let (now_ms, mut entries) = (node.host.clock.uptime_ms(), self.chunks.entries.lock());
+        let now_ms = node.host.clock.uptime_ms();
+        let mut entries = self.chunks.entries.lock();
         if let Some(download) = entries.get(&key) {
             return Some(download.clone());
         }
@@ -252,7 +262,8 @@ impl Downloads {
         let (sender, download) = watch::channel(None);
         entries.begin(key.clone(), download.clone(), bytes);
         self.chunks.expire_later(node);
-        let (cache, shared) = (Arc::clone(&self.chunks), Arc::clone(node));
+        let cache = Arc::clone(&self.chunks);
+        let shared = Arc::clone(node);
         node.scheduler.spawn("tier-download", Phase::Broker, async move {
             let _request = cache.requests.acquire().await;
             let result = source.download(&shared).await;

@@ -1,7 +1,8 @@
 //! Leads an erasure through the tier.
 //!
 //! 1. A broker confirms its own place only after its [`Write`]s from before the erasure have ended.
-//! 2. When all brokers have confirmed, no new copy can arise. Each leader [rewrites](super::rewrite) its folder, and confirms the partition.
+//! 2. When all brokers have confirmed, no new copy can arise.
+//!    Each leader [rewrites](super::rewrite) its folder, and confirms the partition.
 //! 3. The caretaker deletes the topic's former folders, stores a backup that has the erasure, and confirms the tier.
 //! 4. The store can complete an abandoned write even later. So each sweep of a leader checks the new tail backups.
 
@@ -92,7 +93,8 @@ impl Leader {
 impl Tier {
     /// Whether a running or a future write of this broker can still copy the records of an erasure.
     pub(crate) fn can_copy(&self, node: &Node, request: &ErasureRecord) -> bool {
-        let (writes, image) = (self.writes.lock(), &node.published().image);
+        let writes = self.writes.lock();
+        let image = &node.published().image;
         (image.tiers.id().is_some() && image.erasures.get(request.erasure_id).is_none())
             || writes.iter().filter_map(Weak::upgrade).any(|write| write.can_copy(request))
     }
@@ -148,7 +150,9 @@ fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureReques
         }
         reports.extend(Some(report).filter(|it| !(it.tier_partitions.is_empty() && it.obstacle.is_empty())));
     }
-    blocked.into_iter().for_each(|leader| leader.lock().erasures.obstacle = None);
+    for leader in blocked {
+        leader.lock().erasures.obstacle = None;
+    }
     reports
 }
 

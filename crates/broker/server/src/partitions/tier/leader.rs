@@ -1,7 +1,9 @@
-//! One task for each tiered partition that this broker leads. It ends with the leadership, also in the middle of an upload.
+//! One task for each tiered partition that this broker leads.
+//! It ends with the leadership, also in the middle of an upload.
 //!
-//! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and [`upload`](super::upload).
-//! The [`tail_backups`](super::tail_backups) have a further loop, so that they never wait for an upload.
+//! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and
+//! [`upload`](super::upload). The [`tail_backups`](super::tail_backups) have a further loop, so that they never wait
+//! for an upload.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +28,8 @@ use crate::node::{Node, Phase, topic_settings};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
-/// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in between.
+/// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in
+/// between.
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 /// The logs whose segments the leaders examine at once. Each needs a thread.
 const SURVEYS_MAX: usize = 8;
@@ -44,7 +47,8 @@ pub(super) struct Leaders {
 
 impl Default for Leaders {
     fn default() -> Leaders {
-        let (operations, surveys) = (Semaphore::new(0), Semaphore::new(SURVEYS_MAX));
+        let operations = Semaphore::new(0);
+        let surveys = Semaphore::new(SURVEYS_MAX);
         Leaders { progress: Mutex::default(), operations, surveys, quota: Quota::default() }
     }
 }
@@ -64,7 +68,8 @@ impl Term {
             && image.tiers.generation(self.id.0) == Some(self.generation)
     }
 
-    /// Commits a pointer, and waits until this broker has applied it. A pointer without a manifest only raises the start.
+    /// Commits a pointer, and waits until this broker has applied it.
+    /// A pointer without a manifest only raises the start.
     pub(super) async fn commit(self, node: &Node, previous: &str, pointer: &TierPointer) -> Result<(), ErrorCode> {
         let Term { id: (topic_id, partition), generation, leader_epoch } = self;
         let request = CommitTierRequest { topic_id, partition, generation, leader_epoch, ..Default::default() };
@@ -102,7 +107,9 @@ pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions) {
 }
 
 async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartitions>) {
-    let (mut published, mut tasks, mut permits) = (node.published.clone(), BTreeMap::new(), 0);
+    let mut published = node.published.clone();
+    let mut tasks = BTreeMap::new();
+    let mut permits = 0;
     loop {
         let terms = terms_of(node.id, &published.get().image);
         tasks.retain(|id, (term, _)| terms.get(id) == Some(&*term));
@@ -139,7 +146,9 @@ impl Leader {
     fn spawn(node: &Arc<Node>, tier: &Arc<Tier>, served: &Arc<ServedPartitions>, term: Term) -> oneshot::Sender<()> {
         let folder = Folder::new(&node.cluster_id, term.id.0, term.generation, term.id.1);
         let progress = Arc::clone(tier.leaders.progress.lock().entry(term.id).or_default());
-        let (tier, served, (running, ended)) = (Arc::clone(tier), Arc::clone(served), oneshot::channel());
+        let tier = Arc::clone(tier);
+        let served = Arc::clone(served);
+        let (running, ended) = oneshot::channel();
         let has_work = Arc::clone(&progress.lock().has_work);
         let leader = Leader { node: Arc::clone(node), tier, served, term, folder, progress, has_work };
         node.scheduler.spawn("tier-leader", Phase::Broker, async move {
@@ -159,7 +168,8 @@ impl Leader {
         self.served.get(self.term.id.0, self.term.id.1).filter(|led| led.leader_epoch == self.term.leader_epoch)
     }
 
-    /// Returns `None` before the first commit, and after the term. Unlike the published pointer, it is never older than the local start.
+    /// Returns `None` before the first commit, and after the term.
+    /// Unlike the published pointer, it is never older than the local start.
     pub(super) fn pointer(&self) -> Option<TierPointer> {
         let image = &self.node.quorum.image().image;
         image.tiers.pointer(self.term.id.0, self.term.id.1).filter(|_| self.term.is_current(image)).cloned()

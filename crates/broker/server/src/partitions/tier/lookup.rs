@@ -14,14 +14,16 @@ use super::downloads::{Chunk, ChunkSource};
 use super::{TierError, TierReader, TierUse};
 use crate::partitions::{Partition, Tiered};
 
-/// The largest epoch up to the requested one, and its end offset. `None` if the requested epoch is newer than all known ones.
+/// The largest epoch up to the requested one, and its end offset.
+/// `None` if the requested epoch is newer than all known ones.
 type EpochEnd = Option<(i32, i64)>;
 
 /// The chunks that one sample or one scrape may download to measure lags.
 pub(crate) const LAG_DOWNLOADS_MAX: usize = 8;
 
 impl Partition {
-    /// Like [`Log::offset_for_timestamp`], with the offsets of the pointer. [`TierReader::search`] must complete a search by timestamp.
+    /// Like [`Log::offset_for_timestamp`], with the offsets of the pointer.
+    /// [`TierReader::search`] must complete a search by timestamp.
     pub(crate) fn offset_without_store(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ErrorCode> {
         let local = self.log.offset_for_timestamp(spec).map_err(|error| {
             if matches!(error, ReadError::Storage(_)) {
@@ -30,7 +32,8 @@ impl Partition {
             error.code()
         })?;
         let Some(tier) = self.tier() else { return Ok(local) };
-        let (start, end) = (tier.pointer.start, tier.pointer.end);
+        let start = tier.pointer.start;
+        let end = tier.pointer.end;
         let offset = match spec {
             OffsetSpec::Earliest => start,
             OffsetSpec::EarliestLocal => start.max(self.log.local_log_start_offset()),
@@ -75,7 +78,8 @@ impl TierReader<'_> {
         self.with_newest_pointer(partition, find).await
     }
 
-    /// Like [`end_of_epoch`](Self::end_of_epoch) for a fetch at `offset`, without waiting. Fails with the chunk that it needs.
+    /// Like [`end_of_epoch`](Self::end_of_epoch) for a fetch at `offset`, without waiting.
+    /// Fails with the chunk that it needs.
     pub(crate) fn cached_end_of_epoch(
         self,
         partition: &Partition,
@@ -91,7 +95,8 @@ impl TierReader<'_> {
         Ok(Some(end_of_epoch(&chunk.epochs, epoch, offsets)))
     }
 
-    /// Completes `local`, the result of [`Partition::offset_without_store`]. In this order, local retention can hide no record from both.
+    /// Completes `local`, the result of [`Partition::offset_without_store`].
+    /// In this order, local retention can hide no record from both.
     pub(crate) async fn search(
         self,
         partition: &Partition,
@@ -159,7 +164,8 @@ impl TierReader<'_> {
         searched.await.map_err(|_| TierError::Stopping)?
     }
 
-    /// Like [`Log::next_message`], also below the local start. A missing chunk uses one of the `downloads`, so that a later call succeeds.
+    /// Like [`Log::next_message`], also below the local start.
+    /// A missing chunk uses one of the `downloads`, so that a later call succeeds.
     pub(crate) fn next_message(
         self,
         partition: &Arc<Partition>,

@@ -1,4 +1,5 @@
-//! Tiered storage (KIP-405): old records live in a store that all brokers share. The crate `tier` has the formats and the rules.
+//! Tiered storage (KIP-405): old records live in a store that all brokers share.
+//! The crate `tier` has the formats and the rules.
 //!
 //! | module | task |
 //! |---|---|

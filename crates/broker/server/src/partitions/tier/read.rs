@@ -58,7 +58,8 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// Completes when only the table and the task know this wait. A departed reader must not fill the cache with unread chunks.
+    /// Completes when only the table and the task know this wait.
+    /// A departed reader must not fill the cache with unread chunks.
     async fn abandoned(self: Arc<Self>) {
         while self.is_repeated.swap(false, Ordering::Relaxed) || Arc::strong_count(&self) > 2 {
             sleep(PATIENCE).await;
@@ -92,11 +93,15 @@ impl TierReader<'_> {
     /// Like [`Partition::read`], and continues in the tier. Pass the result to [`follow_up`](Self::follow_up).
     pub(crate) fn read(self, partition: &Partition, mut request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
         loop {
-            // Local retention follows the pointer. So a pointer from after the read covers all that the read has missed.
+            // Local retention follows the pointer.
+            // So a pointer from after the read covers all that the read has missed.
             let mut local = partition.read(request);
             let Some(tier) = partition.tier() else { return local };
-            local.iter_mut().for_each(|read| read.slice.log_start_offset = tier.pointer.start);
-            let (offset, log) = (request.offset, &partition.log);
+            for read in local.iter_mut() {
+                read.slice.log_start_offset = tier.pointer.start;
+            }
+            let offset = request.offset;
+            let log = &partition.log;
             match local {
                 local if request.up_to == ReadLimit::Follower => return local,
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) | Ok(_)
@@ -128,7 +133,9 @@ impl TierReader<'_> {
         if !batches.is_empty() {
             read.slice.data = SliceData::Memory(batches);
             let overlapping = || aborted_in(&chunk.aborted, request.offset..next_offset).map(aborted_transaction);
-            read.aborted.iter_mut().for_each(|aborted| aborted.extend(overlapping()));
+            if let Some(aborted) = &mut read.aborted {
+                aborted.extend(overlapping());
+            }
         }
         let downloads = &self.tier.downloads;
         downloads.note_read(self.node, chunk);
@@ -148,7 +155,8 @@ impl TierReader<'_> {
     }
 
     fn request(self, partition: &Arc<Partition>, offset: i64) -> Option<Arc<Wait>> {
-        let (key, mut awaited) = ((partition.tier()?.folder.clone(), offset), self.tier.awaited.lock());
+        let key = (partition.tier()?.folder.clone(), offset);
+        let mut awaited = self.tier.awaited.lock();
         if awaited.contains_key(&key) || awaited.len() >= AWAITED_MAX {
             return awaited.get(&key).inspect(|wait| wait.is_repeated.store(true, Ordering::Relaxed)).cloned();
         }
@@ -156,7 +164,9 @@ impl TierReader<'_> {
         let wait = Arc::new(Wait { has_failed, is_repeated: true.into() });
         awaited.insert(key.clone(), Arc::clone(&wait));
         let abandoned = Arc::clone(&wait).abandoned();
-        let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
+        let node = Arc::clone(self.node);
+        let tier = Arc::clone(self.tier);
+        let partition = Arc::clone(partition);
         self.node.scheduler.spawn("tier-read", Phase::Broker, async move {
             let reader = TierReader { node: &node, tier: &tier };
             let loaded = tokio::select! {
@@ -212,7 +222,9 @@ impl TierReader<'_> {
     pub(super) fn prefetch(self, partition: &Arc<Partition>, offset: i64, count: usize) {
         let permit = Arc::clone(&self.tier.prefetches.0).try_acquire_owned();
         let Some(permit) = permit.ok().filter(|_| offset < partition.log.local_log_start_offset()) else { return };
-        let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
+        let node = Arc::clone(self.node);
+        let tier = Arc::clone(self.tier);
+        let partition = Arc::clone(partition);
         self.node.scheduler.spawn("tier-read", Phase::Broker, async move {
             let sources = TierReader { node: &node, tier: &tier }.locate(&partition, offset, count).await;
             let _ = sources.into_iter().flatten().all(|source| tier.downloads.prefetch(&node, source));
@@ -223,7 +235,8 @@ impl TierReader<'_> {
     /// Returns up to `count` consecutive chunks, of which the first covers `offset`.
     async fn locate(self, partition: &Partition, offset: i64, count: usize) -> Result<Vec<ChunkSource>, TierError> {
         let Some(tier) = partition.tier() else { return Ok(Vec::new()) };
-        let (folder, mut sources) = (&tier.folder, Vec::new());
+        let folder = &tier.folder;
+        let mut sources = Vec::new();
         let manifest = self.tier.manifest(self.node, folder, &tier.pointer.manifest).await?;
         let local_start = partition.log.local_log_start_offset().max(offset + 1);
         let mut objects = objects_from(&manifest, offset);
@@ -262,7 +275,9 @@ fn without_records(log: &Log, pointer: &TierPointer, up_to: ReadLimit) -> Partit
 
 /// Returns the requested batches below `limit` without their erased records, and the offset after them.
 fn take_batches(log: &Log, chunk: &Chunk, request: ReadRequest, limit: i64) -> Result<(Vec<Bytes>, i64), ErrorCode> {
-    let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, request.offset);
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    let mut next_offset = request.offset;
     for batch in Batches::new(&chunk.batches) {
         let (header, batch) = batch.map_err(|_| ErrorCode::KafkaStorageError)?;
         if header.next_offset() <= request.offset {
@@ -277,7 +292,9 @@ fn take_batches(log: &Log, chunk: &Chunk, request: ReadRequest, limit: i64) -> R
         next_offset = header.next_offset();
     }
     if bytes < chunk.batches.len() / SLICE_OVERHEAD_MAX {
-        batches.iter_mut().for_each(|batch| *batch = Bytes::copy_from_slice(batch));
+        for batch in batches.iter_mut() {
+            *batch = Bytes::copy_from_slice(batch);
+        }
     }
     Ok((batches, next_offset))
 }

@@ -17,7 +17,8 @@ use crate::partitions::Partition;
 
 /// Deletes the tiered records below an offset, if the topic is tiered.
 pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
-    let (published, id) = (node.published(), (partition.topic_id, partition.log.id().partition));
+    let published = node.published();
+    let id = (partition.topic_id, partition.log.id().partition);
     let Some(generation) = published.image.tiers.generation(id.0) else { return Ok(()) };
     if published.image.tiers.pointer(id.0, id.1).is_some_and(|pointer| pointer.start >= offset) {
         return Ok(());
@@ -38,7 +39,8 @@ fn starting_at(start: i64) -> TierPointer {
 impl Leader {
     /// Applies retention, and finds the segments to upload. Never returns.
     pub(super) async fn apply_retention(&self) {
-        let (mut oldest, mut failures) = (None, 0);
+        let mut oldest = None;
+        let mut failures = 0;
         loop {
             match Box::pin(self.examine(&mut oldest)).await {
                 Ok(()) => failures = 0,
@@ -59,7 +61,8 @@ impl Leader {
             self.raise_start(local_start).await?;
         }
         let Some(pointer) = self.pointer() else { return Ok(()) };
-        let (settings, now_ms) = (self.settings(&partition), self.node.host.clock.now_ms());
+        let settings = self.settings(&partition);
+        let now_ms = self.node.host.clock.now_ms();
         let untiered = self.survey(Arc::clone(&partition.log), pointer.end).await?;
         let lag = Limits { ms: settings.tier.copy_lag_ms, bytes: settings.tier.copy_lag_bytes };
         let due = if settings.tier.is_copy_disabled { &[] } else { untiered.due_for_upload(lag, now_ms) };

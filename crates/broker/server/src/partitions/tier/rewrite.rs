@@ -1,4 +1,5 @@
-//! Removes erased records from the folder of a partition. This also runs with `remote.log.copy.disable`, and ignores the upload quota.
+//! Removes erased records from the folder of a partition.
+//! This also runs with `remote.log.copy.disable`, and ignores the upload quota.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use super::upload::Copier;
 const SWEEPS_MAX: usize = 3;
 const RETRY_MS: i64 = 2_000;
 
-/// The sizes of the tail backups that needed no change since the last erasure, by key. A late write can also replace one.
+/// The sizes of the tail backups that needed no change since the last erasure, by key.
+/// A late write can also replace one.
 pub(super) type CleanTailBackups = BTreeMap<String, u64>;
 
 impl Copier<'_> {
@@ -44,7 +46,9 @@ impl Copier<'_> {
         let (requests, begin_ms) = (progress.lock().erasures.due.clone(), node.host.clock.uptime_ms());
         let outcome = self.rewrite_folder(&Arc::new(records_of(term.id, requests.iter()))).await;
         let error = OptionFuture::from(outcome.err().map(|error| self.leader.cause_of(error))).await;
-        error.iter().filter(|error| !error.is_brief()).for_each(|error| tier.report(node, folder, error));
+        for error in error.iter().filter(|error| !error.is_brief()) {
+            tier.report(node, folder, error);
+        }
         let obstacle = error.map(|error| error.to_string());
         let work = &mut progress.lock().erasures;
         let now_ms = node.host.clock.uptime_ms();
@@ -56,7 +60,8 @@ impl Copier<'_> {
         work.obstacle = obstacle;
     }
 
-    /// A sweep deletes late objects, but no manifest names the tail backups. An error must not stop the uploads: the next sweep tries again.
+    /// A sweep deletes late objects, but no manifest names the tail backups.
+    /// An error must not stop the uploads: the next sweep tries again.
     pub(super) async fn erase_in_late_tail_backups(&mut self) {
         let Leader { node, tier, folder, term, .. } = self.leader;
         let erased = removed_records(term.id, &node.published().image.erasures);
@@ -69,7 +74,8 @@ impl Copier<'_> {
     }
 
     async fn rewrite_folder(&mut self, erased: &Arc<ErasedRecords>) -> Result<(), TierError> {
-        let (leader, mut checked) = (self.leader, BTreeSet::new());
+        let leader = self.leader;
+        let mut checked = BTreeSet::new();
         self.delete_all_garbage().await?;
         self.clean_tail_backups.clear();
         leader.rewrite_tail_backups(erased, &mut CleanTailBackups::new()).await?;
@@ -100,12 +106,16 @@ impl Copier<'_> {
         Err(self.undeleted.clone().unwrap_or(ExportError::Changed.into()))
     }
 
-    /// Returns the name of the copy. Each object gets its own commit, so that the next leader continues with the others.
+    /// Returns the name of the copy. Each object gets its own commit, so that the next leader continues with the
+    /// others.
     async fn replace(&mut self, old: &TierObject) -> Result<String, TierError> {
         let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
-        let (mut manifest, name) = (self.manifest(&pointer).await?, self.next_name(&pointer));
+        let mut manifest = self.manifest(&pointer).await?;
+        let name = self.next_name(&pointer);
         let copy = self.leader.store_copy(old, name.object(old.base_offset)).await?;
-        manifest.objects.iter_mut().filter(|object| *object == old).for_each(|object| *object = copy.clone());
+        for object in manifest.objects.iter_mut().filter(|object| *object == old) {
+            *object = copy.clone();
+        }
         self.commit(&pointer, name, manifest).await.map(|()| copy.name)
     }
 }
@@ -128,10 +138,12 @@ impl Leader {
 
     /// The copy keeps the largest timestamp, so that retention does not change.
     async fn store_copy(&self, old: &TierObject, name: ObjectName) -> Result<TierObject, TierError> {
-        let (store, index) = (self.node.tier_store()?, self.tier.index(&self.node, &self.folder, old).await?);
-        let (write, mut builder) = (self.begin_write(), ObjectBuilder::new(name));
-        let (erased, mut upload) =
-            (Arc::new(write.erased()), store.upload(&self.folder.log_key(builder.object())).await?);
+        let store = self.node.tier_store()?;
+        let index = self.tier.index(&self.node, &self.folder, old).await?;
+        let write = self.begin_write();
+        let mut builder = ObjectBuilder::new(name);
+        let erased = Arc::new(write.erased());
+        let mut upload = store.upload(&self.folder.log_key(builder.object())).await?;
         for chunk in &index.chunks {
             let (batches, _) = self.filtered_chunk(old, chunk, &erased).await?;
             builder.push(&batches).map_err(damage_in(&self.folder.log_key(old)))?;
@@ -150,7 +162,8 @@ impl Leader {
         chunk: &TierChunk,
         erased: &Arc<ErasedRecords>,
     ) -> Result<(Bytes, bool), TierError> {
-        let (key, position) = (self.folder.log_key(object), chunk.position.cast_unsigned());
+        let key = self.folder.log_key(object);
+        let position = chunk.position.cast_unsigned();
         let range = position..position.saturating_add(chunk.bytes.unsigned_abs().into());
         let batches = self.node.tier_store()?.get_range(&key, range).await?;
         verify_chunk(chunk, &batches).map_err(damage_in(&key))?;

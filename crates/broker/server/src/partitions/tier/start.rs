@@ -1,8 +1,8 @@
 //! Starts a log from the tier: for a new replica, a replaced disk, an unclean leader and a restored topic.
 //!
-//! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store: it leaves a
-//! request for [`start_loads`](super::start_loads), and repeats the check with the answer. The logs that must start again do so
-//! [together](Starts::truncate_logs_fully), before the publisher takes its next event.
+//! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store:
+//! it leaves a request for [`start_loads`](super::start_loads), and repeats the check with the answer. The logs that
+//! must start again do so [together](Starts::truncate_logs_fully), before the publisher takes its next event.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -60,7 +60,8 @@ impl Starts {
         self.truncations.borrow().contains_key(&id)
     }
 
-    /// Fully truncates the waiting logs of one log directory, if there are any. They then need another check. Blocks on disk I/O.
+    /// Fully truncates the waiting logs of one log directory, if there are any. They then need another check.
+    /// Blocks on disk I/O.
     pub(crate) fn truncate_logs_fully(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
         let waiting = self.truncations.get_mut();
         let directory = waiting.values().next()?.0.clone();
@@ -82,8 +83,9 @@ impl Starts {
         self.seen.remove(&id);
     }
 
-    /// Plans a start from the tier if that is necessary and possible. Calls `end_role` before it changes the log. Returns `None` if the
-    /// log must wait without a role, or else the offset below which local retention may delete. Blocks on disk I/O.
+    /// Plans a start from the tier if that is necessary and possible. Calls `end_role` before it changes the log.
+    /// Returns `None` if the log must wait without a role, or else the offset below which local retention may delete.
+    /// Blocks on disk I/O.
     pub(crate) fn check(
         &self,
         replica: &TieredLog<'_>,
@@ -170,9 +172,11 @@ impl TieredLog<'_> {
             return Ok(None);
         }
         self.save_other_records(standing, pointer, &end.epochs)?;
-        let (log, leader_epoch) = (Arc::clone(self.log), self.known.leader_epoch);
+        let log = Arc::clone(self.log);
+        let leader_epoch = self.known.leader_epoch;
         let mut producers = end.producers.clone();
-        // Such a replica lacks tiered records only after a loss. A coordinator from an old copy then repeats the epochs of its producers.
+        // Such a replica lacks tiered records only after a loss.
+        // A coordinator from an old copy then repeats the epochs of its producers.
         if self.known.has_committed_records(self.node_id) {
             producers.retain(|it| it.coordinator_epoch < 0 || it.current_txn_first_offset >= 0);
         }
@@ -186,7 +190,8 @@ impl TieredLog<'_> {
         pointer: &TierPointer,
         epochs: &[TierEpoch],
     ) -> Result<(), StorageError> {
-        let (log, start) = (self.log, self.log.local_log_start_offset());
+        let log = self.log;
+        let start = self.log.local_log_start_offset();
         let own = tier_epochs(&log.epochs());
         let committed = start..log.high_watermark();
         let has_committed_records = self.known.has_committed_records(self.node_id);
@@ -207,14 +212,16 @@ impl TieredLog<'_> {
         if has_any { self.log.producers().into_iter().filter(is_tiered).collect() } else { Vec::new() }
     }
 
-    /// Appends the markers before any producer can continue one of the transactions. Returns whether all outcomes were known.
+    /// Appends the markers before any producer can continue one of the transactions.
+    /// Returns whether all outcomes were known.
     fn end_transactions(&self, open: &[ProducerEntry], end: &TierEnd, now_ms: i64) -> Result<bool, AppendError> {
         let marker = |it: &ProducerEntry| {
             let commits = *end.commits.get(&transaction_of(it))?;
             Some(end_txn_marker(now_ms, it.producer_id, it.epoch, commits, it.coordinator_epoch.max(0)))
         };
         let Some(markers) = open.iter().map(marker).collect::<Option<Vec<_>>>() else { return Ok(false) };
-        let (leader_epoch, mut last) = (self.known.leader_epoch, None);
+        let leader_epoch = self.known.leader_epoch;
+        let mut last = None;
         self.log.lead_followers(leader_epoch)?;
         for marker in markers {
             last = Some(

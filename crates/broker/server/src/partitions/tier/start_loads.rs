@@ -1,4 +1,5 @@
-//! Asks the store on behalf of the publisher. After a failure, the publisher repeats its request if it still needs the answer.
+//! Asks the store on behalf of the publisher. After a failure, the publisher repeats its request if it still needs the
+//! answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::node::{Node, Phase, Retry};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partitions, Tiered};
 
-/// The number of concurrent requests of each kind. It also limits the logs that start together, while new metadata waits.
+/// The number of concurrent requests of each kind.
+/// It also limits the logs that start together, while new metadata waits.
 const LOADS_MAX: usize = 32;
 const RETRY: Retry = Retry::after(Duration::from_secs(1));
 

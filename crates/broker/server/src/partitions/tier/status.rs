@@ -1,4 +1,5 @@
-//! The segments that wait for their upload, and the errors of all tier operations: for the log, the console and the metrics.
+//! The segments that wait for their upload, and the errors of all tier operations: for the log, the console and the
+//! metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +76,8 @@ impl Tier {
         if node.stopping.get() || is_reported {
             return;
         }
-        let (now_ms, mut last) = (node.host.clock.uptime_ms(), self.last_error.lock());
+        let now_ms = node.host.clock.uptime_ms();
+        let mut last = self.last_error.lock();
         if last.as_ref().is_none_or(|(_, logged_ms)| now_ms - logged_ms >= LOG_PAUSE_MS) {
             tracing::error!(folder = folder.as_str(), "tiered storage has failed: {error}");
             *last = Some((error.to_string(), now_ms));

@@ -46,7 +46,8 @@ pub(super) async fn run(leader: &Leader) {
         TailBackupWriter { leader, end: None, inherited_end: None, deletions: DeletionSchedule::default() };
     let mut failures = 0;
     loop {
-        let (begin, interval) = (Instant::now(), Duration::from_millis(leader.node.config().tier.backup_interval_ms));
+        let begin = Instant::now();
+        let interval = Duration::from_millis(leader.node.config().tier.backup_interval_ms);
         let pause = match Box::pin(writer.round()).await {
             Ok(is_complete) => {
                 failures = 0;
@@ -65,7 +66,8 @@ impl TailBackupWriter<'_> {
     /// Returns false if the leader does not know all committed records yet, or waits for its first manifest.
     async fn round(&mut self) -> Result<bool, TierError> {
         let Some(partition) = self.leader.partition() else { return Ok(false) };
-        let (log, committed) = (&partition.log, partition.log.high_watermark());
+        let log = &partition.log;
+        let committed = partition.log.high_watermark();
         match self.leader.settings(&partition).tier.is_copy_disabled {
             true => self.end = None,
             // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
@@ -112,7 +114,9 @@ impl TailBackupWriter<'_> {
 
     /// Continues the tail backups of former leaders.
     async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
-        let (keys, log, generation) = (list(self.leader).await?, Arc::clone(log), self.leader.term.generation);
+        let keys = list(self.leader).await?;
+        let log = Arc::clone(log);
+        let generation = self.leader.term.generation;
         on_disk(move || {
             let names = keys.iter().filter_map(|key| TailBackupName::parse(key));
             let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
@@ -129,10 +133,12 @@ impl TailBackupWriter<'_> {
     /// Stores the first tail backup for these offsets, and returns its end.
     async fn store(&self, log: &Arc<Log>, offsets: Range<i64>) -> Result<i64, TierError> {
         let Leader { node, folder, term, .. } = self.leader;
-        let (store, _write) = (node.tier_store()?, self.leader.begin_write());
+        let store = node.tier_store()?;
+        let _write = self.leader.begin_write();
         let log_start_offset = self.leader.pointer().map_or(log.local_log_start_offset(), |pointer| pointer.start);
         let tail_backup = TierTailBackup { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
-        let (log, leader_epoch) = (Arc::clone(log), term.leader_epoch);
+        let log = Arc::clone(log);
+        let leader_epoch = term.leader_epoch;
         let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, leader_epoch)).await?;
         store.put(&name.key(folder), sealed).await?;
         Ok(name.end_offset)
@@ -165,7 +171,8 @@ fn fill(
     leader_epoch: i32,
 ) -> Result<(TailBackupName, Bytes), ExportError> {
     // Each read proves that the leadership still lasts, so the epochs come first.
-    let (epochs, mut export) = (tier_epochs(&log.epochs()), Export::new(log, offsets.clone(), leader_epoch));
+    let epochs = tier_epochs(&log.epochs());
+    let mut export = Export::new(log, offsets.clone(), leader_epoch);
     let mut batches = Vec::new();
     while batches.len() < TAIL_BACKUP_BYTES
         && let Some(run) = export.read()?

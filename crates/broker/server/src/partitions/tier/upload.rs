@@ -1,5 +1,5 @@
-//! The leader's writes to the store, one operation at a time. Each stores its objects, then a manifest, and then commits the pointer.
-//! Only a commit makes a file garbage, so a crash or a new leader can interrupt any step.
+//! The leader's writes to the store, one operation at a time. Each stores its objects, then a manifest, and then
+//! commits the pointer. Only a commit makes a file garbage, so a crash or a new leader can interrupt any step.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,7 +72,8 @@ impl<'a> Copier<'a> {
 
     /// Never returns.
     pub(super) async fn run(mut self) {
-        let (leader, mut failures) = (self.leader, 0);
+        let leader = self.leader;
+        let mut failures = 0;
         loop {
             match Box::pin(self.step()).await {
                 Ok(true) => {}
@@ -137,7 +138,8 @@ impl<'a> Copier<'a> {
         self.leader.partition().map(|led| led.log.local_log_start_offset())
     }
 
-    /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have committed another pointer.
+    /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have
+    /// committed another pointer.
     pub(super) async fn sweep(&mut self) -> Result<bool, TierError> {
         let Leader { node, folder, .. } = self.leader;
         let local_start = self.local_start();
@@ -306,7 +308,8 @@ impl<'a> Copier<'a> {
         mut substitute: Option<Bytes>,
         mut builder: ObjectBuilder,
     ) -> Result<(TierObject, Vec<TierEpoch>), TierError> {
-        let (store, folder) = (self.leader.node.tier_store()?, &self.leader.folder);
+        let store = self.leader.node.tier_store()?;
+        let folder = &self.leader.folder;
         let (aborted, mut export) = on_disk(move || Ok((export.aborted()?, export))).await?;
         let write = self.leader.begin_write();
         let mut upload = store.upload(&folder.log_key(builder.object())).await?;
@@ -354,7 +357,8 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Returns the manifest to build on. The cache does not prove that the store still has it: a volume can be unmounted.
+    /// Returns the manifest to build on. The cache does not prove that the store still has it: a volume can be
+    /// unmounted.
     pub(super) async fn manifest(&self, pointer: &TierPointer) -> Result<TierManifest, TierError> {
         let Leader { node, tier, folder, .. } = self.leader;
         if !pointer.manifest.is_empty() {

@@ -16,20 +16,23 @@ pub(super) struct Denial<'a> {
 }
 
 impl Denial<'_> {
-    /// Returns the operator's next step. `None` if a command with these names would be unreadable, or would allow more than this request.
+    /// Returns the operator's next step. `None` if a command with these names would be unreadable, or would allow more
+    /// than this request.
     pub(super) fn hint(&self) -> Option<String> {
         if self.check.operation == Operation::ClusterAction {
             return Some(
                 "only the nodes of the cluster need this permission: add their principals to super.users".to_owned(),
             );
         }
-        let (command, resource) = ("yeoul acls --bootstrap-server HOST:PORT", self.resource_option()?);
+        let command = "yeoul acls --bootstrap-server HOST:PORT";
+        let resource = self.resource_option()?;
         if self.verdict == Verdict::Denied {
             let pattern =
                 if self.check.resource == ResourceType::Cluster { "" } else { " --resource-pattern-type match" };
             return Some(format!("an ACL denies it; to find that ACL, run: {command} --list {resource}{pattern}"));
         }
-        let (principal, operation) = (shell_word(self.principal)?, self.check.operation);
+        let principal = shell_word(self.principal)?;
+        let operation = self.check.operation;
         Some(format!(
             "to allow it, run: {command} --add --allow-principal {principal} --operation {operation:?} {resource}"
         ))
@@ -70,7 +73,8 @@ fn printable(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).flat_map(char::escape_debug).collect()
 }
 
-/// Quotes a name for a shell. `None` for a wildcard, and for a name that the log or the tool would change or read as an option.
+/// Quotes a name for a shell. `None` for a wildcard, and for a name that the log or the tool would change or read as an
+/// option.
 fn shell_word(name: &str) -> Option<String> {
     let is_special = ["", WILDCARD, WILDCARD_PRINCIPAL].contains(&name) || name.starts_with('-');
     if is_special || name.trim() != name || printable(name) != name {

@@ -1,4 +1,5 @@
-//! The permissions of clients. The rules are in the crate `authorizer`; this module supplies the ACLs and logs the denials.
+//! The permissions of clients. The rules are in the crate `authorizer`; this module supplies the ACLs and logs the
+//! denials.
 
 mod denial;
 
@@ -36,7 +37,8 @@ impl Authorizer {
         Arc::new(Authorizer { settings, is_loaded: AtomicBool::new(false), denials: LogLimiter::default(), clock })
     }
 
-    /// Returns the latest metadata. `None` while the node starts, because its metadata may still lack an ACL that denies something.
+    /// Returns the latest metadata. `None` while the node starts, because its metadata may still lack an ACL that
+    /// denies something.
     fn metadata(&self, quorum: &Quorum) -> Option<Arc<CommittedImage>> {
         if !self.is_loaded.load(Ordering::Acquire) {
             quorum.caught_up().now_or_never()?.ok()?;
@@ -132,7 +134,8 @@ impl Access {
         self.check(check, "")
     }
 
-    /// Checks a topic by its id, and logs a denial. Fails with UNKNOWN_TOPIC_ID if a restricted client names an unknown id.
+    /// Checks a topic by its id, and logs a denial.
+    /// Fails with UNKNOWN_TOPIC_ID if a restricted client names an unknown id.
     pub(crate) fn check_topic_id(&self, check: Check, id: Uuid) -> Result<(), ErrorCode> {
         if self.is_restricted() {
             self.check(check, self.topic_name(id).ok_or(ErrorCode::UnknownTopicId)?)
@@ -185,7 +188,8 @@ impl Restricted {
         let Some(suppressed) = self.authorizer.denials.admit(self.authorizer.clock.monotonic()) else { return };
         let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
         let denial = Denial { principal: self.peer.identity.principal.as_str(), check, name, verdict };
-        let (address, hint) = (self.peer.address.ip().to_canonical(), denial.hint());
+        let address = self.peer.address.ip().to_canonical();
+        let hint = denial.hint();
         // These private requests have no schema that names them.
         let api = match self.api {
             INSPECT => "Inspect".to_owned(),

@@ -1,7 +1,8 @@
-//! The audit trail: a file with a JSON [`Line`] for each change that a client requests. Without `yeoul.audit.file`, it is off.
+//! The audit trail: a file with a JSON [`Line`] for each change that a client requests.
+//! Without `yeoul.audit.file`, it is off.
 //!
-//! A request only joins a bounded queue. A thread turns it into entries and appends them to the file. `api::auditing` has the table of the
-//! audited APIs.
+//! A request only joins a bounded queue. A thread turns it into entries and appends them to the file. `api::auditing`
+//! has the table of the audited APIs.
 
 mod entry;
 mod file;
@@ -26,7 +27,8 @@ use crate::node::StartError;
 use file::AuditFile;
 use writer::Writer;
 
-/// Above this size, the further requests of a principal wait. While the file cannot be written, it limits the whole queue.
+/// Above this size, the further requests of a principal wait.
+/// While the file cannot be written, it limits the whole queue.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// The memory of a queued request besides its bytes, including its share of an old metadata image.
 const OVERHEAD_BYTES: usize = 2 << 10;
@@ -95,21 +97,24 @@ pub(crate) struct AuditTrail {
 }
 
 impl AuditTrail {
-    /// Starts the trail, if it is enabled. Fails if the file cannot be opened, so that a node never starts without its trail.
+    /// Starts the trail, if it is enabled. Fails if the file cannot be opened, so that a node never starts without its
+    /// trail.
     pub(crate) fn start(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> Result<Option<Arc<AuditTrail>>, StartError> {
         let values = config.values();
         let Some(path) = values.text(YEOUL_AUDIT_FILE).map(str::trim).filter(|path| !path.is_empty()) else {
             return Ok(None);
         };
         let file = AuditFile::create(path.into()).map_err(|source| StartError::Audit { path: path.into(), source })?;
-        let ((queue, messages), progress) = (threads::channel(), Arc::<Progress>::default());
+        let (queue, messages) = threads::channel();
+        let progress = Arc::<Progress>::default();
         let writer = Writer::new(file, config.node.id, Arc::clone(clock), Arc::clone(&progress));
         threads::spawn("yeoul-audit", move || writer.run(&messages)).map_err(StartError::Thread)?;
         let records_offset_commits = values.get(YEOUL_AUDIT_OFFSET_COMMITS_ENABLE);
         Ok(Some(Arc::new(AuditTrail { queue, clock: Arc::clone(clock), progress, records_offset_commits })))
     }
 
-    /// Whether a request of this principal can start. Dropping its entries instead would let a client hide a change behind a flood.
+    /// Whether a request of this principal can start.
+    /// Dropping its entries instead would let a client hide a change behind a flood.
     pub(crate) fn has_room(&self, principal: &str) -> bool {
         let queued = self.progress.queued.lock().by_principal.get(principal).copied();
         queued.is_none_or(|bytes| bytes < QUEUED_BYTES_MAX) || self.is_stuck()
@@ -128,9 +133,11 @@ impl AuditTrail {
         self.progress.is_failing.load(Ordering::Relaxed) || self.progress.writing_since.lock().is_some_and(hangs)
     }
 
-    /// Queues a request that holds `bytes` of memory. Counts it as lost only if the queue is full and the file cannot be written.
+    /// Queues a request that holds `bytes` of memory.
+    /// Counts it as lost only if the queue is full and the file cannot be written.
     pub(crate) fn record(&self, origin: Origin, bytes: usize, describe: Describe) {
-        let (bytes, is_stuck) = (bytes + OVERHEAD_BYTES, self.is_stuck());
+        let bytes = bytes + OVERHEAD_BYTES;
+        let is_stuck = self.is_stuck();
         let mut queued = self.progress.queued.lock();
         let fits = !is_stuck || queued.total < QUEUED_BYTES_MAX;
         if fits {

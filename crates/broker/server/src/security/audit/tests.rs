@@ -39,7 +39,8 @@ fn record(trail: &AuditTrail, bytes: usize, errors: Vec<ErrorCode>) {
 
 /// Returns the outcomes of the entries, and the sum of the reported losses.
 fn read(file: &Path) -> (Vec<Outcome>, u64) {
-    let (mut outcomes, mut lost) = (Vec::new(), 0);
+    let mut outcomes = Vec::new();
+    let mut lost = 0;
     for line in fs::read_to_string(file).unwrap().lines() {
         match serde_json::from_str(line).unwrap() {
             Line::Entry(entry) => outcomes.push(entry.outcome),
@@ -75,7 +76,9 @@ async fn a_request_without_a_response_has_a_line_for_each_resource() {
     let trail = start(&file).unwrap().unwrap();
     let describe = |entries: &mut Entries<'_>| {
         entries.is_answered = false;
-        (0..10_001).for_each(|_| entries.add(Resource::Topic { name: "t".into() }, Change::DeleteTopic, None));
+        for _ in 0..10_001 {
+            entries.add(Resource::Topic { name: "t".into() }, Change::DeleteTopic, None);
+        }
     };
     trail.record(origin(), 0, Box::new(describe));
     trail.stop().await;
@@ -108,7 +111,9 @@ async fn a_full_disk_delays_a_bounded_number_of_requests_and_the_trail_reports_t
     while !trail.progress.is_failing.load(Ordering::Relaxed) {
         tokio::task::yield_now().await;
     }
-    (0..10).for_each(|_| record(&trail, QUEUED_BYTES_MAX / 4, vec![ErrorCode::None]));
+    for _ in 0..10 {
+        record(&trail, QUEUED_BYTES_MAX / 4, vec![ErrorCode::None]);
+    }
     assert!(trail.has_room("User:ann"));
     fs::remove_file(&file).unwrap();
     trail.stop().await;

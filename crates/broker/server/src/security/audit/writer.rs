@@ -14,7 +14,8 @@ use super::{Change, Describe, Entry, Line, Message, Origin, Outcome, Progress, R
 /// The writer appends its lines when it has this many bytes, or when the queue is empty.
 const BATCH_BYTES: usize = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The limit for denied and failed entries of a request. Otherwise a client without any permission could fill the disk quickly.
+/// The limit for denied and failed entries of a request.
+/// Otherwise a client without any permission could fill the disk quickly.
 pub(super) const REJECTIONS_MAX: usize = 100;
 
 pub(super) struct Writer {
@@ -126,7 +127,8 @@ impl Writer {
         if lost_requests > 0 {
             self.encode(&Line::Gap { time: time_text(self.clock.now_ms()), node: self.node, lost_requests });
         }
-        let (lines, count) = (std::mem::take(&mut self.lines), std::mem::take(&mut self.line_count));
+        let lines = std::mem::take(&mut self.lines);
+        let count = std::mem::take(&mut self.line_count);
         if count == 0 {
             return;
         }
@@ -137,7 +139,8 @@ impl Writer {
         }
     }
 
-    /// Repeats the write until it succeeds. The last attempt begins after the stop, because the disk may have space by then.
+    /// Repeats the write until it succeeds. The last attempt begins after the stop, because the disk may have space by
+    /// then.
     fn append_until_stop(&self, lines: &[u8]) -> bool {
         loop {
             let is_last = self.progress.is_stopping.load(Ordering::Acquire);
@@ -152,7 +155,8 @@ impl Writer {
     /// Returns whether the write succeeded. Logs only the first failure and the recovery.
     fn append(&self, lines: &[u8]) -> bool {
         *self.progress.writing_since.lock() = Some(self.clock.monotonic());
-        let (appended, path) = (self.file.append(lines), self.file.path.display());
+        let appended = self.file.append(lines);
+        let path = self.file.path.display();
         *self.progress.writing_since.lock() = None;
         match (&appended, self.progress.is_failing.swap(appended.is_err(), Ordering::Relaxed)) {
             (Err(error), false) => {

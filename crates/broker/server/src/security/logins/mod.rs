@@ -82,7 +82,8 @@ impl Logins {
         })
     }
 
-    /// Rejects a new dynamic SASL setting on a node with SASL. Otherwise an operator could believe that a removed user is locked out.
+    /// Rejects a new dynamic SASL setting on a node with SASL.
+    /// Otherwise an operator could believe that a removed user is locked out.
     pub(crate) fn check_unchanged(&self, current: &BrokerConfig, proposed: &BrokerConfig) -> Result<(), String> {
         let is_new = |(key, value): &(&String, &String)| current.values().node.get(*key) != Some(*value);
         let changed = proposed.values().node.iter().filter(is_new).find(|(key, _)| controller::is_sasl_setting(key));
@@ -129,7 +130,8 @@ pub(crate) struct Accounts<'a> {
 impl Accounts<'_> {
     /// Derives the keys at the first login with a token, because each derivation takes milliseconds.
     fn token_keys(&self, mechanism: ScramMechanism, id: &str, security: &metadata::Security) -> Option<ScramKeys> {
-        let (logins, entry) = (self.logins, (mechanism, id.to_owned()));
+        let logins = self.logins;
+        let entry = (mechanism, id.to_owned());
         if let Some(keys) = logins.token_keys.lock().get(&entry) {
             return Some(keys.clone());
         }
@@ -147,7 +149,8 @@ impl Credentials for Accounts<'_> {
     fn scram(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
         let committed = self.node.quorum.image();
         let record = committed.image.security.scram(mechanism.code(), user)?;
-        let (stored_key, server_key) = (Secret::from(&record.stored_key[..]), Secret::from(&record.server_key[..]));
+        let stored_key = Secret::from(&record.stored_key[..]);
+        let server_key = Secret::from(&record.server_key[..]);
         Some(ScramKeys { salt: record.salt.to_vec(), iterations: record.iterations, stored_key, server_key })
     }
 

@@ -99,7 +99,9 @@ impl<'a> Settings<'a> {
         let mut file = all.file.clone();
         for prefix in [&of_listener, &prefix] {
             let prefixed = all.file.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?, value)));
-            prefixed.for_each(|(key, value)| file.set(key, value));
+            for (key, value) in prefixed {
+                file.set(key, value);
+            }
         }
         Settings { listener, prefix, values: Layers { file, ..Layers::default() } }
     }
@@ -131,7 +133,8 @@ impl<'a> Settings<'a> {
             let name = class.trim_start_matches("class ").strip_prefix("org.apache.kafka.common.security.");
             name.is_some_and(|name| BUILT_IN_CLASSES.contains(&name))
         };
-        let (handler, validator) = (SASL_SERVER_CALLBACK_HANDLER_CLASS, SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS);
+        let handler = SASL_SERVER_CALLBACK_HANDLER_CLASS;
+        let validator = SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS;
         let classes = [(handler.name, self.text(handler)), (validator.name, self.text(validator))];
         let mut classes = classes.into_iter().filter_map(|(name, class)| Some((name, class?)));
         let Some((name, class)) = classes.find(|(_, class)| !is_built_in(class)) else { return Ok(()) };
@@ -139,7 +142,8 @@ impl<'a> Settings<'a> {
         Err(self.error(format!("`{name}` is {class}, but Yeoul cannot run this Java class"), hint))
     }
 
-    /// Returns the login modules of a class. As in Kafka, `sasl.jaas.config` counts only with the prefix of a mechanism.
+    /// Returns the login modules of a class. As in Kafka, `sasl.jaas.config` counts only with the prefix of a
+    /// mechanism.
     fn modules(&self, class: &str) -> Result<Vec<LoginModule>, ConfigError> {
         let key = format!("{}{SASL_JAAS_CONFIG}", self.prefix);
         let hint = || format!("the form is `{class} required KEY=\"VALUE\";`");

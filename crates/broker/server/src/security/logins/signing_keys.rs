@@ -98,9 +98,11 @@ impl SigningKeys {
         if let Location::File(path) = &provider.location {
             let fail = |why| format!("cannot read {} of `sasl.oauthbearer.jwks.endpoint.url`: {why}", path.display());
             keys = read_file(path).map_err(|why| ConfigError::new(fail(why)))?;
-            (provider.refresh, provider.backoff_max) = (provider.refresh.min(FILE_REFRESH), provider.backoff);
+            provider.refresh = provider.refresh.min(FILE_REFRESH);
+            provider.backoff_max = provider.backoff;
         }
-        let (keys, demand) = (ArcSwap::from_pointee(keys), Demand { at: Instant::now(), pause: Duration::ZERO });
+        let keys = ArcSwap::from_pointee(keys);
+        let demand = Demand { at: Instant::now(), pause: Duration::ZERO };
         Ok(Arc::new(SigningKeys { provider, keys, demand: demand.into(), log: LogLimiter::each_minute() }))
     }
 

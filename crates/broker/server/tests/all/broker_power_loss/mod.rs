@@ -1,4 +1,5 @@
-//! A broker on a simulated disk. The power fails at every disk change and can tear the write. Acknowledged topics and records must survive.
+//! A broker on a simulated disk. The power fails at every disk change and can tear the write.
+//! Acknowledged topics and records must survive.
 
 mod transactions;
 
@@ -120,7 +121,8 @@ fn changes_without_power_failure() -> u64 {
 
 #[sim::test]
 fn acknowledged_records_survive_a_power_failure_at_any_disk_change() {
-    let (cuts, mut acknowledged) = (changes_without_power_failure(), 0);
+    let cuts = changes_without_power_failure();
+    let mut acknowledged = 0;
     for cut in 1..=cuts {
         let disk = SimDisk::new();
         let random = SeededRandom::new(cut);

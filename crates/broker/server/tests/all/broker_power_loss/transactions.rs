@@ -1,4 +1,5 @@
-//! The power fails at each disk change of a transaction. That crashes both coordinators, the partition leader and the producer.
+//! The power fails at each disk change of a transaction.
+//! That crashes both coordinators, the partition leader and the producer.
 
 use protocol::messages::FetchRequest;
 use server::Server;
@@ -38,7 +39,8 @@ async fn transact(transactor: &mut Transactor, is_acknowledged: &mut bool) -> Ou
 
 /// Returns whether the broker has acknowledged the commit.
 async fn run_until_cut(disk: &SimDisk, cut: u64, is_v2: bool) -> bool {
-    let ((_server, mut transactor), mut is_acknowledged) = (start(disk, 1).await, false);
+    let (_server, mut transactor) = start(disk, 1).await;
+    let mut is_acknowledged = false;
     assert_eq!(transactor.client.create_topic("t", 2).await, 0);
     transactor.is_v2 = is_v2;
     disk.cut_power_after(cut, 0);

@@ -74,7 +74,8 @@ impl Client {
         self.join(&given.member_id).await
     }
 
-    /// Returns the assignment of the member. If the member is the leader, it assigns to each member the member's own id.
+    /// Returns the assignment of the member. If the member is the leader, it assigns to each member the member's own
+    /// id.
     pub async fn sync(&self, joined: &JoinGroupResponse) -> Result<Bytes, i16> {
         let assignments = joined.members.iter().map(|member| SyncGroupRequestAssignment {
             member_id: member.member_id.clone(),

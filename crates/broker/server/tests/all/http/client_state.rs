@@ -29,7 +29,8 @@ const SETTINGS: [(&str, &str); 9] = [
 
 async fn start(data: &tempfile::TempDir) -> (Server, Client, Client) {
     let server = support::start_with_http(data.path(), &SETTINGS).await;
-    let (mut hostile, honest) = (connect(&server, "hostile").await, connect(&server, "honest").await);
+    let mut hostile = connect(&server, "hostile").await;
+    let honest = connect(&server, "honest").await;
     hostile.create_topic("t", 1).await;
     hostile.request(&FindCoordinatorRequest { key: "g".to_owned(), ..Default::default() }, 3).await;
     (server, hostile, honest)
@@ -172,7 +173,8 @@ async fn a_connection_with_all_sessions_loses_a_session_to_another_connection() 
     let (server, mut hostile, honest) = start(&data).await;
     let open = async |client: &mut Client, number: usize| {
         let fetched = client.request(&FetchRequest { session_epoch: 0, ..fetch("t", 0, 0, 0) }, 12).await;
-        let (group_id, member_id) = (Some("g".to_owned()), Some(number.to_string()));
+        let group_id = Some("g".to_owned());
+        let member_id = Some(number.to_string());
         let shared = client.request(&ShareFetchRequest { group_id, member_id, ..Default::default() }, 1).await;
         [fetched.session_id != 0, shared.error_code == 0]
     };

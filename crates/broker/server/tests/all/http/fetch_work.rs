@@ -1,4 +1,5 @@
-//! A fetch skips its idle partitions, with or without a session. The metric of the fetch requests counts each partition that it reads.
+//! A fetch skips its idle partitions, with or without a session.
+//! The metric of the fetch requests counts each partition that it reads.
 
 use protocol::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -31,7 +32,8 @@ impl Consumer {
     async fn start() -> (Consumer, Client) {
         let data = tempfile::tempdir().expect("a directory can be created");
         let server = start_with_http(data.path(), &[("log.retention.ms", "-1")]).await;
-        let (client, mut other) = (Client::connect(&server).await, Client::connect(&server).await);
+        let client = Client::connect(&server).await;
+        let mut other = Client::connect(&server).await;
         assert_eq!(other.create_topic("t", PARTITIONS).await, 0);
         let mut consumer = Consumer { server, client, session_id: 0, session_epoch: 0, _data: data };
         let topics = (0..PARTITIONS).flat_map(|number| fetch("t", number, 0, 0).topics).collect();
@@ -41,14 +43,16 @@ impl Consumer {
     }
 
     async fn send(&mut self, request: FetchRequest) {
-        let (session_id, session_epoch) = (self.session_id, self.session_epoch);
+        let session_id = self.session_id;
+        let session_epoch = self.session_epoch;
         self.client.send(&FetchRequest { session_id, session_epoch, ..request }, 12).await;
     }
 
     async fn receive(&mut self) -> Vec<PartitionData> {
         let response = self.client.receive::<FetchRequest>(12).await.expect("the broker responds");
         assert_eq!(response.error_code, 0);
-        (self.session_id, self.session_epoch) = (response.session_id, self.session_epoch + 1);
+        self.session_id = response.session_id;
+        self.session_epoch += 1;
         response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
@@ -127,7 +131,8 @@ fn deletion_of_first_record() -> DeleteRecordsRequest {
 #[tokio::test]
 async fn a_waiting_fetch_reads_only_the_idle_partitions_that_receive_records() {
     let (mut consumer, mut producer) = Consumer::start().await;
-    let (before, size) = (consumer.reads().await, batch("v", None).len());
+    let before = consumer.reads().await;
+    let size = batch("v", None).len();
     consumer.begin_to_wait(2 * size).await;
     for number in [7, 30] {
         producer.request(&produce("t", number, batch("v", None)), 9).await;

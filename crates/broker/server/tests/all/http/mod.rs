@@ -31,7 +31,8 @@ fn value(metrics: &str, series: &str) -> f64 {
     value.parse().expect("a value is a number")
 }
 
-/// Returns the metrics once they contain a series. The broker updates some counters after the client has received its response.
+/// Returns the metrics once they contain a series.
+/// The broker updates some counters after the client has received its response.
 async fn metrics_with(server: &Server, series: &str) -> String {
     let found = async {
         loop {

@@ -23,7 +23,8 @@ fn controller_and_brokers(network: &SimulatedNetwork) -> [Machine; 4] {
 
 /// Returns the replication factor and the minimum that a broker describes.
 async fn described(machine: &Machine) -> Vec<String> {
-    let (resource_name, configuration_keys) = (machine.number.to_string(), Some(vec![FACTOR.into(), MINIMUM.into()]));
+    let resource_name = machine.number.to_string();
+    let configuration_keys = Some(vec![FACTOR.into(), MINIMUM.into()]);
     let resources = vec![DescribeConfigsResource { resource_type: BROKER, resource_name, configuration_keys }];
     let mut response =
         machine.client().await.request(&DescribeConfigsRequest { resources, ..Default::default() }, 4).await;
@@ -46,7 +47,8 @@ async fn find_coordinator(machine: &Machine) {
 fn the_defaults_grow_with_the_registered_brokers_and_a_single_replica_stays_writable() {
     simulate(async |network| {
         let machines = controller_and_brokers(network);
-        let (mut servers, first) = (start_all(&machines[..2]).await, &machines[1]);
+        let mut servers = start_all(&machines[..2]).await;
+        let first = &machines[1];
         assert_eq!(first.client().await.create_topic("early", 1).await, 0);
         servers.push(machines[2].start().await);
         assert_eq!(described(&machines[2]).await, ["2", "1"]);

@@ -41,7 +41,8 @@ fn a_replacement_copies_a_damaged_metadata_log_again_and_keeps_the_partitions() 
     simulate(async |network| {
         let machines = three_voters(network).map(|machine| machine.with("default.replication.factor", "1"));
         let mut servers = start_all(&machines).await;
-        let (damaged, mut client) = (&machines[2], machines[2].client().await);
+        let damaged = &machines[2];
+        let mut client = machines[2].client().await;
         assert_eq!(client.create_topic("t", 3).await, 0);
         sleep(SECOND).await;
         let partition = servers[2].logs()[0].id().partition;

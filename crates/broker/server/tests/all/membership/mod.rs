@@ -198,7 +198,8 @@ fn a_restart_of_the_only_voter_ends_its_leader_epochs_if_it_has_followers() {
     simulate(async |network| {
         let [first, second] = pair(network);
         let first = first.with("controlled.shutdown.enable", "false");
-        let (voter, broker) = (first.start().await, within(SECOND, second.start()).await);
+        let voter = first.start().await;
+        let broker = within(SECOND, second.start()).await;
         assert_eq!(first.client().await.create_topic("t", 2).await, 0);
         stop_all([voter]).await;
         let voter = first.start().await;
@@ -228,7 +229,8 @@ fn a_closed_connection_fences_a_broker_within_a_second_but_a_cut_link_needs_a_se
 #[test]
 fn a_node_without_a_quorum_closes_client_connections_and_waits_until_it_is_interrupted() {
     simulate(async |network| {
-        let (machine, options) = (Machine::new(network, 1, COMBINED, 3), ServerOptions::default());
+        let machine = Machine::new(network, 1, COMBINED, 3);
+        let options = ServerOptions::default();
         let mut starting = Box::pin(machine.try_start(options.clone()));
         assert!(timeout(2 * MINUTE, &mut starting).await.is_err());
         let ask = async { machine.client().await.try_create_topic("t", 1).await };
@@ -330,7 +332,8 @@ fn a_node_does_not_start_with_a_topic_that_apache_kafka_has_tiered() {
     simulate(async |network| {
         let machine = Machine::new(network, 1, COMBINED, 1);
         let topic = TopicRecord { name: "t".into(), topic_id: Uuid([7; 16]) };
-        let (name, value) = ("remote.storage.enable".into(), Some("true".into()));
+        let name = "remote.storage.enable".into();
+        let value = Some("true".into());
         let records =
             vec![topic.into(), ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }.into()];
         let (config, _) = BrokerConfig::new(&machine.properties).unwrap();

@@ -109,8 +109,10 @@ async fn wait_for_append(machine: &Machine) {
 fn requests_that_wait_for_a_follower_succeed_after_the_leader_has_moved_to_another_directory() {
     simulate(async |network| {
         let machines = machines(network, &[("log.dirs", &DIRS.join(","))]);
-        let (servers, [_, leader, follower]) = (start_with_topic(&machines).await, &machines);
-        let (mut producer, mut consumer) = (leader.client().await, leader.client().await);
+        let servers = start_with_topic(&machines).await;
+        let [_, leader, follower] = &machines;
+        let mut producer = leader.client().await;
+        let mut consumer = leader.client().await;
         leader.set_cut(follower, true);
         producer.send(&produce("t", 0, batch("once", None)), 9).await;
         consumer.send(&fetch("t", 0, 0, 60_000), 12).await;
@@ -168,8 +170,10 @@ fn a_follower_flushes_before_its_leader_and_drops_the_record_if_the_leaders_disk
         simulate(async |network| {
             let settings = [("log.dirs", &*DIRS.join(",")), ("metadata.log.dir", "/metadata")];
             let machines = machines(network, &settings).map(|machine| machine.with("min.insync.replicas", "2"));
-            let (servers, [_, leader, follower]) = (start_with_topic(&machines).await, &machines);
-            let (mut producer, mut consumer) = (leader.client().await, leader.client().await);
+            let servers = start_with_topic(&machines).await;
+            let [_, leader, follower] = &machines;
+            let mut producer = leader.client().await;
+            let mut consumer = leader.client().await;
             let dir = log_dirs(&mut consumer).await.remove(0);
             // The leader begins to share at its next tick.
             sleep(2 * SECOND).await;
@@ -227,7 +231,8 @@ fn a_follower_copies_the_values_again_that_compaction_has_replaced_with_truncate
     ];
     simulate(async |network| {
         let machines = machines(network, &settings);
-        let (mut servers, [_, first, second]) = (start_with_topic(&machines).await, &machines);
+        let mut servers = start_with_topic(&machines).await;
+        let [_, first, second] = &machines;
         let mut client = first.client().await;
         produce_keys(&mut client, 0..3).await;
         stop_all(servers.pop()).await;

@@ -38,7 +38,8 @@ pub(super) async fn set(machine: &Machine, (resource_type, resource): (i8, &str)
 }
 
 async fn write(leader: &Machine, count: usize) {
-    let (mut client, mut written) = (leader.client().await, 0);
+    let mut client = leader.client().await;
+    let mut written = 0;
     while written < count {
         written += usize::from(client.ask(&produce("t", 0, batch("job", None)), 9).await.is_ok());
         sleep(SECOND / 100).await;
@@ -107,7 +108,8 @@ impl Member {
 
     /// Accepts the records of some fetches, and returns their offsets.
     async fn drain(&mut self) -> Vec<i64> {
-        let (mut all, mut last) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut last = Vec::new();
         for _ in 0..6 {
             last = self.fetch(&last).await.1;
             all.extend(&last);
@@ -210,7 +212,8 @@ fn a_group_with_members_replaces_a_lost_state_and_an_empty_group_does_not() {
     for leader in [1, 2] {
         simulate(async |network| {
             let (machines, servers) = start(network, &[leader.into()]).await;
-            let (first, leader) = (&machines[0], &machines[usize::from(leader - 1u8)]);
+            let first = &machines[0];
+            let leader = &machines[usize::from(leader - 1u8)];
             write(leader, 2).await;
             let mut member = Member::join("a", first, leader).await;
             let topics =

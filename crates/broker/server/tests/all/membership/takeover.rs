@@ -163,7 +163,8 @@ fn a_second_takeover_leaves_a_partition_offline_that_was_not_in_sync_yet() {
 fn an_open_transaction_commits_and_a_new_topic_accepts_records() {
     simulate(async |network| {
         let machines = two_voters(network);
-        let (servers, survivor) = (start_with_record(&machines).await, &machines[0]);
+        let servers = start_with_record(&machines).await;
+        let survivor = &machines[0];
         for topic in ["__transaction_state", "__consumer_offsets"] {
             create(&machines[1], topic, &[2, 1]).await;
         }
@@ -202,7 +203,8 @@ fn the_same_flag_continues_a_takeover_after_a_power_failure_at_any_point() {
     for changes in (0..).step_by(13).take_while(|_| !is_complete.get()) {
         simulate(async |network| {
             let machines = two_voters(network);
-            let (servers, survivor) = (start_with_record(&machines).await, &machines[0]);
+            let servers = start_with_record(&machines).await;
+            let survivor = &machines[0];
             join_all(machines.iter().zip(servers).map(|(machine, server)| cut_power(machine, server))).await;
             survivor.disk.cut_power_after(changes, 100);
             if let Ok(server) = survivor.try_start(taking_over()).await {

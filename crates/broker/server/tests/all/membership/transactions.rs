@@ -52,7 +52,8 @@ fn a_slow_partition_delays_no_marker_for_another_partition_of_its_leader() {
         let servers = start_with_topics(&machines, &[1]).await;
         create(&machines[0], "slow", &[2, 3]).await;
         create(&machines[0], "fast", &[2]).await;
-        let (mut slow, mut fast) = (transactor(&machines[0], "slow").await, transactor(&machines[0], "fast").await);
+        let mut slow = transactor(&machines[0], "slow").await;
+        let mut fast = transactor(&machines[0], "fast").await;
         machines[2].set_cut(&machines[1], true);
         assert_eq!(join(slow.add("slow", 0), fast.add("fast", 0)).await, (Ok(()), Ok(())));
         assert_eq!(join(slow.commit(), fast.commit()).await, (Ok(()), Ok(())));

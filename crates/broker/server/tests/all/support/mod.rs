@@ -37,7 +37,8 @@ pub fn host(disk: &SimDisk, seed: u64) -> Host {
     }
 }
 
-/// Returns the only host of a simulated network, with the address 127.0.0.1. Its latency lets the time pass while a client polls.
+/// Returns the only host of a simulated network, with the address 127.0.0.1.
+/// Its latency lets the time pass while a client polls.
 pub fn sockets() -> SimulatedHost {
     let network = SimulatedNetwork::new(Link { latency: Duration::from_millis(1), ..Link::default() }, 1);
     network.host(IpAddr::from([127, 0, 0, 1]), Duration::ZERO)
@@ -93,7 +94,9 @@ pub async fn start_as(
     let mut properties = BrokerConfig::standalone(data);
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
     properties.set("listeners", listeners);
-    settings.iter().for_each(|(key, value)| properties.set(*key, *value));
+    for (key, value) in settings.iter() {
+        properties.set(*key, *value);
+    }
     let (config, _) = BrokerConfig::new(&properties).expect("the settings are valid");
     let formatting = Formatting::of(&config, CLUSTER_ID.to_owned());
     quorum::format(&host, &formatting, true)?;
@@ -130,7 +133,8 @@ impl Client {
 
     /// Sends all requests before it reads the first response.
     pub async fn try_pipeline<R: Request>(&mut self, requests: &[R], version: i16) -> Option<Vec<R::Response>> {
-        let (first_id, mut responses) = (self.correlation_id + 1, Vec::new());
+        let first_id = self.correlation_id + 1;
+        let mut responses = Vec::new();
         for request in requests {
             self.try_send(request, version).await?;
         }

@@ -68,7 +68,8 @@ impl Transactor {
 
     pub async fn add_group(&mut self) -> Outcome {
         let Producer { id: producer_id, epoch: producer_epoch } = self.producer;
-        let (transactional_id, group_id) = (self.id.clone(), self.id.clone());
+        let transactional_id = self.id.clone();
+        let group_id = self.id.clone();
         self.client
             .ask(&AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id }, 4)
             .await

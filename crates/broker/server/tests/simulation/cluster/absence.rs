@@ -1,4 +1,5 @@
-//! A replica is away or copies slowly for longer than `delete.retention.ms`. No deleted key and no aborted record may return.
+//! A replica is away or copies slowly for longer than `delete.retention.ms`.
+//! No deleted key and no aborted record may return.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -58,7 +59,8 @@ impl Absence {
     }
 
     pub async fn run(&self, mut connections: Connections<'_>) {
-        let (clients, connections) = (connections.clients, &mut connections);
+        let clients = connections.clients;
+        let connections = &mut connections;
         // A power failure can remove an empty log.
         connections.retry(async |connections| write(connections, None, "filler", Some("value")).await).await;
         while self.stage.get() == Stage::Idle {
@@ -134,9 +136,11 @@ impl Cluster<'_> {
 
     pub(super) fn compare_keys(&self, replicas: &[&StoredLog]) {
         for log in replicas {
-            let (content, first) = (log.content(), replicas[0]);
+            let content = log.content();
+            let first = replicas[0];
             assert_eq!(content.table(), first.content().table(), "the keys differ: {} and {}", log.name, first.name);
-            let (absence, table) = (&self.clients.absence, content.table());
+            let absence = &self.clients.absence;
+            let table = content.table();
             let row = |key: &'static str| table.get(&Some(key.into()));
             assert!(row("deleted").is_none() || !absence.has_value.get(), "{} has the deleted key", log.name);
             assert!(row("aborted").is_none_or(|(_, is_open)| *is_open), "{} has the aborted record", log.name);

@@ -25,7 +25,9 @@ pub fn scenario(layout: Layout, faults: impl FnOnce(&mut Cluster<'_>)) {
 impl Cluster<'_> {
     /// Lets the cluster start with quick disks, and returns the index of the busy partition's leader.
     pub(super) fn warm_up(&mut self) -> usize {
-        self.nodes.iter().for_each(|node| node.disk.set_speed(QUICK));
+        for node in self.nodes.iter() {
+            node.disk.set_speed(QUICK);
+        }
         self.wait_for_first_record();
         self.run_for(Duration::from_secs(1));
         self.busy_leader().expect("the partition has a leader")
@@ -123,7 +125,8 @@ fn the_logs_agree_after_a_leader_leads_again_without_records_that_its_follower_h
             }
         }
         let newest = |cluster: &Cluster<'_>| cluster.clients.history.newest_leader(TOPIC, 0);
-        let ((epoch, id), follower_end) = (newest(cluster), cluster.nodes[follower].durable_end());
+        let (epoch, id) = newest(cluster);
+        let follower_end = cluster.nodes[follower].durable_end();
         cluster.kill(follower, Duration::MAX);
         cluster.nodes[leader].lose_power();
         cluster.nodes[leader].repair_disk();
@@ -138,9 +141,13 @@ fn the_logs_agree_after_a_leader_leads_again_without_records_that_its_follower_h
 #[test]
 fn followers_replace_a_leader_that_only_the_controller_reaches() {
     scenario(Layout::of(1..=1, 2..=4), |cluster| {
-        let (leader, time_max) = (cluster.warm_up(), Duration::from_secs(15));
-        let (id, until) = (cluster.nodes[leader].id, uptime() + time_max);
-        cluster.layout.brokers.clone().for_each(|other| cluster.disconnect(id, other, until));
+        let leader = cluster.warm_up();
+        let time_max = Duration::from_secs(15);
+        let id = cluster.nodes[leader].id;
+        let until = uptime() + time_max;
+        for other in cluster.layout.brokers.clone() {
+            cluster.disconnect(id, other, until);
+        }
         cluster.await_other_leader(leader, time_max);
     });
 }
@@ -150,7 +157,9 @@ fn writes_resume_after_all_disks_have_hung() {
     scenario(Layout::of(1..=1, 2..=4), |cluster| {
         cluster.warm_up();
         let hang = Duration::from_secs(8);
-        cluster.nodes[1..].iter_mut().for_each(|node| node.hang_disk(uptime() + hang));
+        for node in cluster.nodes[1..].iter_mut() {
+            node.hang_disk(uptime() + hang);
+        }
         cluster.run_for(hang);
     });
 }

@@ -48,7 +48,8 @@ impl Clients {
         (builder.build(), count)
     }
 
-    /// Returns a unique value, or a tombstone. Only the first record of a batch can be large, so that the batch fits `max.message.bytes`.
+    /// Returns a unique value, or a tombstone. Only the first record of a batch can be large, so that the batch fits
+    /// `max.message.bytes`.
     pub fn any_value(&self, index: i32) -> Option<String> {
         let large_percent = if index == 0 && self.has(Feature::LargeRecords) { 20 } else { 0 };
         let is_tombstone = self.has(Feature::Compaction) && self.random.below(8) == 0;

@@ -1,4 +1,5 @@
-//! A simulated object store. It fails, hangs, completes changes late, and lets a fault hit a node between two of its steps.
+//! A simulated object store. It fails, hangs, completes changes late, and lets a fault hit a node between two of its
+//! steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -128,7 +129,9 @@ impl Client {
         let outage = self.outage();
         self.travel(outage).await;
         self.bucket.state().users.insert(self.node);
-        changes.into_iter().for_each(|change| self.change(change, outage));
+        for change in changes {
+            self.change(change, outage);
+        }
         let result = read(self.bucket.state().visible(outage));
         self.travel(outage).await;
         match outage {

@@ -113,9 +113,11 @@ impl Clients {
 
     /// Sends requests until the faults have ended, and then checks the cluster.
     pub async fn run(&self, network: SimulatedNetwork) {
-        let (sockets, groups) = (network.host(ip(CLIENTS), uptime()), Groups::default());
+        let sockets = network.host(ip(CLIENTS), uptime());
+        let groups = Groups::default();
         let connect = || Connections::new(self, &sockets);
-        let (consumer_group, share_group) = (ConsumerGroup::default(), ShareGroup::default());
+        let consumer_group = ConsumerGroup::default();
+        let share_group = ShareGroup::default();
         self.create_topics(&mut connect(), &share_group).await;
         let schemas = Schemas::default();
         let mut clients = FuturesUnordered::new();
@@ -270,7 +272,8 @@ impl Clients {
     }
 
     async fn produce_idempotently(&self, mut connections: Connections<'_>, partition: i32) {
-        let (producer_id, mut sequence) = (connections.retry(new_producer_id).await, 0);
+        let producer_id = connections.retry(new_producer_id).await;
+        let mut sequence = 0;
         // One busy partition meets races, and idle partitions meet other bugs.
         while self.continues_after(200 << (2 * partition).min(3)).await {
             sequence += self.produce_batch(&mut connections, partition, (producer_id, sequence)).await;
@@ -291,13 +294,14 @@ impl Clients {
         count
     }
 
-    /// A cluster may lose records with acks=1 until a consumer has read them. They make the logs of deposed leaders diverge.
+    /// A cluster may lose records with acks=1 until a consumer has read them.
+    /// They make the logs of deposed leaders diverge.
     async fn produce_without_idempotence(&self, mut connections: Connections<'_>) {
         let attempt = async |connections: &mut Connections<'_>| {
             // The key is unique too, because the history may never learn of this record.
             let id = Bytes::from(format!("{:016x}", self.random.next_u64()));
-            let (partition, batch) =
-                (self.any_partition(), self.builder().append(now_ms(), Some(&id), Some(&id), &[]).build());
+            let partition = self.any_partition();
+            let batch = self.builder().append(now_ms(), Some(&id), Some(&id), &[]).build();
             // With acks=all, a request can wait while its log moves to another directory.
             let acks = if self.has(Feature::TwoDirectories) { self.any_of(&[1, -1]) } else { 1 };
             let request = ProduceRequest { acks, ..produce(TOPIC, partition, batch) };
@@ -318,7 +322,8 @@ impl Clients {
         let mut position = Position::new(self, partition);
         while self.continues_after(600).await {
             if self.random.below(8) == 0 {
-                (position.rack, position.follower) = (self.any_of(&[String::new(), rack(self.any_broker())]), None);
+                position.rack = self.any_of(&[String::new(), rack(self.any_broker())]);
+                position.follower = None;
                 position.is_read_committed = self.random.below(2) == 0;
             }
             connections.retry(async |connections| position.fetch(connections, partition).await).await;
@@ -343,7 +348,8 @@ impl Clients {
         }
     }
 
-    /// Asks a broker for the partitions that it leads. Only the leader of an epoch answers OffsetForLeaderEpoch without an error.
+    /// Asks a broker for the partitions that it leads.
+    /// Only the leader of an epoch answers OffsetForLeaderEpoch without an error.
     async fn probe_leader(&self, connections: &mut Connections<'_>, broker: i32) -> Option<()> {
         let epochs: Vec<i32> =
             (0..PARTITIONS).map(|partition| self.history.newest_leader(TOPIC, partition).0).collect();
@@ -363,7 +369,8 @@ impl Clients {
         self.read_from_former_leader(connections, broker, partition).await
     }
 
-    /// A reader that has records of the successor, and believes the metadata of the former leader, must not lose its position.
+    /// A reader that has records of the successor, and believes the metadata of the former leader, must not lose its
+    /// position.
     async fn read_from_former_leader(
         &self,
         connections: &mut Connections<'_>,
@@ -390,7 +397,8 @@ struct Position<'a> {
     /// The epoch of the last leader. As in KIP-320, a consumer never returns to an earlier leader.
     leader_epoch: i32,
     rack: String,
-    /// The replica to which the leader has sent the consumer (KIP-392). The consumer returns to the leader after a failure.
+    /// The replica to which the leader has sent the consumer (KIP-392).
+    /// The consumer returns to the leader after a failure.
     follower: Option<i32>,
 }
 
@@ -417,13 +425,15 @@ impl Position<'_> {
         request.rack_id.clone_from(&self.rack);
         let follower = self.follower.take().filter(|id| *id != leader.id);
         let response = connections.request(follower.unwrap_or(leader.id), &request, 12).await?;
-        let (fetched, history) = (&response.responses[0].partitions[0], &connections.clients.history);
+        let fetched = &response.responses[0].partitions[0];
+        let history = &connections.clients.history;
         if fetched.error_code == ErrorCode::OffsetOutOfRange.code() {
             return if follower.is_some() { None } else { self.skip_deleted(connections, leader, partition).await };
         }
         succeeded("Fetch", fetched.error_code)?;
         let bytes = connections.received(follower.unwrap_or(leader.id), (TOPIC, partition), &fetched.records);
-        (self.offset, self.leader_epoch) = (history.add_batches(partition, self.offset, bytes), leader.epoch);
+        self.offset = history.add_batches(partition, self.offset, bytes);
+        self.leader_epoch = leader.epoch;
         self.high_watermark = fetched.high_watermark;
         let aborted = self.is_read_committed.then(|| fetched.aborted_transactions.clone().unwrap_or_default());
         self.transactions.read(bytes, aborted);
@@ -434,7 +444,8 @@ impl Position<'_> {
 
     /// Continues at the log start offset. Only retention explains that the leader lacks the consumer's offset.
     async fn skip_deleted(&mut self, connections: &mut Connections<'_>, leader: Leader, partition: i32) -> Option<()> {
-        let (clients, start) = (connections.clients, log_start(connections, leader, (TOPIC, partition)).await?);
+        let clients = connections.clients;
+        let start = log_start(connections, leader, (TOPIC, partition)).await?;
         let history = &clients.history;
         assert!(
             start > self.offset,
@@ -443,7 +454,8 @@ impl Position<'_> {
         );
         history.add_log_start(partition, start);
         clients.events.add(Event::ConsumerBehindRetention);
-        (self.offset, self.leader_epoch) = (start, leader.epoch);
+        self.offset = start;
+        self.leader_epoch = leader.epoch;
         self.transactions = TransactionReader::new(self.transactions.outcomes, partition);
         Some(())
     }

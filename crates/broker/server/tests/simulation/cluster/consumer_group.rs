@@ -1,4 +1,5 @@
-//! The members of a consumer group (KIP-848). They stall, leave and return, so that the coordinator hands partitions over.
+//! The members of a consumer group (KIP-848). They stall, leave and return, so that the coordinator hands partitions
+//! over.
 
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -63,7 +64,9 @@ impl Member<'_> {
 
     /// A member that can commit the offset of a partition still owns it.
     async fn commit(&self, connections: &mut Connections<'_>, partition: i32) -> Option<()> {
-        let (group_id, member_id, epoch) = (GROUP_ID.to_owned(), self.id.clone(), self.epoch);
+        let group_id = GROUP_ID.to_owned();
+        let member_id = self.id.clone();
+        let epoch = self.epoch;
         let mut request =
             OffsetCommitRequest { group_id, member_id, generation_id_or_member_epoch: epoch, ..commit(0) };
         request.topics[0].partitions[0].partition_index = partition;
@@ -92,7 +95,8 @@ impl Member<'_> {
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound
         ) {
             connections.clients.events.add(Event::FencedGroupMember);
-            (self.epoch, self.owned) = (JOIN_EPOCH, Vec::new());
+            self.epoch = JOIN_EPOCH;
+            self.owned = Vec::new();
             return None;
         }
         succeeded("ConsumerGroupHeartbeat", response.error_code)?;
@@ -103,13 +107,16 @@ impl Member<'_> {
                 topics.map(|of| TopicPartitions { topic_id: of.topic_id, partitions: of.partitions }).collect();
         }
         debug!(self.id, self.epoch, partitions = ?self.partitions(), "a member has its assignment");
-        self.partitions().into_iter().for_each(|partition| self.owners.add(self.epoch, partition, &self.id));
+        for partition in self.partitions() {
+            self.owners.add(self.epoch, partition, &self.id);
+        }
         Some(())
     }
 
     /// If the request is lost, the session expires.
     async fn leave(&mut self, connections: &mut Connections<'_>) {
-        (self.epoch, self.owned) = (JOIN_EPOCH, Vec::new());
+        self.epoch = JOIN_EPOCH;
+        self.owned = Vec::new();
         connections.ask_coordinator(&self.request(LEAVE_EPOCH), 1).await;
     }
 

@@ -22,7 +22,8 @@ const ZEROES: [u8; 256] = [0; 256];
 type Values<'a> = BTreeMap<[u8; 16], &'a Target>;
 
 impl Cluster<'_> {
-    /// Searches the disks as soon as an erasure is complete. A snapshot brings records back, so then only the end of the run counts.
+    /// Searches the disks as soon as an erasure is complete.
+    /// A snapshot brings records back, so then only the end of the run counts.
     pub(super) fn check_new_receipts(&self) {
         let has_restored =
             [Event::RestoredSnapshot, Event::RestoredController].into_iter().any(|it| self.clients.events.contains(it));
@@ -32,9 +33,11 @@ impl Cluster<'_> {
         }
     }
 
-    /// A write that completes after its call has failed can outlive a receipt. `may_be_late` says which keys have that excuse.
+    /// A write that completes after its call has failed can outlive a receipt.
+    /// `may_be_late` says which keys have that excuse.
     pub(super) fn search_store(&self, may_be_late: impl Fn(&str) -> bool) {
-        let (requested, state) = (self.clients.erasures.requested.borrow(), self.clients.tiers.bucket.state());
+        let requested = self.clients.erasures.requested.borrow();
+        let state = self.clients.tiers.bucket.state();
         let complete = requested.values().filter(|erasure| erasure.confirmed_by.is_some());
         let values: Values<'_> = complete.flat_map(|erasure| self.values_of(erasure)).collect();
         for (key, content) in
@@ -67,7 +70,8 @@ impl Cluster<'_> {
     }
 
     fn values_of<'a>(&self, Erasure { partition, targets, .. }: &'a Erasure) -> Values<'a> {
-        let (known, mut values) = (self.clients.history.known.borrow(), Values::new());
+        let known = self.clients.history.known.borrow();
+        let mut values = Values::new();
         for target in targets {
             values.extend(id_of(&target.record).map(|id| (id, target)));
             if target.with_older_values && partition.topic == TOPIC {
@@ -93,7 +97,8 @@ fn search(node: &Node, values: &Values<'_>) {
     }
     for path in node.disk.files("") {
         if let Some((position, target)) = find_copy(&read(node, &path).unwrap_or_default().into(), values) {
-            let (offset, node) = (target.record.offset, node.id);
+            let offset = target.record.offset;
+            let node = node.id;
             panic!(
                 "the erasure of offset={offset} is complete, but node {node} has a copy at byte {position} of {path:?}"
             );
@@ -103,7 +108,8 @@ fn search(node: &Node, values: &Values<'_>) {
 
 /// Opens the valid batches at all positions of a file, and compares all other bytes as they are.
 ///
-/// A producer's retry can store a value again, with another offset or leader epoch. That is another record, which nobody has erased.
+/// A producer's retry can store a value again, with another offset or leader epoch.
+/// That is another record, which nobody has erased.
 fn find_copy<'a>(file: &Bytes, values: &Values<'a>) -> Option<(usize, &'a Target)> {
     let mut position = 0;
     while let Some(id) = file[position..].first_chunk::<16>() {

@@ -1,7 +1,7 @@
 //! Bits that flip in flushed files.
 //!
-//! No bit flips in the metadata log, or in the files that identify a node, a topic or a vote. The module `sectors` damages the fields of a
-//! batch that no checksum covers.
+//! No bit flips in the metadata log, or in the files that identify a node, a topic or a vote. The module `sectors`
+//! damages the fields of a batch that no checksum covers.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -49,15 +49,16 @@ impl Cluster<'_> {
         }
     }
 
-    /// Damages a batch that the other replicas have too, and waits until the node has repaired it. That counts as the loss of a disk, because
-    /// a start can truncate the log there.
+    /// Damages a batch that the other replicas have too, and waits until the node has repaired it. That counts as the
+    /// loss of a disk, because a start can truncate the log there.
     pub(super) fn rot_batch(&mut self, index: usize) {
         let candidates = self.replicated_batches(index);
         if candidates.is_empty() || !self.can_lose_disk() || self.layout.changes.reduces_redundancy {
             return;
         }
         let (path, position, mut batch) = candidates[self.below(candidates.len())].clone();
-        let (id, byte) = (self.nodes[index].id, HEADER_BYTES + self.below(batch.len() - HEADER_BYTES));
+        let id = self.nodes[index].id;
+        let byte = HEADER_BYTES + self.below(batch.len() - HEADER_BYTES);
         info!(node = id, ?path, position, byte, "a batch rots");
         // Without its checksum, a batch of a compacted log needs a new copy of the log.
         for byte in [byte].into_iter().chain((self.below(2) == 0).then_some(CRC_AT)) {
@@ -70,7 +71,8 @@ impl Cluster<'_> {
         self.run_for(self.random_duration(3_000));
         self.restart_often(index);
         self.run_until("the node repairs the batch", |cluster| {
-            let (node, name) = (&cluster.nodes[index], path.parent().and_then(Path::file_name));
+            let node = &cluster.nodes[index];
+            let name = path.parent().and_then(Path::file_name);
             // While the cleaner replaces a segment, its batches are only in files with a further suffix.
             let is_kept =
                 |file: &PathBuf| [names::LOG, names::SWAP].iter().any(|end| file.to_string_lossy().ends_with(end));
@@ -83,8 +85,8 @@ impl Cluster<'_> {
         self.clients.events.add(Event::RepairedBatch);
     }
 
-    /// Returns the batches of a node that all replicas have, with their paths and positions. A move can leave a compacted log without the
-    /// spare replica that a new copy needs.
+    /// Returns the batches of a node that all replicas have, with their paths and positions. A move can leave a
+    /// compacted log without the spare replica that a new copy needs.
     fn replicated_batches(&self, index: usize) -> Vec<(PathBuf, usize, Vec<u8>)> {
         let moves = self.layout.changes.moves_replicas;
         let topics = [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
@@ -117,7 +119,8 @@ impl Cluster<'_> {
         }
     }
 
-    /// Returns whether a bit has flipped. The server often restarts then, because it reads most files only when it starts.
+    /// Returns whether a bit has flipped. The server often restarts then, because it reads most files only when it
+    /// starts.
     fn flip_bit(&mut self, index: usize, path_part: &str, event: Event) -> bool {
         let disk = self.nodes[index].disk.clone();
         let flip = |_| {
@@ -167,7 +170,9 @@ fn a_follower_copies_its_log_again_if_damage_prevents_its_truncation() {
             let index = cluster.warm_up();
             let id = cluster.nodes[index].id;
             let cut_off = |cluster: &mut Cluster<'_>, until| {
-                cluster.layout.brokers.clone().for_each(|other| cluster.disconnect(id, other, until));
+                for other in cluster.layout.brokers.clone() {
+                    cluster.disconnect(id, other, until);
+                }
             };
             cut_off(cluster, Duration::MAX);
             // The restart moves the leadership, and empties the tail.
@@ -178,7 +183,9 @@ fn a_follower_copies_its_log_again_if_damage_prevents_its_truncation() {
                 let mut position = 0;
                 for batch in batches(&read(node, &path).unwrap()) {
                     // These bits are in the length.
-                    (64..72).for_each(|bit| node.disk.flip_bit(&path, position * 8 + bit).unwrap());
+                    for bit in 64..72 {
+                        node.disk.flip_bit(&path, position * 8 + bit).unwrap();
+                    }
                     position += batch.len() as u64;
                 }
             }
@@ -186,7 +193,9 @@ fn a_follower_copies_its_log_again_if_damage_prevents_its_truncation() {
             cut_off(cluster, uptime());
             if changes_leader {
                 cluster.run_for(Duration::from_secs(5));
-                (1..4).filter(|other| *other != index).for_each(|other| cluster.restart(other));
+                for other in (1..4).filter(|other| *other != index) {
+                    cluster.restart(other);
+                }
             }
             cluster
                 .run_until("the log is set aside", |cluster| !cluster.nodes[index].disk.files("yeoul.cut").is_empty());

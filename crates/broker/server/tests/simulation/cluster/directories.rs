@@ -21,7 +21,8 @@ pub async fn run(mut connections: Connections<'_>) {
             (TOPIC, clients.any_partition()),
             (clients.any_of(&clients.checked_topics()), 0),
         ]);
-        let (broker, path) = (clients.any_broker(), clients.any_of(clients.layout.features.directories()));
+        let broker = clients.any_broker();
+        let path = clients.any_of(clients.layout.features.directories());
         let folder = |path: &str| Path::new(path).join(names::of_partition(partition.0, partition.1));
         let is_in = |path: &str| clients.disks.borrow()[&broker].exists(&folder(path));
         let is_elsewhere = clients.layout.features.directories().iter().any(|other| *other != path && is_in(other));

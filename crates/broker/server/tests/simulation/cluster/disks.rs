@@ -33,8 +33,8 @@ impl Cluster<'_> {
         }
     }
 
-    /// Whether the brokers have removed the logs of all replicas that moved away, and have ended all moves between their directories. A
-    /// witness must have discarded all logs.
+    /// Whether the brokers have removed the logs of all replicas that moved away, and have ended all moves between
+    /// their directories. A witness must have discarded all logs.
     pub(super) fn only_replicas_have_logs(&self) -> bool {
         let witness = self.nodes.iter().filter(|node| self.layout.witness == Some(node.id));
         self.staying_brokers().chain(witness).all(|node| {
@@ -53,41 +53,59 @@ impl Cluster<'_> {
         self.nodes.iter().filter(|node| self.layout.staying_brokers().any(|id| id == node.id))
     }
 
-    /// Cuts the power of all nodes. All replicas were in sync, so each of their disks must have all acknowledged records.
+    /// Cuts the power of all nodes. All replicas were in sync, so each of their disks must have all acknowledged
+    /// records.
     pub(super) fn check_disks(&mut self) {
         info!("the power fails, and the simulation compares the logs");
         self.check_receipts();
         self.search_store(|key| self.clients.tiers.awaits_second_sweep(key));
-        self.nodes.iter_mut().for_each(Node::lose_power);
+        for node in self.nodes.iter_mut() {
+            node.lose_power();
+        }
         self.check_receipts();
         let mut logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
-        logs.values_mut().for_each(|logs| self.clients.tiers.complete(self.clients, logs));
+        for logs in logs.values_mut() {
+            self.clients.tiers.complete(self.clients, logs);
+        }
         for (&(topic, partition), ids) in self.clients.replicas.borrow().iter() {
             self.note_replicas(ids);
             let name = names::of_partition(topic, partition);
             let replicas = ids.iter().map(|id| logs[id].get(&name).unwrap_or_else(|| panic!("node {id} lacks {name}")));
             let replicas: Vec<&StoredLog> = replicas.collect();
             if self.clients.has(Feature::Erasures) {
-                replicas.iter().for_each(|log| self.check_erased((topic, partition), log));
+                for log in replicas.iter() {
+                    self.check_erased((topic, partition), log);
+                }
             }
             self.compare(topic, &replicas);
             match topic {
-                TOPIC => replicas.iter().for_each(|log| self.check_history(partition, log)),
+                TOPIC => {
+                    for log in replicas.iter() {
+                        self.check_history(partition, log);
+                    }
+                }
                 UNCLEAN_TOPIC => self.check_unclean(&replicas, &logs),
-                _ => replicas.iter().for_each(|log| assert_eq!(log.start, 0, "{} lost its first records", log.name)),
+                _ => {
+                    for log in replicas.iter() {
+                        assert_eq!(log.start, 0, "{} lost its first records", log.name);
+                    }
+                }
             }
         }
         self.clients.check_gaps();
     }
 
-    /// Needs a whole metadata log. New and replaced brokers can start at a snapshot of the only voter, so its log counts too.
+    /// Needs a whole metadata log. New and replaced brokers can start at a snapshot of the only voter, so its log
+    /// counts too.
     fn check_unclean(&self, replicas: &[&StoredLog], logs: &BTreeMap<i32, Logs>) {
         let only_voter = self.nodes.iter().find(|node| self.layout.controllers == (node.id..=node.id));
         let voter_logs = only_voter.filter(|node| !logs.contains_key(&node.id)).map(recover);
         let metadata_logs = logs.values().chain(&voter_logs).filter_map(|logs| logs.get(names::METADATA_DIR));
         let whole_logs = metadata_logs.filter(|log| log.start == 0);
         let metadata_log = whole_logs.max_by_key(|log| log.end()).expect("a node has the whole metadata log");
-        replicas.iter().for_each(|log| self.clients.unclean.check(self.clients, log, metadata_log));
+        for log in replicas.iter() {
+            self.clients.unclean.check(self.clients, log, metadata_log);
+        }
     }
 
     /// Replicas have the same bytes in their common range. Compacted replicas differ by what each has removed.
@@ -98,7 +116,11 @@ impl Cluster<'_> {
         let is_internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, registry::TOPIC].contains(&topic);
         if is_internal || self.clients.history.cleanup.is_compacted && topic != SHARE_STATE_TOPIC {
             let contents: Vec<_> = replicas.iter().map(|log| log.content()).collect();
-            contents.iter().for_each(|content| contents.iter().for_each(|other| content.check_against(other)));
+            for content in contents.iter() {
+                for other in contents.iter() {
+                    content.check_against(other);
+                }
+            }
             let has_gap = (contents[0].records.len() as i64) < replicas[0].end();
             return self.clients.events.add_if(is_internal && has_gap, Event::CompactedInternalTopic);
         }
@@ -141,7 +163,8 @@ impl Cluster<'_> {
                     && !later.is_control()
                     && later.max_timestamp > *refused_ms
             };
-            let (name, offset) = (&log.name, header.base_offset);
+            let name = &log.name;
+            let offset = header.base_offset;
             assert!(
                 !log.batches.iter().any(continues),
                 "the leader of {name} refuses the stored record at offset={offset}, but stays the leader"
@@ -164,7 +187,8 @@ pub fn quorum_state(node: &Node) -> Option<[i32; 2]> {
     Some(["leaderEpoch", "leaderId"].map(|key| state[key].as_i64().expect("a number") as i32))
 }
 
-/// Moves the records of a crashed server from its journals to its segment files, and returns the content of these files.
+/// Moves the records of a crashed server from its journals to its segment files, and returns the content of these
+/// files.
 fn recover(node: &Node) -> Logs {
     let mut logs = Logs::new();
     for path in &node.config.node.log_dirs {

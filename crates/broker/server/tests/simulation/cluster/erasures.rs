@@ -1,4 +1,5 @@
-//! A client that erases records. A broker that lists an erasure must hide its records, and each accepted erasure must complete.
+//! A client that erases records. A broker that lists an erasure must hide its records, and each accepted erasure must
+//! complete.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +72,8 @@ impl Target {
     fn entry(&self, Partition { topic_id, number, .. }: Partition) -> ErasureEntry {
         let Record { offset, timestamp, ref key, .. } = self.record;
         let key_hash = key.as_ref().filter(|_| self.with_older_values).map(|key| key_hash(topic_id, key));
-        let (leader_epoch, key_hash) = (self.leader_epoch, key_hash.unwrap_or_default());
+        let leader_epoch = self.leader_epoch;
+        let key_hash = key_hash.unwrap_or_default();
         ErasureEntry { partition: number, offset, leader_epoch, timestamp, key_hash, ..Default::default() }
     }
 }
@@ -88,7 +90,8 @@ impl Erasures {
         let clients = connections.clients;
         connections.client_id = client::REPORT_CLIENT_ID;
         // Each erasure causes a checkpoint, so frequent ones would leave little in the journals.
-        let (one_in, mut newest) = (clients.any_of(&[2, 4, 12]), None);
+        let one_in = clients.any_of(&[2, 4, 12]);
+        let mut newest = None;
         while clients.continues_after(600).await {
             if clients.random.below(one_in) == 0 {
                 newest = self.erase(&mut connections).await.or(newest);
@@ -104,7 +107,8 @@ impl Erasures {
         connections.client_id = client::REPORT_CLIENT_ID;
         let are_complete = async |connections: &mut Connections<'_>| {
             let listed = self.list(connections, connections.clients.any_broker()).await?;
-            // A node that was cut off can register after its removal, just before it stops. The receipt advises a second removal.
+            // A node that was cut off can register after its removal, just before it stops.
+            // The receipt advises a second removal.
             let awaits = |id: &i32| {
                 listed.iter().flat_map(|it| &it.places).any(|it| it.node_id == *id && it.obstacle.contains("is down"))
             };
@@ -128,7 +132,8 @@ impl Erasures {
 
     /// Checks the response to a request that began after this number of listings. A restart of the broker is no excuse.
     pub fn check_hidden(&self, broker: i32, listing_count: usize, partition: (&str, i32), bytes: &Bytes) {
-        let (requested, listings) = (self.requested.borrow(), self.listings.borrow());
+        let requested = self.requested.borrow();
+        let listings = self.listings.borrow();
         let listed = listings[..listing_count].iter().filter(|(by, _)| *by == broker);
         let listed = Vec::from_iter(listed.map(|(_, id)| &requested[id]));
         if listed.is_empty() {
@@ -147,7 +152,8 @@ impl Erasures {
 
     /// Returns the id of a new erasure.
     async fn erase(&self, connections: &mut Connections<'_>) -> Option<Uuid> {
-        let (clients, (partition, targets)) = (connections.clients, select(connections).await?);
+        let clients = connections.clients;
+        let (partition, targets) = select(connections).await?;
         let erasure_id = Uuid(std::array::from_fn(|_| clients.random.next_u64() as u8));
         let entries = Vec::from_iter(targets.iter().map(|target| target.entry(partition)));
         info!(%erasure_id, partition.topic, ?entries, "the operator erases records");
@@ -156,7 +162,8 @@ impl Erasures {
         }
         let erasure = Erasure { partition, targets, requested_ms: now_ms(), is_accepted: false, confirmed_by: None };
         self.requested.borrow_mut().insert(erasure_id, erasure);
-        let (topic_id, topic_name) = (partition.topic_id, partition.topic.to_owned());
+        let topic_id = partition.topic_id;
+        let topic_name = partition.topic.to_owned();
         let request = EraseRecordsRequest { erasure_id, topic_id, topic_name, entries, ..Default::default() };
         let attempt = async |connections: &mut Connections<'_>| {
             let response = connections.ask_any_broker(&request, 0).await?;
@@ -180,7 +187,8 @@ impl Erasures {
 
     /// Asks a broker for an erased record. The consumers have usually passed it.
     async fn probe(&self, connections: &mut Connections<'_>, newest: Uuid) -> Option<()> {
-        let (clients, broker) = (connections.clients, connections.clients.any_broker());
+        let clients = connections.clients;
+        let broker = connections.clients.any_broker();
         let listed = self.list(connections, broker).await.filter(|listed| !listed.is_empty())?;
         let id = clients.any_of(&[newest, clients.any_of(&listed).request.erasure_id]);
         let (partition, offset) =
@@ -194,12 +202,15 @@ impl Erasures {
     async fn list(&self, connections: &mut Connections<'_>, broker: i32) -> Option<Vec<DescribedErasure>> {
         let response = connections.request(broker, &DescribeErasuresRequest::default(), 0).await?;
         accepted("DescribeErasures", response.error_code, &[])?;
-        response.erasures.iter().for_each(|listed| self.add_listing(broker, listed));
+        for listed in response.erasures.iter() {
+            self.add_listing(broker, listed);
+        }
         Some(response.erasures)
     }
 
     fn add_listing(&self, broker: i32, DescribedErasure { request, completed_ms, places, .. }: &DescribedErasure) {
-        let (id, mut requested) = (request.erasure_id, self.requested.borrow_mut());
+        let id = request.erasure_id;
+        let mut requested = self.requested.borrow_mut();
         let erasure = requested.get_mut(&id).expect("only this client erases");
         erasure.is_accepted = true;
         if !self.listings.borrow().contains(&(broker, id)) {
@@ -219,7 +230,8 @@ impl Erasures {
 
 /// Reads some batches from a leader, often the newest ones, and selects some of their records.
 async fn select(connections: &mut Connections<'_>) -> Option<(Partition, Vec<Target>)> {
-    let (clients, (topic, number)) = (connections.clients, any_partition(connections.clients));
+    let clients = connections.clients;
+    let (topic, number) = any_partition(connections.clients);
     let described = connections.describe(clients.any_broker(), topic).await?;
     let known = described.partitions.iter().find(|known| known.partition_index == number && known.leader_id >= 0)?;
     let leader = Leader { id: known.leader_id, epoch: known.leader_epoch };
@@ -228,7 +240,8 @@ async fn select(connections: &mut Connections<'_>) -> Option<(Partition, Vec<Tar
     let end = read(connections, leader.id, partition, start).await?.0.high_watermark;
     let offset = start.max(end - 1 - clients.random.below(clients.any_of(&[1, 10, 100])) as i64);
     let (fetched, batches) = read(connections, leader.id, partition, offset).await?;
-    let (aborted, mut targets) = (fetched.aborted_transactions.unwrap_or_default(), Vec::new());
+    let aborted = fetched.aborted_transactions.unwrap_or_default();
+    let mut targets = Vec::new();
     for (header, batch) in batches.iter().filter(|(header, _)| !header.is_control()).take(clients.any_of(&[1, 1, 4])) {
         let with_older_values = is_compacted(clients, topic) && !is_aborted(header, &batches, &aborted);
         let target = |record| Target { record, leader_epoch: header.partition_leader_epoch, with_older_values };
@@ -261,7 +274,8 @@ async fn read(
     Partition { topic, topic_id, number }: Partition,
     offset: i64,
 ) -> Option<(PartitionData, Vec<Batch>)> {
-    let (clients, mut request) = (connections.clients, fetch(topic, number, offset, 0));
+    let clients = connections.clients;
+    let mut request = fetch(topic, number, offset, 0);
     request.isolation_level = is_compacted(clients, topic).into();
     request.topics[0].topic_id = topic_id;
     request.topics[0].partitions[0].partition_max_bytes = 8_000;

@@ -82,7 +82,8 @@ const FAULTS: [(Fault, usize); 24] = [
     (Fault::RottenBatch, 6),
 ];
 
-/// Returns the faults of a run, each as often as its frequency. A run lacks half of the kinds, so that the others repeat and meet.
+/// Returns the faults of a run, each as often as its frequency.
+/// A run lacks half of the kinds, so that the others repeat and meet.
 pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
     let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
     let alternations = layout.features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
@@ -99,7 +100,8 @@ pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
 impl Cluster<'_> {
     /// Begins a random fault, and returns the time of its end.
     pub(super) fn inject_fault(&mut self, faults: &[Fault]) -> Duration {
-        let (fault, index) = (faults[self.below(faults.len())], self.victim());
+        let fault = faults[self.below(faults.len())];
+        let index = self.victim();
         // A long fault outlasts the election of new leaders.
         let duration = Duration::from_secs(3 * self.random.below(2)) + self.random_duration(3_000);
         self.begin(fault, index, duration)
@@ -107,7 +109,8 @@ impl Cluster<'_> {
 
     /// Begins a fault of the node with this index, and returns the time of its end.
     pub(super) fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
-        let (id, until) = (self.nodes[index].id, uptime() + duration);
+        let id = self.nodes[index].id;
+        let until = uptime() + duration;
         info!(?fault, node = id, ?until, "a fault begins");
         if matches!(
             fault,
@@ -123,17 +126,29 @@ impl Cluster<'_> {
         match fault {
             Fault::Kill => self.kill(index, until),
             Fault::PowerFailure => self.lose_power(index, until),
-            Fault::PowerFailureOfAll => (0..self.nodes.len()).for_each(|index| self.lose_power_briefly(index)),
+            Fault::PowerFailureOfAll => {
+                for index in 0..self.nodes.len() {
+                    self.lose_power_briefly(index);
+                }
+            }
             Fault::TornWrite => self.nodes[index].tear_write(),
             Fault::Restart => {
                 self.nodes[index].terminate();
                 self.nodes[index].down_until = until;
             }
-            Fault::RollingRestart => (0..self.nodes.len()).for_each(|index| self.restart(index)),
+            Fault::RollingRestart => {
+                for index in 0..self.nodes.len() {
+                    self.restart(index);
+                }
+            }
             Fault::Replacement => self.replace(index, until),
             Fault::Pause => self.nodes[index].paused_until = until,
             Fault::LongAbsence => self.stay_away(index, self.below(2) == 0),
-            Fault::Isolation => self.layout.ids().for_each(|other| self.disconnect(id, other, until)),
+            Fault::Isolation => {
+                for other in self.layout.ids() {
+                    self.disconnect(id, other, until);
+                }
+            }
             Fault::CutLinks => self.cut_random_links(id, until),
             Fault::SlowDisk => self.nodes[index].slow_down_disk(until),
             Fault::HangingDisk => self.nodes[index].hang_disk(until),
@@ -167,7 +182,8 @@ impl Cluster<'_> {
         self.nodes[index].down_until = until;
     }
 
-    /// Each replica is down for longer than a session, so the other one leads alone. Returns the time at which the last one returns.
+    /// Each replica is down for longer than a session, so the other one leads alone.
+    /// Returns the time at which the last one returns.
     fn alternate_replicas(&mut self) -> Duration {
         let mut until = uptime();
         for id in self.clients.unclean.replicas.take() {
@@ -178,7 +194,8 @@ impl Cluster<'_> {
         until
     }
 
-    /// Returns the index of a node. It is often the leader of the busy partition, so that several failovers follow each other.
+    /// Returns the index of a node. It is often the leader of the busy partition, so that several failovers follow each
+    /// other.
     fn victim(&self) -> usize {
         self.busy_leader().filter(|_| self.below(3) == 0).unwrap_or_else(|| self.below(self.nodes.len()))
     }
@@ -192,7 +209,9 @@ impl Cluster<'_> {
     /// The other machines notice the end of their connections only when the power returns.
     fn lose_power(&mut self, index: usize, until: Duration) {
         let id = self.nodes[index].id;
-        self.machines().for_each(|other| self.disconnect(id, other, until));
+        for other in self.machines() {
+            self.disconnect(id, other, until);
+        }
         self.nodes[index].lose_power();
         self.nodes[index].down_until = until;
     }
@@ -208,8 +227,8 @@ impl Cluster<'_> {
         self.run_until("a restarted node serves", |cluster| cluster.nodes[index].serves_or_is_retired());
     }
 
-    /// A broker that registers with an offline log directory has no eligible replicas, as after the loss of its disks. So a run has either
-    /// I/O errors on brokers with several directories, or a replacement.
+    /// A broker that registers with an offline log directory has no eligible replicas, as after the loss of its disks.
+    /// So a run has either I/O errors on brokers with several directories, or a replacement.
     fn fail_disk(&mut self, index: usize, fault: DiskFault, until: Duration) {
         let fails_directory = fault != DiskFault::ShortWrite && self.nodes[index].config.node.log_dirs.len() > 1;
         if fails_directory && self.has_lost_disk {
@@ -229,7 +248,8 @@ impl Cluster<'_> {
         let can_lose_disk = self.can_lose_disk();
         // The first election needs all initial voters.
         let keeps_identity = !self.nodes.iter().any(|node| node.has_served) || self.below(2) == 0;
-        let (layout, node) = (self.layout, &mut self.nodes[index]);
+        let layout = self.layout;
+        let node = &mut self.nodes[index];
         // `--replace` rejects a node that the cluster does not know, and it would make a leaving node a voter again.
         let formats_itself = node.has_served && layout.changes.leaving != Some(node.id) && self.random.below(2) == 0;
         if layout.is_replaceable(node.id) && can_lose_disk {

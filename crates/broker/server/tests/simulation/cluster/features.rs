@@ -1,4 +1,5 @@
-//! The features and settings of a run. Each run has only some features, so that they meet in many combinations and a run stays short.
+//! The features and settings of a run. Each run has only some features, so that they meet in many combinations and a
+//! run stays short.
 
 use std::time::Duration;
 
@@ -65,7 +66,8 @@ type Choices = &'static [(&'static str, &'static [&'static str])];
 /// A run has each of these settings with a probability of one third. Otherwise it has the usual value.
 const SIZES: Choices = &[
     ("log.index.interval.bytes", &["0", "100", "1000"]),
-    // `segment.bytes` is at least 1 MiB, but a full index also ends a segment. With 36 bytes, it is full after two entries.
+    // `segment.bytes` is at least 1 MiB, but a full index also ends a segment.
+    // With 36 bytes, it is full after two entries.
     ("log.index.size.max.bytes", &["36", "100", "400"]),
     ("log.roll.ms", &["1000", "4000"]),
     ("log.segment.delete.delay.ms", &["0", "500"]),
@@ -78,7 +80,8 @@ const SIZES: Choices = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", &["0", "3"]),
 ];
 
-/// The settings that let a feature act within a run. `delete.retention.ms` outlasts a run, except in the topic of `absence`.
+/// The settings that let a feature act within a run.
+/// `delete.retention.ms` outlasts a run, except in the topic of `absence`.
 const SETTINGS: [(Feature, Choices); 3] = [
     (
         Feature::Compaction,
@@ -171,7 +174,8 @@ impl Features {
                 self.enable(feature);
             }
         }
-        // These tasks would delete an empty group with its generation, and the old states of a share group. The checks need both.
+        // These tasks would delete an empty group with its generation, and the old states of a share group.
+        // The checks need both.
         if self.has(Feature::TimeJump) {
             self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
             self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));

@@ -26,8 +26,9 @@ impl Clients {
         }
     }
 
-    /// Retention removes only records that are older than `retention.ms`. Compaction removes aborted records, and records whose key has a
-    /// later committed record. It removes no marker and no last tombstone, because `delete.retention.ms` is longer than a run.
+    /// Retention removes only records that are older than `retention.ms`. Compaction removes aborted records, and
+    /// records whose key has a later committed record. It removes no marker and no last tombstone, because
+    /// `delete.retention.ms` is longer than a run.
     pub fn explain(&self, gap: &Gap, missing: &Known) -> Option<Event> {
         if missing.record.timestamp < gap.expired_below_ms {
             return Some(Event::ExpiredRecord);
@@ -43,8 +44,8 @@ impl Clients {
                 && later.record.timestamp <= gap.seen_ms
                 && self.is_committed(gap.partition, later)
         };
-        let (known, later) =
-            (self.history.known.borrow(), (gap.partition, missing.record.offset + 1)..(gap.partition, i64::MAX));
+        let known = self.history.known.borrow();
+        let later = (gap.partition, missing.record.offset + 1)..(gap.partition, i64::MAX);
         match self.is_committed(gap.partition, missing) {
             true => known.range(later).any(|(_, later)| replaces(later)).then_some(Event::CompactedRecord),
             false => Some(Event::CompactedAbortedRecord),
@@ -53,7 +54,8 @@ impl Clients {
 
     /// Whether a record is for `read_committed` consumers. Its transaction must have ended.
     ///
-    /// A producer may never learn the outcome, and a consumer may never see the record. The producer's next marker then decides.
+    /// A producer may never learn the outcome, and a consumer may never see the record.
+    /// The producer's next marker then decides.
     pub fn is_committed(&self, partition: i32, Known { header, record, .. }: &Known) -> bool {
         if header.is_control() || !header.is_transactional() {
             return !header.is_control();

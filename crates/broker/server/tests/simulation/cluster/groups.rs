@@ -15,7 +15,8 @@ use super::connections::{Connections, succeeded};
 use super::events::Event;
 use crate::clients::{GROUP, PARTITIONS, commit, fetch_offset};
 
-/// The member id of each partition's owner, by generation and partition. In a consumer group, the generation is the member epoch.
+/// The member id of each partition's owner, by generation and partition.
+/// In a consumer group, the generation is the member epoch.
 #[derive(Default)]
 pub struct Owners(RefCell<BTreeMap<(i32, i32), String>>);
 
@@ -93,14 +94,16 @@ impl Member<'_> {
     async fn poll(&mut self, connections: &mut Connections<'_>) -> Option<()> {
         let Some(generation_id) = self.generation else { return self.join(connections).await };
         self.commit(connections, generation_id).await?;
-        let (group_id, member_id) = (GROUP.to_owned(), self.id.clone());
+        let group_id = GROUP.to_owned();
+        let member_id = self.id.clone();
         let heartbeat = HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() };
         self.succeeded("Heartbeat", connections.ask_coordinator(&heartbeat, 4).await?.error_code)
     }
 
     /// A member that can commit still owns its partitions.
     async fn commit(&mut self, connections: &mut Connections<'_>, generation: i32) -> Option<()> {
-        let (member_id, newest) = (self.id.clone(), self.groups.owners.newest_generation());
+        let member_id = self.id.clone();
+        let newest = self.groups.owners.newest_generation();
         let request = OffsetCommitRequest { member_id, generation_id_or_member_epoch: generation, ..commit(0) };
         self.succeeded("OffsetCommit", send(connections, &request).await?)?;
         assert!(
@@ -117,10 +120,9 @@ impl Member<'_> {
         let synced = connections.ask_coordinator(&sync_request(&joined), 3).await?;
         self.succeeded("SyncGroup", synced.error_code)?;
         debug!(self.id, joined.generation_id, partitions = ?&synced.assignment[..], "a member receives its assignment");
-        synced
-            .assignment
-            .iter()
-            .for_each(|partition| self.groups.owners.add(joined.generation_id, (*partition).into(), &self.id));
+        for partition in synced.assignment.iter() {
+            self.groups.owners.add(joined.generation_id, (*partition).into(), &self.id);
+        }
         connections.clients.events.add(Event::ClassicAssignment);
         self.generation = Some(joined.generation_id);
         Some(())
@@ -186,5 +188,7 @@ fn sync_request(joined: &JoinGroupResponse) -> SyncGroupRequest {
 #[should_panic(expected = "two owners")]
 fn a_second_owner_in_a_generation_is_found() {
     let owners = Owners::default();
-    ["first", "second"].iter().for_each(|member_id| owners.add(3, 0, member_id));
+    for member_id in &["first", "second"] {
+        owners.add(3, 0, member_id);
+    }
 }

@@ -63,7 +63,8 @@ const SHORT_TIMEOUTS: &[(&str, &str)] = &[
 pub struct Changes {
     pub moves_replicas: bool,
     pub changes_voters: bool,
-    /// Whether records can have a single copy: with one replica, after a canceled move, or with few voters. Such a run loses no disk.
+    /// Whether records can have a single copy: with one replica, after a canceled move, or with few voters.
+    /// Such a run loses no disk.
     pub reduces_redundancy: bool,
     /// The broker that starts later. With logged voters, it is also a controller.
     pub joining: Option<i32>,
@@ -90,7 +91,8 @@ pub struct Layout {
 impl Layout {
     pub fn new(random: &SeededRandom, has_witness: bool) -> Layout {
         let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
-        let (features, has_logged_voters) = (Features::new(random), random.below(2) == 0);
+        let features = Features::new(random);
+        let has_logged_voters = random.below(2) == 0;
         // The check of unclean elections reads the whole metadata log.
         let has_snapshots = !features.has(Feature::UncleanElections) && random.below(5) < 2;
         let snapshot_bytes = if has_snapshots { 1_000 } else { 1 << 20 };
@@ -126,7 +128,8 @@ impl Layout {
     fn with_changes(mut self, random: &SeededRandom) -> Layout {
         let (first, last) = self.brokers.clone().into_inner();
         let joining = (last < 5 && random.below(2) == 0).then_some(last + 1);
-        let (changes_voters, reduces_redundancy) = (self.has_logged_voters, random.below(2) == 0);
+        let changes_voters = self.has_logged_voters;
+        let reduces_redundancy = random.below(2) == 0;
         self.changes = Changes { moves_replicas: true, changes_voters, reduces_redundancy, joining, leaving: None };
         self.brokers = first..=joining.unwrap_or(last);
         let id = last - random.below(2) as i32;
@@ -192,8 +195,8 @@ impl Layout {
         properties.set("process.roles", list(roles().map(|(role, ..)| role.to_owned())));
         properties.set("listeners", list(roles().map(|(_, name, port)| format!("{name}://{}:{port}", ip(id)))));
         properties.set("metadata.log.max.record.bytes.between.snapshots", self.snapshot_bytes.to_string());
-        let (voters, address) =
-            (self.ids().filter(|id| self.is_controller(*id)), |id| format!("{}:{CONTROLLER_PORT}", ip(id)));
+        let voters = self.ids().filter(|id| self.is_controller(*id));
+        let address = |id| format!("{}:{CONTROLLER_PORT}", ip(id));
         match self.has_logged_voters {
             true => properties.set("controller.quorum.bootstrap.servers", list(voters.map(address))),
             false => properties.set("controller.quorum.voters", list(voters.map(|id| format!("{id}@{}", address(id))))),

@@ -1,4 +1,5 @@
-//! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
+//! Three to five servers and their clients. Random faults hit the cluster.
+//! When they have ended, it must recover completely.
 
 mod absence;
 mod administrator;
@@ -181,7 +182,8 @@ impl<'a> Cluster<'a> {
         if self.below(8) > 0 {
             self.wait_for_first_record();
         }
-        let (kinds, mut faults_end) = (faults::choose_faults(&self.random, self.layout), uptime());
+        let kinds = faults::choose_faults(&self.random, self.layout);
+        let mut faults_end = uptime();
         // Many faults at once stop the cluster. Few faults let it continue, so that logs diverge.
         let faults = FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1);
         let jumps_before = self.clients.has(Feature::TimeJump).then(|| self.below(faults));
@@ -195,7 +197,9 @@ impl<'a> Cluster<'a> {
             faults_end = faults_end.max(self.inject_fault(&kinds));
         }
         self.run_for(faults_end.saturating_sub(uptime()));
-        self.nodes.iter().for_each(Node::cancel_torn_write);
+        for node in &self.nodes {
+            node.cancel_torn_write();
+        }
     }
 
     fn recover(&mut self) {
@@ -234,7 +238,8 @@ impl<'a> Cluster<'a> {
     fn run_turns(&mut self) {
         let turn = Duration::from_millis(1 + self.random.below(self.turn_ms_max));
         self.repair_links();
-        let (first, count) = (self.below(self.nodes.len()), self.nodes.len());
+        let first = self.below(self.nodes.len());
+        let count = self.nodes.len();
         for index in (first..count).chain(0..first) {
             if self.clients.retired.get() == Some(self.nodes[index].id) {
                 self.nodes[index].retire();

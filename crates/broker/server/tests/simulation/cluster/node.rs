@@ -59,7 +59,8 @@ struct Status {
     may_fail: Cell<bool>,
     /// Whether a disk fault kept the start from opening a log directory.
     lacks_directory: Cell<bool>,
-    /// Blocks all writes. Only the process can wake its own threads, so it drops this itself, at the latest before it stops.
+    /// Blocks all writes. Only the process can wake its own threads, so it drops this itself, at the latest before it
+    /// stops.
     hang: Cell<Option<Hold>>,
     hang_ended: Notify,
     scrubs: Cell<bool>,
@@ -95,7 +96,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a machine with a formatted disk. Without `voters`, the disk is empty and the server replaces a dead node.
+    /// Creates a machine with a formatted disk. Without `voters`, the disk is empty and the server replaces a dead
+    /// node.
     pub fn new(
         clients: &Clients,
         config: BrokerConfig,
@@ -172,8 +174,13 @@ impl Node {
 
     fn start(&mut self) {
         self.status.may_fail.set(self.status.may_fail.get() || self.has_disk_errors || self.is_damaged);
-        let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
-        let (network, options, events) = (self.network.clone(), self.options.clone(), self.events.clone());
+        let id = self.id;
+        let host = self.host();
+        let config = self.config.clone();
+        let status = self.status.clone();
+        let network = self.network.clone();
+        let options = self.options.clone();
+        let events = self.events.clone();
         let tiers = self.tiers.clone();
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
@@ -204,7 +211,8 @@ impl Node {
     pub fn kill(&mut self) {
         self.disk.kill();
         self.network.close_sockets(ip(self.id), uptime());
-        (self.process, self.status) = (None, Rc::default());
+        self.process = None;
+        self.status = Rc::default();
     }
 
     pub fn lose_power(&mut self) {
@@ -249,7 +257,8 @@ impl Node {
             // A file system that copies on write also rejects writes to the journal's reserved space.
             self.disk.fail_writes("", ErrorKind::StorageFull);
         }
-        (self.disk_fault_until, self.has_disk_errors) = (Some(until), true);
+        self.disk_fault_until = Some(until);
+        self.has_disk_errors = true;
     }
 
     /// Lets some operations on some files fail.
@@ -261,7 +270,8 @@ impl Node {
         info!(node = self.id, path_part, one_in, "the disk begins to fail");
         self.status.may_fail.set(true);
         self.disk.fail_at_random(fault, path_part, one_in, self.random.next_u64());
-        (self.disk_fault_until, self.has_disk_errors) = (Some(until), true);
+        self.disk_fault_until = Some(until);
+        self.has_disk_errors = true;
     }
 
     pub fn note_damage(&mut self) {
@@ -286,7 +296,8 @@ impl Node {
         self.disk.set_free_bytes(None);
         self.disk.heal();
         self.status.hang_ended.notify_one();
-        (self.disk_fault_until, self.has_disk_errors) = (None, false);
+        self.disk_fault_until = None;
+        self.has_disk_errors = false;
     }
 
     /// Cancels a power failure that still waits for its write.
@@ -329,7 +340,9 @@ async fn scrub<T>(server: &Server, status: &Status) -> T {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         for log in server.logs().iter().filter(|_| status.scrubs.get()) {
-            Scan::all(&log).iter().for_each(|scan| log.segments().suspect(scan.base_offset()));
+            for scan in Scan::all(log).iter() {
+                log.segments().suspect(scan.base_offset());
+            }
         }
     }
 }

@@ -20,8 +20,8 @@ struct Outcome {
 #[derive(Default)]
 pub struct Outcomes {
     by_number: RefCell<Vec<Outcome>>,
-    /// Whether a broker with a tier has returned from a snapshot during an outage of the others, which is outside the fault model.
-    /// Its coordinator can then repeat an old marker, in a log that has forgotten the producer.
+    /// Whether a broker with a tier has returned from a snapshot during an outage of the others, which is outside the
+    /// fault model. Its coordinator can then repeat an old marker, in a log that has forgotten the producer.
     pub allows_old_markers: Cell<bool>,
 }
 
@@ -95,7 +95,9 @@ impl<'a> TransactionReader<'a> {
                 if let Some(number) = self.advance(&header, None, &place) {
                     self.outcomes.add(number, marker.committed, &format!("the marker at {place}"));
                 }
-                aborted.iter_mut().for_each(|aborted| aborted.retain(|of| marker.committed || !has_begun(of)));
+                for aborted in aborted.iter_mut() {
+                    aborted.retain(|of| marker.committed || !has_begun(of));
+                }
             } else if let Some(record) = records_of(&bytes.slice_ref(batch)).next() {
                 let number = transaction_number(&record);
                 let previous = self.advance(&header, Some(number), &place);
@@ -147,7 +149,8 @@ mod tests {
     #[should_panic(expected = "is not atomic")]
     fn a_transaction_that_only_one_partition_aborts_is_found() {
         let outcomes = Outcomes::default();
-        let (number, aborted) = (outcomes.begin(false), AbortedTransaction { producer_id: 7, first_offset: 0 });
+        let number = outcomes.begin(false);
+        let aborted = AbortedTransaction { producer_id: 7, first_offset: 0 };
         outcomes.request_commit(number);
         TransactionReader::new(&outcomes, 0).read(&record(number, 0), Some(Vec::new()));
         TransactionReader::new(&outcomes, 1).read(&record(number, 0), Some(vec![aborted]));

@@ -13,12 +13,15 @@ use crate::support::produce;
 const IN_FLIGHT_MAX: usize = 5;
 
 impl Clients {
-    /// The later batches can use the second connection, and so reach another leader or overtake the earlier ones (librdkafka#4953).
+    /// The later batches can use the second connection, and so reach another leader or overtake the earlier ones
+    /// (librdkafka#4953).
     pub async fn produce_in_pipeline(&self, mut connections: [Connections<'_>; 2], partition: i32) {
-        let (mut producer_id, mut sequence) = (connections[0].retry(new_producer_id).await, 0);
+        let mut producer_id = connections[0].retry(new_producer_id).await;
+        let mut sequence = 0;
         while self.continues_after(600 << partition.min(2)).await {
             if self.random.below(6) == 0 {
-                (producer_id, sequence) = (connections[0].retry(new_producer_id).await, 0);
+                producer_id = connections[0].retry(new_producer_id).await;
+                sequence = 0;
             }
             let mut batches = Vec::new();
             for _ in 0..self.any_of(&[1, 2, IN_FLIGHT_MAX]) {
@@ -36,7 +39,9 @@ impl Clients {
         let offsets = futures::join!(send_all(first, partition, earlier), send_all(second, partition, later));
         let offsets = [offsets.0, offsets.1].concat();
         for (offset, batch) in offsets.iter().zip(batches) {
-            offset.iter().for_each(|offset| self.add_acknowledged(partition, *offset, batch));
+            for offset in offset.iter() {
+                self.add_acknowledged(partition, *offset, batch);
+            }
         }
         assert!(offsets.iter().flatten().is_sorted(), "partition={partition} has reordered batches: {offsets:?}");
         let delivered = offsets.iter().take_while(|offset| offset.is_some()).count();

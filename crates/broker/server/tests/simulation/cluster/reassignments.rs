@@ -1,4 +1,5 @@
-//! A client that moves replicas. It changes replication factors, replaces, cancels and throttles moves, and drains a broker.
+//! A client that moves replicas. It changes replication factors, replaces, cancels and throttles moves, and drains a
+//! broker.
 
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -137,7 +138,8 @@ async fn remove_broker(connections: &mut Connections<'_>) -> Option<()> {
 
 /// Moves the replicas of a broker to other brokers. Succeeds if it had none.
 async fn drain(connections: &mut Connections<'_>, broker: i32) -> Option<()> {
-    let (clients, moving) = (connections.clients, moving(connections).await?);
+    let clients = connections.clients;
+    let moving = moving(connections).await?;
     let mut is_empty = true;
     for topic in clients.checked_topics() {
         let partitions = connections.metadata(clients.any_broker(), topic).await?;

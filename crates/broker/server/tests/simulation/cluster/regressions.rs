@@ -1,4 +1,5 @@
-//! The bugs that random faults have found. A seed gives another run after each change of the code, so these tests choose their faults.
+//! The bugs that random faults have found. A seed gives another run after each change of the code, so these tests
+//! choose their faults.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::disks::{quorum_state, read};
 use super::layout::Layout;
 use super::simulate_faults;
 
-/// A leader with a slow disk has unreplicated records when it hands over its partitions. It truncates them while it stops.
+/// A leader with a slow disk has unreplicated records when it hands over its partitions.
+/// It truncates them while it stops.
 #[test]
 fn a_broker_stops_cleanly_during_a_truncation() {
     simulate_faults(107, Layout::of(1..=3, 1..=3), &[], |cluster| {
@@ -29,7 +31,8 @@ fn a_broker_stops_cleanly_during_a_truncation() {
     });
 }
 
-/// The eligible replica crashes before it has stored its new broker epoch. Then the last in-sync replica loses its disk.
+/// The eligible replica crashes before it has stored its new broker epoch.
+/// Then the last in-sync replica loses its disk.
 #[test]
 fn a_broker_that_crashes_during_its_registration_stays_eligible() {
     simulate_faults(1, Layout::of(1..=1, 2..=4), &[], |cluster| {
@@ -86,7 +89,8 @@ fn a_broker_renames_a_stray_when_its_disk_has_space_again() {
     });
 }
 
-/// With voters in the settings, the first start creates the directory of `quorum-state`. A voter that lost it elected a second leader.
+/// With voters in the settings, the first start creates the directory of `quorum-state`.
+/// A voter that lost it elected a second leader.
 #[test]
 fn the_first_vote_survives_a_power_failure() {
     simulate_faults(1, Layout::of(1..=5, 1..=5), &[], |cluster| {

@@ -1,4 +1,5 @@
-//! Clients of the schema registry. No id may name two schemas, and every broker must show each acknowledged registration.
+//! Clients of the schema registry. No id may name two schemas, and every broker must show each acknowledged
+//! registration.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -76,7 +77,9 @@ impl Schemas {
             let pair = |it: &Value| Some((it["subject"].as_str()?.parse().ok()?, it["id"].as_i64()?));
             let listed: Vec<_> =
                 listed.as_array().and_then(|all| all.iter().map(pair).collect()).expect("it lists schemas");
-            listed.iter().for_each(|pair| self.note(*pair));
+            for pair in listed.iter() {
+                self.note(*pair);
+            }
             assert_eq!(
                 self.kept.borrow().iter().find(|kept| !listed.contains(kept)),
                 None,
@@ -86,8 +89,10 @@ impl Schemas {
     }
 
     async fn register(&self, connections: &mut Connections<'_>) -> Option<(u32, i64)> {
-        let (schema, broker) = (self.next.replace(self.next.get() + 1), connections.clients.any_broker());
-        let (line, body) = (format!("POST /subjects/{schema}/versions"), json!({"schema": schema.to_string()}));
+        let schema = self.next.replace(self.next.get() + 1);
+        let broker = connections.clients.any_broker();
+        let line = format!("POST /subjects/{schema}/versions");
+        let body = json!({"schema": schema.to_string()});
         let (_, response) = call(connections, broker, &line, body).await?;
         let id = response["id"].as_i64().unwrap_or_else(|| panic!("no fault explains {response}"));
         self.note((schema, id));
@@ -111,7 +116,8 @@ async fn delete(connections: &mut Connections<'_>, schema: u32) -> Option<()> {
     for (method, rest, expected) in
         [("DELETE", "", 200), ("DELETE", "?permanent=true", 200), ("GET", "/versions?deleted=true", 404)]
     {
-        let (line, broker) = (format!("{method} /subjects/{schema}{rest}"), connections.clients.any_broker());
+        let line = format!("{method} /subjects/{schema}{rest}");
+        let broker = connections.clients.any_broker();
         let (status, found) = call(connections, broker, &line, Value::Null).await?;
         assert_eq!(status, expected, "broker {broker} answers {line} with {found}");
     }

@@ -46,7 +46,8 @@ impl Kind {
     /// Damages a segment at the batch with these positions.
     fn apply(&self, segment: &mut [u8], batch: &Range<usize>, random: &SeededRandom) {
         let within = |range: Range<usize>| batch.start + range.start + random.below(range.len() as u64) as usize;
-        let (position, len) = (within(0..any_of(random, &[HEADER_BYTES, batch.len()])), segment.len());
+        let position = within(0..any_of(random, &[HEADER_BYTES, batch.len()]));
+        let len = segment.len();
         let sector = |size: usize| position / size * size..len.min((position / size + 1) * size);
         match self {
             Kind::Zeroes(size) => segment[sector(*size)].fill(0),
@@ -88,7 +89,8 @@ impl Damage {
 }
 
 impl Cluster<'_> {
-    /// Damages a node in one of the remaining `calls`, and waits for the repair. That counts as the one disk that a run may lose.
+    /// Damages a node in one of the remaining `calls`, and waits for the repair.
+    /// That counts as the one disk that a run may lose.
     pub(super) fn damage_sector_once(&mut self, calls: usize) {
         let Some(random) = self.pending_damage.as_ref().filter(|_| self.can_lose_disk()) else { return };
         if random.below(calls.min(3) as u64) > 0 {
@@ -100,10 +102,12 @@ impl Cluster<'_> {
             Some((index, self.choose_damage(&self.nodes[index], kind.clone(), random)?))
         };
         let Some((index, damage)) = (0..ATTEMPTS_MAX).find_map(choose) else { return };
-        let (id, scrubs_at_once) = (self.nodes[index].id, random.below(2) == 0);
+        let id = self.nodes[index].id;
+        let scrubs_at_once = random.below(2) == 0;
         info!(node = id, ?damage.kind, ?damage.path, ?damage.positions, "the disk damages a segment");
         damage.write(&self.nodes[index]);
-        (self.pending_damage, self.has_lost_disk) = (None, true);
+        self.pending_damage = None;
+        self.has_lost_disk = true;
         self.clients.has_disk_fault.set(true);
         // Otherwise readers and the next start meet the damage first.
         self.nodes[index].scrubs = scrubs_at_once;
@@ -135,18 +139,21 @@ impl Cluster<'_> {
         let paths = Vec::from_iter(segments(node).filter(|path| partition_of(path).is_some_and(|it| it.0 == topic)));
         let path = often_last(&paths, random)?.clone();
         let whole = read(node, &path)?;
-        let (stored, mut damaged) = (headers(&whole), whole.clone());
+        let stored = headers(&whole);
+        let mut damaged = whole.clone();
         kind.apply(&mut damaged, &often_last(&stored, random)?.1, random);
         if flips_offset && self.layout.witness == Some(node.id) && moves_into_gap(&path, &stored[0].0, &damaged) {
             return None;
         }
         let hit = Vec::from_iter(stored.iter().filter(|(_, at)| whole[at.clone()] != damaged[at.clone()]));
-        let (first, last) = (hit.first()?, hit.last()?);
+        let first = hit.first()?;
+        let last = hit.last()?;
         let is_survived = self.is_known_durable(node, &path, &first.0) && self.is_replicated(node, &path, &last.0);
         is_survived.then_some(Damage { kind, path, whole, damaged, positions: first.1.start..last.1.end })
     }
 
-    /// Whether the journal or the recovery point covers a batch. The damage of another one looks like an interrupted write.
+    /// Whether the journal or the recovery point covers a batch.
+    /// The damage of another one looks like an interrupted write.
     fn is_known_durable(&self, node: &Node, segment: &Path, batch: &BatchHeader) -> bool {
         let may_bypass_journal =
             node.options.log_dirs.large_write_bytes.is_some() || self.clients.has(Feature::LargeRecords);
@@ -156,7 +163,8 @@ impl Cluster<'_> {
         !may_bypass_journal || point.is_some_and(|point| batch.last_offset() < point.offset)
     }
 
-    /// Whether the other replicas have copied a log up to this batch. Compaction and the tier can have removed it there.
+    /// Whether the other replicas have copied a log up to this batch.
+    /// Compaction and the tier can have removed it there.
     fn is_replicated(&self, node: &Node, segment: &Path, batch: &BatchHeader) -> bool {
         let follows = |(header, _): &(BatchHeader, _)| {
             header.partition_leader_epoch == batch.partition_leader_epoch && header.last_offset() >= batch.last_offset()

@@ -1,5 +1,5 @@
-//! The members of a share group (KIP-932) with `read_committed`. They accept records, release them, and let their locks expire.
-//! Half of the runs have key order.
+//! The members of a share group (KIP-932) with `read_committed`. They accept records, release them, and let their locks
+//! expire. Half of the runs have key order.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,8 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 /// Members accept a record from this delivery on, so that it never reaches the limit of deliveries.
 const DELIVERIES_MAX: i16 = 3;
-/// The errors after which a member fetches again: its session, its lock or the broker's state of the partition has ended.
+/// The errors after which a member fetches again: its session, its lock or the broker's state of the partition has
+/// ended.
 const ENDINGS: [ErrorCode; 4] = [
     ErrorCode::ShareSessionNotFound,
     ErrorCode::InvalidShareSessionEpoch,
@@ -64,7 +65,8 @@ impl ShareGroup {
     }
 
     pub async fn run_member(&self, mut connections: Connections<'_>, number: usize) {
-        let (clients, mut member) = (connections.clients, self.member(number));
+        let clients = connections.clients;
+        let mut member = self.member(number);
         // The first assignment needs the topic of the share coordinators, which the checks expect.
         connections
             .retry(async |connections| member.heartbeat(connections).await.filter(|()| !member.assigned.is_empty()))
@@ -95,7 +97,8 @@ impl ShareGroup {
     }
 
     fn undelivered(&self, clients: &Clients) -> Option<(i32, i64)> {
-        let (known, delivered) = (clients.history.known.borrow(), self.delivered.borrow());
+        let known = clients.history.known.borrow();
+        let delivered = self.delivered.borrow();
         let expired_below_ms = clients.history.expired_below_ms();
         let mut waiting =
             known.iter().filter(|(place, known)| !delivered.contains(place) && clients.is_committed(place.0, known));
@@ -165,7 +168,8 @@ impl Member<'_> {
             ErrorCode::from(response.error_code),
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound
         ) {
-            (self.epoch, self.assigned) = (0, Vec::new());
+            self.epoch = 0;
+            self.assigned = Vec::new();
             return None;
         }
         succeeded("ShareGroupHeartbeat", response.error_code)?;
@@ -178,9 +182,11 @@ impl Member<'_> {
         Some(())
     }
 
-    /// Fetches records in a new session, and acknowledges them. Share requests have no leader epoch, so the member asks the broker for it.
+    /// Fetches records in a new session, and acknowledges them.
+    /// Share requests have no leader epoch, so the member asks the broker for it.
     async fn consume(&self, connections: &mut Connections<'_>, target @ (_, partition): (Uuid, i32)) -> Option<()> {
-        let (clients, id) = (connections.clients, connections.leader(partition).await?.id);
+        let clients = connections.clients;
+        let id = connections.leader(partition).await?.id;
         let leader = Leader { id, epoch: connections.epoch_of(id, partition).await? };
         let accepted = self.group.accepted.borrow().clone();
         let fetched = self.fetch(connections, id, target).await?;

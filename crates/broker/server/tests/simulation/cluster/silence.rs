@@ -111,7 +111,9 @@ impl Cluster<'_> {
 
     /// Runs the cluster until a further client has finished.
     fn with_client<T>(&mut self, work: impl AsyncFnOnce(&mut Connections<'_>) -> T) -> T {
-        let (clients, network, mut result) = (self.clients, self.network.clone(), None);
+        let clients = self.clients;
+        let network = self.network.clone();
+        let mut result = None;
         let mut process = Process::start("observer", async {
             let sockets = network.host(ip(CLIENTS + 1), uptime());
             result = timeout(60 * SECOND, work(&mut Connections::new(clients, &sockets))).await.ok();
@@ -130,7 +132,8 @@ impl Cluster<'_> {
             partition_index: index as i32,
             broker_ids: brokers().cycle().skip(index).take(self.layout.replicas()).collect(),
         };
-        let (name, assignments) = (TOPIC.to_owned(), (0..brokers().count()).map(assignment).collect());
+        let name = TOPIC.to_owned();
+        let assignments = (0..brokers().count()).map(assignment).collect();
         let topic = CreatableTopic { name, num_partitions: -1, replication_factor: -1, assignments, configs: vec![] };
         self.with_client(async |client| client.retry(async |client| create_topic(client, topic.clone()).await).await);
     }
@@ -159,9 +162,11 @@ impl Cluster<'_> {
         self.layout.brokers.clone().find(|other| *other != id).expect("the cluster has several brokers")
     }
 
-    /// Returns the time until the other brokers have acknowledged a record in each partition. The victim leads one, and follows others.
+    /// Returns the time until the other brokers have acknowledged a record in each partition.
+    /// The victim leads one, and follows others.
     fn outage(&mut self, fault: Fault, victim: i32, duration: Duration) -> Duration {
-        let (start, brokers) = (uptime(), self.layout.brokers.clone());
+        let start = uptime();
+        let brokers = self.layout.brokers.clone();
         self.begin(fault, victim as usize - 1, duration);
         self.with_client(async |client| {
             for partition in 0..brokers.clone().count() as i32 {
@@ -201,9 +206,9 @@ impl Cluster<'_> {
 fn a_silent_node_of_three_is_replaced_within_three_seconds_and_returns() {
     scenario(Layout::of(1..=3, 1..=3), &[], |cluster| {
         cluster.check_replacement(Fault::Pause, false);
-        [Fault::Pause, Fault::Isolation, Fault::PowerFailure]
-            .into_iter()
-            .for_each(|it| cluster.check_replacement(it, true));
+        for it in [Fault::Pause, Fault::Isolation, Fault::PowerFailure] {
+            cluster.check_replacement(it, true);
+        }
     });
 }
 
@@ -296,7 +301,9 @@ fn a_pause_of_one_second_causes_no_election() {
         let controller = cluster.controller();
         for paused in [&[controller][..], &[cluster.other_broker(controller)], &[1, 2, 3]] {
             cluster.check_no_election(&format!("a pause of {paused:?}"), |cluster| {
-                paused.iter().for_each(|id| cluster.nodes[*id as usize - 1].paused_until = uptime() + SECOND);
+                for id in paused.iter() {
+                    cluster.nodes[*id as usize - 1].paused_until = uptime() + SECOND;
+                }
                 cluster.run_for(SECOND);
             });
         }
@@ -307,7 +314,8 @@ fn a_pause_of_one_second_causes_no_election() {
 fn one_slow_or_cut_link_causes_no_election() {
     for layout in [Layout::of(1..=3, 1..=3), Layout::with_witness()] {
         scenario(layout, &[], |cluster| {
-            let (from, to) = (ip(cluster.controller()), ip(cluster.other_broker(cluster.controller())));
+            let from = ip(cluster.controller());
+            let to = ip(cluster.other_broker(cluster.controller()));
             let good = cluster.network.link(from, to);
             for bad in [Link { is_cut: true, ..good }, Link { latency: SECOND, ..good }] {
                 cluster.check_no_election(&format!("{bad:?}"), |cluster| {

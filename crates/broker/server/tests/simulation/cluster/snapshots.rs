@@ -1,9 +1,11 @@
 //! A node returns from a snapshot of its disk.
 //!
-//! A controller, which is usually a broker too, returns while the other nodes and the clients run. That is the fault of the guarantees.
+//! A controller, which is usually a broker too, returns while the other nodes and the clients run.
+//! That is the fault of the guarantees.
 //!
-//! A mere broker returns while all brokers are down, which exceeds the guarantees. The other replicas detect that from their high
-//! watermarks. The clients pause meanwhile, because an outdated leader gives outdated answers until an eligible follower returns.
+//! A mere broker returns while all brokers are down, which exceeds the guarantees. The other replicas detect that from
+//! their high watermarks. The clients pause meanwhile, because an outdated leader gives outdated answers until an
+//! eligible follower returns.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,7 +31,8 @@ type Snapshot = Vec<(PathBuf, Option<Vec<u8>>)>;
 
 impl Cluster<'_> {
     pub(super) fn restore_at_random(&mut self, index: usize) {
-        let (layout, id) = (self.layout, self.nodes[index].id);
+        let layout = self.layout;
+        let id = self.nodes[index].id;
         if !survives_restore(layout) || !self.can_lose_disk() || self.clients.has_disk_fault.get() {
             return;
         }
@@ -67,7 +70,9 @@ impl Cluster<'_> {
     fn take_snapshot(&mut self, index: usize) -> Snapshot {
         // The other faults end first, and so does the probation of a disk that has hung.
         self.run_for(Duration::from_secs(6));
-        (0..self.nodes.len()).for_each(|index| self.restart(index));
+        for index in 0..self.nodes.len() {
+            self.restart(index);
+        }
         self.nodes[index].kill();
         let snapshot = take(&self.nodes[index]);
         self.run_until("the node returns", |cluster| cluster.nodes[index].serves_or_is_retired());
@@ -78,7 +83,8 @@ impl Cluster<'_> {
     /// Stops the nodes in one order, restores a snapshot of one node, and starts them in another.
     pub(super) fn restore(&mut self, index: usize, stops: &[usize], starts: &[usize]) {
         let snapshot = self.take_snapshot(index);
-        (self.has_lost_disk, self.are_clients_paused) = (true, true);
+        self.has_lost_disk = true;
+        self.are_clients_paused = true;
         self.run_for(Duration::from_secs(1));
         for &stopped in stops {
             self.nodes[stopped].down_until = Duration::MAX;
@@ -107,7 +113,9 @@ fn survives_restore(layout: &Layout) -> bool {
 
 fn take(node: &Node) -> Snapshot {
     let mut snapshot = Snapshot::new();
-    node.config.node.log_dirs.iter().for_each(|dir| add(node, dir, &mut snapshot));
+    for dir in node.config.node.log_dirs.iter() {
+        add(node, dir, &mut snapshot);
+    }
     snapshot
 }
 
@@ -119,10 +127,13 @@ fn add(node: &Node, dir: &Path, snapshot: &mut Snapshot) {
     }
 }
 
-/// With the newest `epoch`, the broker seems not to have restarted since the snapshot. The controller then cannot notice the loss.
+/// With the newest `epoch`, the broker seems not to have restarted since the snapshot.
+/// The controller then cannot notice the loss.
 fn put_back(node: &Node, snapshot: &Snapshot, epoch: Option<Vec<u8>>) {
     let disk = &node.disk;
-    node.config.node.log_dirs.iter().for_each(|dir| disk.remove_dir_all(dir).expect("the directory exists"));
+    for dir in node.config.node.log_dirs.iter() {
+        disk.remove_dir_all(dir).expect("the directory exists");
+    }
     for (path, content) in snapshot {
         match if path.ends_with("broker-epoch") && epoch.is_some() { &epoch } else { content } {
             None => disk.create_dir_all(path).expect("the disk works"),
@@ -137,7 +148,8 @@ fn put_back(node: &Node, snapshot: &Snapshot, epoch: Option<Vec<u8>>) {
 
 const RESTORE: Simulation = Simulation { simulate: simulate_restore, replay_test: "one_restore" };
 
-/// Restores one of the first three controllers, in a random layout that allows it. With odd seeds, random faults follow.
+/// Restores one of the first three controllers, in a random layout that allows it.
+/// With odd seeds, random faults follow.
 fn simulate_restore(seed: u64, settings: &[(&str, &str)]) -> Run {
     let mut layouts = (seed * 101..).map(super::layout_of);
     let layout = layouts.find(|it| survives_restore(it) && it.is_replaceable(1)).expect("the seeds do not end");

@@ -53,7 +53,8 @@ impl StoredLog {
     }
 
     pub fn content(&self) -> Content<'_> {
-        let (mut records, mut last_offsets) = (BTreeMap::new(), BTreeMap::new());
+        let mut records = BTreeMap::new();
+        let mut last_offsets = BTreeMap::new();
         for (header, batch) in &self.batches {
             for record in records_of(batch) {
                 if !header.is_control() && self.is_committed(header) == Some(true) {
@@ -103,7 +104,8 @@ impl Content<'_> {
     /// So both agree on the last value of each key.
     pub fn check_against(&self, other: &Content<'_>) {
         for (offset, (header, record)) in other.records.range(self.log.start..self.log.end()) {
-            let (name, other) = (&self.log.name, &other.log.name);
+            let name = &self.log.name;
+            let other = &other.log.name;
             assert!(
                 self.has(header, record) || self.has_compacted(header, record),
                 "the logs differ: {name} lacks offset={offset} of {other}"
@@ -114,16 +116,23 @@ impl Content<'_> {
 
 /// Returns the start offset and the batches of an open log. Fails after a disk error or during a truncation.
 fn read(log: &Log) -> Result<(i64, Bytes), Box<dyn Error>> {
-    let (start, end, mut bytes) = (log.local_log_start_offset(), log.log_end_offset(), Vec::new());
+    let start = log.local_log_start_offset();
+    let end = log.log_end_offset();
+    let mut bytes = Vec::new();
     let mut offset = start;
     while offset < end {
         let request = ReadRequest { offset, max_bytes: 1 << 24, min_one_batch: true, up_to: ReadLimit::LogEnd };
-        // The first read fails while the log cannot name the aborted transactions. It can end before a hanging transaction.
+        // The first read fails while the log cannot name the aborted transactions.
+        // It can end before a hanging transaction.
         let slice = log.read_with_aborted(request).and_then(|_| log.read(request))?;
         let at = bytes.len();
         match slice.data {
             SliceData::Empty => {}
-            SliceData::Memory(batches) => batches.iter().for_each(|batch| bytes.extend_from_slice(batch)),
+            SliceData::Memory(batches) => {
+                for batch in batches.iter() {
+                    bytes.extend_from_slice(batch);
+                }
+            }
             SliceData::File { file, position, len, .. } => {
                 bytes.resize(at + len, 0);
                 file.read_exact_at(&mut bytes[at..], position)?;
@@ -137,12 +146,13 @@ fn read(log: &Log) -> Result<(i64, Bytes), Box<dyn Error>> {
     Ok((start, bytes.into()))
 }
 
-/// Checks that `aborted_transactions` hides exactly the records that the markers abort, and returns the number of their batches.
-/// Fails if the log cannot answer now, or changes during the check.
+/// Checks that `aborted_transactions` hides exactly the records that the markers abort, and returns the number of their
+/// batches. Fails if the log cannot answer now, or changes during the check.
 pub fn check_aborted(node: i32, log: &Log) -> Result<usize, Box<dyn Error>> {
     let (start, bytes) = read(log)?;
     let stored = StoredLog::new(format!("{} on node {node}", log.id()), start, &bytes).ok_or("a batch is damaged")?;
-    let (all, mut answers) = (log.aborted_transactions(start, stored.end())?, Vec::new());
+    let all = log.aborted_transactions(start, stored.end())?;
+    let mut answers = Vec::new();
     for (header, _) in
         stored.batches.iter().filter(|(of, _)| of.is_transactional() && !of.is_control() && of.records_count > 0)
     {

@@ -94,7 +94,8 @@ impl Tiers {
     }
 
     fn check_pointer(&self, clients: &Clients, partition: &Tiered) {
-        let (Tiered { folder, pointer, .. }, mut checked) = (partition, self.checked.borrow_mut());
+        let Tiered { folder, pointer, .. } = partition;
+        let mut checked = self.checked.borrow_mut();
         let checked = checked.entry(folder.clone()).or_default();
         let old = std::mem::replace(&mut checked.pointer, pointer.clone());
         if old == *pointer {
@@ -123,13 +124,15 @@ impl Tiers {
     }
 
     fn check_object(&self, clients: &Clients, partition: &Tiered, object: &TierObject, checked: &mut Checked) {
-        let (key, index) = (partition.folder.log_key(object), self.committed(&partition.folder.index_key(object)));
+        let key = partition.folder.log_key(object);
+        let index = self.committed(&partition.folder.index_key(object));
         let bytes = self.committed(&key);
         for chunk in tier::unseal::<TierIndex>(index).expect("an index is intact").chunks {
             tier::verify_chunk(&chunk, &bytes[chunk.position as usize..][..chunk.bytes as usize]).expect(&key);
         }
         for (header, _) in verified_batches(&bytes).unwrap_or_else(|| panic!("{key} has a damaged batch")) {
-            let (offset, batch) = (header.base_offset, (header.partition_leader_epoch, header.next_offset()));
+            let offset = header.base_offset;
+            let batch = (header.partition_leader_epoch, header.next_offset());
             assert_eq!(*checked.batches.entry(offset).or_insert(batch), batch, "{key} reuses offset={offset}");
         }
         if &*partition.topic == TOPIC {
@@ -140,7 +143,8 @@ impl Tiers {
 
     /// Returns the keys that only the store or only the manifests have.
     fn differences(&self) -> Vec<String> {
-        let (partitions, mut named) = (self.partitions(), BTreeSet::new());
+        let partitions = self.partitions();
+        let mut named = BTreeSet::new();
         for it in partitions.iter().filter(|it| !it.pointer.manifest.is_empty()) {
             named.insert(it.folder.key(&it.pointer.manifest));
             let kept = self.objects(it).into_iter().filter(|object| object.end_offset > it.pointer.start);
@@ -167,7 +171,8 @@ impl Tiers {
         swept.any(|it| key.starts_with(&format!("{}/", Folder::of_topic(CLUSTER_ID, it.topic_id, it.generation))))
     }
 
-    /// Puts the tiered batches before the local ones. A log that starts above the tier stays, so retention must explain its start.
+    /// Puts the tiered batches before the local ones.
+    /// A log that starts above the tier stays, so retention must explain its start.
     pub fn complete(&self, clients: &Clients, logs: &mut BTreeMap<String, StoredLog>) {
         for partition in self.partitions().iter().filter(|it| &*it.topic != TEMPORARY_TOPIC) {
             let Tiered { topic, number, folder, pointer } = partition;
@@ -226,7 +231,8 @@ impl Cluster<'_> {
     pub(super) fn disturb_store(&self, id: i32, until: Duration) {
         use Outage::*;
         let outage = self.clients.any_of(&[Fails, Hangs, Slow, LosesResponses, Late, Late]);
-        let (nodes, one_in) = (self.clients.any_of(&[id..=id, self.layout.ids()]), self.clients.any_of(&[1, 2, 6]));
+        let nodes = self.clients.any_of(&[id..=id, self.layout.ids()]);
+        let one_in = self.clients.any_of(&[1, 2, 6]);
         // Before its identity, nothing tells a store from a mount point.
         let has_identity = self.clients.tiers.newest.borrow().image.tiers.store_id().is_some();
         let is_unmounted = has_identity && SeededRandom::new(until.as_micros() as u64).below(4) == 0;
@@ -238,7 +244,8 @@ impl Cluster<'_> {
     /// Waits until a node is at a random step of its work with the store, and returns a fault for that moment.
     pub(super) fn await_store_step(&mut self, id: i32) -> Fault {
         let traps = [Trap::AfterSteps(self.random.below(16)), Trap::AfterManifest(self.random_duration(100))];
-        let (bucket, deadline) = (&self.clients.tiers.bucket, uptime() + Duration::from_secs(2));
+        let bucket = &self.clients.tiers.bucket;
+        let deadline = uptime() + Duration::from_secs(2);
         bucket.state().traps.insert(id, self.clients.any_of(&traps));
         let has_sprung = || matches!(bucket.state().traps[&id], Trap::Sprung(at) if at <= uptime());
         self.run_until("time passes", |_| has_sprung() || uptime() > deadline);
@@ -251,12 +258,15 @@ impl Cluster<'_> {
         let tiers = &self.clients.tiers;
         tiers.bucket.state().complete_late_changes();
         assert!(!tiers.newest.borrow().image.tiers.is_barred(), "the cluster takes itself for a copy");
-        tiers.partitions().iter().for_each(|partition| tiers.check_pointer(self.clients, partition));
+        for partition in tiers.partitions().iter() {
+            tiers.check_pointer(self.clients, partition);
+        }
     }
 
     /// Waits until the tier has the records from the time of the faults, and the listing equals the manifests.
     pub(super) fn settle_tiers(&mut self, ends: &[i64]) {
-        let (Clients { tiers, events, .. }, deadline) = (self.clients, uptime() + RECOVERY_MAX);
+        let Clients { tiers, events, .. } = self.clients;
+        let deadline = uptime() + RECOVERY_MAX;
         let is_tiered = |it: &&Tiered| &*it.topic == TOPIC && it.pointer.end >= ends[it.number as usize];
         // A leader whose clock is behind closes no segment.
         self.run_until("the uploads continue", |_| {

@@ -1,4 +1,5 @@
-//! Pauses and outages of all machines that last for minutes or days. No process runs meanwhile, so they cost no real time.
+//! Pauses and outages of all machines that last for minutes or days.
+//! No process runs meanwhile, so they cost no real time.
 
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ impl Cluster<'_> {
         let duration = any_of(&self.random, &[Duration::from_mins(20), Duration::from_hours(hours_max)]);
         info!(?duration, is_outage, "the time jumps");
         if is_outage {
-            (0..self.nodes.len()).for_each(|index| self.lose_power_briefly(index));
+            for index in 0..self.nodes.len() {
+                self.lose_power_briefly(index);
+            }
         }
         sleep(duration);
         self.clients.events.add(Event::TimeJump);

@@ -58,7 +58,8 @@ pub async fn run(mut connections: Connections<'_>, transactional_id: &'static st
         // In version 1, a late request or marker would join the next transaction of the same epoch, as in Kafka.
         next = transaction.run(&mut connections).await.ok().flatten().filter(|_| !is_version_1);
     }
-    // As in Kafka, timeouts use the wall clock. With correct clocks, the coordinator must end an abandoned transaction by itself.
+    // As in Kafka, timeouts use the wall clock. With correct clocks, the coordinator must end an abandoned transaction
+    // by itself.
     if clients.events.contains(Event::ClockSkew) {
         Producer::start(&mut connections, transactional_id).await;
     }
@@ -154,7 +155,8 @@ impl Transaction<'_> {
     }
 
     async fn produce(&mut self, connections: &mut Connections<'_>, partition: i32) -> Result<(), Fenced> {
-        let (Producer { transactional_id, id, epoch }, sequence) = (self.producer, self.sequences[partition as usize]);
+        let Producer { transactional_id, id, epoch } = self.producer;
+        let sequence = self.sequences[partition as usize];
         if self.is_version_1 && sequence == 0 {
             self.add_partition(connections, partition).await?;
         }
@@ -198,7 +200,8 @@ impl Transaction<'_> {
 
     async fn add_group(&self, connections: &mut Connections<'_>) -> Result<(), Fenced> {
         let Producer { transactional_id, id: producer_id, epoch: producer_epoch } = self.producer;
-        let (transactional_id, group_id) = (transactional_id.to_owned(), group_id(self.number));
+        let transactional_id = transactional_id.to_owned();
+        let group_id = group_id(self.number);
         let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
         let attempt = async |connections: &mut Connections<'_>| {
             unless_fenced("AddOffsetsToTxn", connections.ask_transaction_coordinator(&request, 4).await?.error_code, ())
@@ -230,7 +233,8 @@ impl Transaction<'_> {
     }
 
     async fn end(&self, connections: &mut Connections<'_>, committed: bool) -> Result<Producer, Fenced> {
-        let (request, outcomes) = (self.producer.end_request(committed), &self.clients.outcomes);
+        let request = self.producer.end_request(committed);
+        let outcomes = &self.clients.outcomes;
         let attempt = async |connections: &mut Connections<'_>| {
             let response = connections.ask_transaction_coordinator(&request, self.version(5)).await?;
             let next = Producer { id: response.producer_id, epoch: response.producer_epoch, ..self.producer };

@@ -1,6 +1,8 @@
-//! A topic with unclean elections, and its client. It has its own history, so that these elections excuse nothing in the other topics.
+//! A topic with unclean elections, and its client.
+//! It has its own history, so that these elections excuse nothing in the other topics.
 //!
-//! An unclean election excuses only the loss of records that no leader has served since then. The replicas must agree in every case.
+//! An unclean election excuses only the loss of records that no leader has served since then.
+//! The replicas must agree in every case.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -77,7 +79,9 @@ impl UncleanTopic {
         succeeded("Fetch", fetched.error_code)?;
         let bytes = connections.received(leader.id, (UNCLEAN_TOPIC, 0), &fetched.records);
         for (header, batch) in verified_batches(bytes).expect("a fetch returns intact batches") {
-            records_of(&batch).for_each(|record| self.add(header, record, leader.epoch));
+            for record in records_of(&batch) {
+                self.add(header, record, leader.epoch);
+            }
             offset = header.next_offset();
         }
         debug!(?leader, offset, "the client has read the topic with unclean elections");
@@ -85,7 +89,8 @@ impl UncleanTopic {
     }
 
     fn add(&self, header: BatchHeader, record: Record, leader_epoch: i32) {
-        let (mut served, place) = (self.served.borrow_mut(), (header.partition_leader_epoch, record.offset));
+        let mut served = self.served.borrow_mut();
+        let place = (header.partition_leader_epoch, record.offset);
         let known = served.entry(place).or_insert_with(|| Served { header, record: record.clone(), leader_epoch });
         assert!(known.record == record, "{UNCLEAN_TOPIC}-0 has two records with the epoch and offset {place:?}");
         known.leader_epoch = known.leader_epoch.max(leader_epoch);
@@ -93,7 +98,8 @@ impl UncleanTopic {
 
     /// Checks the log of a replica at the end.
     pub fn check(&self, clients: &Clients, log: &StoredLog, metadata_log: &StoredLog) {
-        let (unclean_epoch, content) = (last_unclean_epoch(metadata_log), log.content());
+        let unclean_epoch = last_unclean_epoch(metadata_log);
+        let content = log.content();
         clients.events.add_if(unclean_epoch.is_some(), Event::UncleanElection);
         for Served { header, record, leader_epoch } in self.served.borrow().values() {
             let is_deleted = record.offset < log.start && record.timestamp < clients.history.expired_below_ms();
@@ -132,7 +138,10 @@ async fn write(connections: &mut Connections<'_>, leader: i32) -> Option<()> {
 
 /// Returns the leader epoch that the last unclean election of the topic began.
 fn last_unclean_epoch(metadata_log: &StoredLog) -> Option<i32> {
-    let (mut topic_id, mut epoch, mut is_recovering, mut unclean_epoch) = (None, 0, false, None);
+    let mut topic_id = None;
+    let mut epoch = 0;
+    let mut is_recovering = false;
+    let mut unclean_epoch = None;
     let batches = metadata_log.batches.iter().filter(|(header, _)| !header.is_control());
     for value in batches.flat_map(|(_, batch)| records_of(batch)).filter_map(|record| record.value) {
         match metadata_record::decode(&value).expect("metadata records can be read") {

@@ -1,4 +1,5 @@
-//! A client that adds and removes voters of the metadata quorum (KIP-853). It also swaps the voter of a replaced machine.
+//! A client that adds and removes voters of the metadata quorum (KIP-853).
+//! It also swaps the voter of a replaced machine.
 
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -41,7 +42,8 @@ pub async fn retire(connections: &mut Connections<'_>, id: i32) -> Option<()> {
 
 /// Succeeds when each staying controller votes with its current disk.
 async fn complete_quorum(connections: &mut Connections<'_>) -> Option<()> {
-    let (clients, voters) = (connections.clients, describe(connections).await?);
+    let clients = connections.clients;
+    let voters = describe(connections).await?;
     let wanted = clients.layout.staying_controllers().map(|id| Some((id, clients.directory_id(id)?)));
     for missing in wanted.collect::<Option<Vec<_>>>()?.into_iter().filter(|voter| !voters.contains(voter)) {
         if let Some(replaced) = voters.iter().find(|voter| voter.0 == missing.0) {

@@ -22,8 +22,8 @@ const WITNESS: usize = 0;
 const BROKERS: [usize; 2] = [1, 2];
 
 impl Cluster<'_> {
-    /// One broker is away, and the other one fails at about the time of its return. The witness can lose power while it creates or
-    /// discards its logs. Returns the time at which the second broker returns.
+    /// One broker is away, and the other one fails at about the time of its return. The witness can lose power while it
+    /// creates or discards its logs. Returns the time at which the second broker returns.
     pub(super) fn relay(&mut self) -> Duration {
         let first = self.below(2);
         let absence = Duration::from_secs(3) + self.random_duration(3_000);
@@ -67,12 +67,12 @@ impl Cluster<'_> {
         self.await_writes();
         self.clients.has_disk_fault.set(true);
         let node = &self.nodes[WITNESS];
-        let path = segments(node).filter(|path| path.starts_with("/data/t-0")).min().unwrap();
+        let path = segments(node).filter(|path| path.starts_with("/data/t-0")).min().expect("it has records");
         let mut end = 0;
-        for (number, batch) in batches(&read(node, &path).unwrap()).enumerate() {
+        for (number, batch) in batches(&read(node, &path).expect("the segment exists")).enumerate() {
             end += batch.len() as u64;
             if number % 2 == 0 {
-                node.disk.flip_bit(&path, 8 * end - 1).unwrap();
+                node.disk.flip_bit(&path, 8 * end - 1).expect("the segment exists");
             }
         }
         assert!(end > 0, "the witness has stored batches");
@@ -140,7 +140,8 @@ fn a_broker_follows_the_witness_after_an_erasure_in_a_compacted_topic() {
     // The records of the absent broker look old, and the cleaner removes nothing.
     layout.features.settings = vec![("log.cleaner.delete.retention.ms", "1000"), ("log.cleaner.backoff.ms", "600000")];
     scenario(layout, |cluster| {
-        let ([absent, last], history) = (BROKERS, &cluster.clients.history);
+        let [absent, last] = BROKERS;
+        let history = &cluster.clients.history;
         cluster.warm_up();
         cluster.kill(absent, Duration::MAX);
         cluster.await_writes();
@@ -194,7 +195,8 @@ fn a_leading_witness_finds_the_damage_that_a_fetch_meets_and_loses_no_record() {
     });
 }
 
-/// Found by seed 6503. After one more crash, the witness counted as a lost disk, and discarded the last copy of some records.
+/// Found by seed 6503. After one more crash, the witness counted as a lost disk, and discarded the last copy of some
+/// records.
 #[test]
 fn a_node_that_cannot_store_its_identity_does_not_register() {
     scenario(Layout::with_witness(), |cluster| {
@@ -208,11 +210,13 @@ fn a_node_that_cannot_store_its_identity_does_not_register() {
     });
 }
 
-/// Found by seed 11191. A power failure can leave the first segment of a new log, but neither its records nor its topic id.
+/// Found by seed 11191. A power failure can leave the first segment of a new log, but neither its records nor its topic
+/// id.
 #[test]
 fn a_witness_discards_an_empty_log_without_a_topic_id() {
     scenario(Layout::with_witness(), |cluster| {
-        let (disk, dir) = (cluster.nodes[WITNESS].disk.clone(), Path::new(DATA).join("t-0"));
+        let disk = cluster.nodes[WITNESS].disk.clone();
+        let dir = Path::new(DATA).join("t-0");
         cluster.warm_up();
         cluster.kill(WITNESS, uptime());
         disk.create_dir_all(&dir).unwrap();

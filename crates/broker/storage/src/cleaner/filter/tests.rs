@@ -32,7 +32,9 @@ fn marker(offset: i64, producer_id: i64, committed: bool) -> Bytes {
 /// Creates a map with the offsets of some keys.
 fn map(latest: &[(&str, i64)], latest_offset: i64) -> OffsetMap {
     let mut map = OffsetMap::new(1 << 16, 0.9, 100, &[1; 16]);
-    latest.iter().for_each(|(key, offset)| assert!(map.put(key.as_bytes(), *offset)));
+    for (key, offset) in latest.iter() {
+        assert!(map.put(key.as_bytes(), *offset));
+    }
     map.note_offset(latest_offset);
     map
 }
@@ -153,7 +155,8 @@ fn aborted_records_are_removed_immediately_and_their_marker_two_cleanings_later(
     let mut case = Case::of(map(&[], 50));
     case.aborted =
         vec![AbortedTransaction { producer_id: 9, first_offset: 10, last_offset: 13, last_stable_offset: 14 }];
-    let (aborted, abort) = (transactional(10, 9, &[("a", Some("1"))]), marker(13, 9, false));
+    let aborted = transactional(10, 9, &[("a", Some("1"))]);
+    let abort = marker(13, 9, false);
     let other = transactional(11, 8, &[("a", Some("1"))]);
     let outcomes = case.run(&[aborted, other, abort.clone()]);
     assert_eq!(outcomes, [Outcome::Removed, Outcome::Unchanged, Outcome::Unchanged]);
@@ -174,7 +177,8 @@ fn aborted_records_are_removed_immediately_and_their_marker_two_cleanings_later(
 #[test]
 fn a_commit_marker_is_kept_as_long_as_a_record_of_its_transaction() {
     let case = Case::of(map(&[("a", 40)], 50));
-    let (records, commit) = (transactional(10, 9, &[("b", Some("1"))]), marker(13, 9, true));
+    let records = transactional(10, 9, &[("b", Some("1"))]);
+    let commit = marker(13, 9, true);
     assert_eq!(case.run(&[records, commit.clone()]), [Outcome::Unchanged, Outcome::Unchanged]);
     // The marker is kept if its records are removed in the same cleaning.
     let outdated = transactional(10, 9, &[("a", Some("1"))]);

@@ -80,19 +80,21 @@ impl Journal {
             let is_apart = position + bytes <= frame.position || frame.position + frame.bytes <= position;
             assert!(is_apart, "{context}: a frame at {position} overwrites {frame:?}");
         }
-        let (sequence, last_lsn) = (self.ring.next_sequence(), self.durable + 1);
+        let sequence = self.ring.next_sequence();
+        let last_lsn = self.durable + 1;
         let mark = FrameMark { position, bytes, sequence, last_lsn, session: 1 };
         self.ring.push(mark);
         self.frames.push_back(mark);
     }
 
-    /// Simulates a crash during a write. The unfinished entry is lost, but its first frame can be intact on disk. The next recovery
-    /// searches for a frame after the last one, and then at the start of the ring. It must not find the lost frame before the next one that
-    /// is written.
+    /// Simulates a crash during a write. The unfinished entry is lost, but its first frame can be intact on disk. The
+    /// next recovery searches for a frame after the last one, and then at the start of the ring. It must not find the
+    /// lost frame before the next one that is written.
     fn crash(&mut self, next: Layout, context: &str) {
         let lost = self.frames.iter().find(|frame| frame.last_lsn > self.durable).copied();
         self.frames.retain(|frame| frame.last_lsn <= self.durable);
-        let (capacity, frames) = (self.ring.capacity(), self.frames.iter().copied().collect());
+        let capacity = self.ring.capacity();
+        let frames = self.frames.iter().copied().collect();
         self.ring = Ring::with(capacity, &self.superblock, frames);
         let searched_first = self.ring.head;
         self.free_space(next);

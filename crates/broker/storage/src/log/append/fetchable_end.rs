@@ -1,6 +1,8 @@
-//! The fetchable end: followers can read a leader's appends before its own flush. `docs/decisions/followers-flush-in-parallel.md` has the reasons.
+//! The fetchable end: followers can read a leader's appends before its own flush.
+//! `docs/decisions/followers-flush-in-parallel.md` has the reasons.
 //!
-//! An offset and a leader epoch must never name two records. So a leader that discards fetchable records fences its epoch: it accepts no more records in it.
+//! An offset and a leader epoch must never name two records. So a leader that discards fetchable records fences its
+//! epoch: it accepts no more records in it.
 
 use crate::error::StorageError;
 use crate::log::{Log, LogConfig, Writer};
@@ -12,7 +14,8 @@ impl Log {
         self.state.status.set_unflushed_fetchable(is_fetchable);
     }
 
-    /// Returns the last leader epoch in which this log has discarded fetchable records. It rejects all further appends of that epoch.
+    /// Returns the last leader epoch in which this log has discarded fetchable records.
+    /// It rejects all further appends of that epoch.
     pub fn fenced_epoch(&self) -> Option<i32> {
         self.state.status.fenced_epoch()
     }
@@ -24,7 +27,8 @@ impl Log {
         Ok(())
     }
 
-    /// Lets the followers read an append at once, and returns whether they can. Without a flush, they would gain too little.
+    /// Lets the followers read an append at once, and returns whether they can.
+    /// Without a flush, they would gain too little.
     pub(super) fn make_fetchable(&self, writer: &Writer, end_offset: i64, config: &LogConfig) -> bool {
         let is_fetchable =
             self.state.status.is_unflushed_fetchable() && self.state.offsets.has_replicas() && !config.ack_from_memory;
@@ -34,8 +38,8 @@ impl Log {
         is_fetchable
     }
 
-    /// Prepares the removal of all unacknowledged records. Fetchable records of an earlier epoch fence the current epoch too, because the
-    /// leader may have counted a follower's copy of them.
+    /// Prepares the removal of all unacknowledged records. Fetchable records of an earlier epoch fence the current
+    /// epoch too, because the leader may have counted a follower's copy of them.
     pub(in crate::log) fn reset_fetchable_end(&self, writer: &Writer) {
         let loses_fetchable = self.state.offsets.replace_fetchable_end(writer, 0) > self.acknowledged_end();
         if let Some(leader_epoch) = writer.leadership.led_epoch()

@@ -12,14 +12,16 @@ use crate::log::segments::BOUNDARY_OFFSETS;
 use crate::log::{AppendError, Log};
 
 impl Log {
-    /// Appends the records of a fetch response with the leader's offsets and leader epochs. `leader_epoch` is the one of the fetch request.
+    /// Appends the records of a fetch response with the leader's offsets and leader epochs.
+    /// `leader_epoch` is the one of the fetch request.
     ///
     /// Checks the checksums and offsets, but decompresses only to remove erased records.
     /// Ignores an incomplete batch at the end, and all batches from
-    /// the first one with a newer leader epoch on. Appends only as many batches as fit into the journal at once. Keeps `records` in memory.
+    /// the first one with a newer leader epoch on. Appends only as many batches as fit into the journal at once.
+    /// Keeps `records` in memory.
     ///
-    /// Returns the new end of the log. Wait for it before you fetch the next records, because the fetch offset tells the leader which
-    /// records this replica has stored.
+    /// Returns the new end of the log. Wait for it before you fetch the next records, because the fetch offset tells
+    /// the leader which records this replica has stored.
     ///
     /// # Errors
     /// No batch is appended, not even those before an invalid batch.
@@ -64,7 +66,9 @@ struct Fetched {
 impl Fetched {
     /// Returns the batches to append and their size.
     fn check(&self, records: &[u8]) -> Result<(usize, Vec<CheckedBatch>), AppendError> {
-        let (mut size, mut next_offset, mut checked) = (0, self.log_end_offset, Vec::new());
+        let mut size = 0;
+        let mut next_offset = self.log_end_offset;
+        let mut checked = Vec::new();
         for batch in Batches::new(records) {
             let bytes = match batch {
                 Err(BatchError::Short { .. }) => break,
@@ -86,8 +90,8 @@ impl Fetched {
     }
 }
 
-/// Checks that a batch follows the previous batch. Compaction can leave gaps between them. The first batch of an empty log can start before
-/// the log start offset, which can be within a batch.
+/// Checks that a batch follows the previous batch. Compaction can leave gaps between them. The first batch of an empty
+/// log can start before the log start offset, which can be within a batch.
 pub(in crate::log) fn check_follows(header: &BatchHeader, next_offset: i64, is_first: bool) -> Result<(), BatchError> {
     check_offset(header.base_offset)?;
     if !header.is_legacy() && i64::from(header.last_offset_delta) >= BOUNDARY_OFFSETS {

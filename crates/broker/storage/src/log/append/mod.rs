@@ -29,23 +29,25 @@ use crate::producers::{Admission, Duplicate, Origin};
 use validate::{Checked, check};
 
 impl Log {
-    /// Appends batches and assigns their offsets. Wait for [`Appended::pending`] before you acknowledge the records. Never blocks on disk
-    /// I/O.
+    /// Appends batches and assigns their offsets. Wait for [`Appended::pending`] before you acknowledge the records.
+    /// Never blocks on disk I/O.
     ///
-    /// Changes a `BytesMut` in place and keeps it in memory. A `Bytes` is copied first if it is shared. An append for a client must first
-    /// wait while the journal [is busy](crate::Journal::is_busy).
+    /// Changes a `BytesMut` in place and keeps it in memory. A `Bytes` is copied first if it is shared. An append for a
+    /// client must first wait while the journal [is busy](crate::Journal::is_busy).
     ///
-    /// Only the leader's log accepts appends, and only with its current leader epoch; see [`become_leader`](Log::become_leader).
+    /// Only the leader's log accepts appends, and only with its current leader epoch; see
+    /// [`become_leader`](Log::become_leader).
     ///
     /// # Errors
     /// The log stays unchanged.
     ///
-    /// - `Invalid`, `MessageTooLarge`, `RecordListTooLarge` or `LargerThanJournal`: the records break a rule or a limit, so a retry fails
-    ///   too.
+    /// - `Invalid`, `MessageTooLarge`, `RecordListTooLarge` or `LargerThanJournal`: the records break a rule or a
+    ///   limit, so a retry fails too.
     /// - `Leadership`: the log does not lead in this epoch.
     /// - `Producer`: the epoch, the sequence number or the transaction does not match the producer's state.
     /// - `Frozen`: a move has paused the log. Append the returned records again when the move has ended.
-    /// - `Storage`: a refusal, a [fenced epoch](Log::fenced_epoch), or the disk error that keeps the journal from growing for a large batch.
+    /// - `Storage`: a refusal, a [fenced epoch](Log::fenced_epoch), or the disk error that keeps the journal from
+    ///   growing for a large batch.
     pub fn append(self: &Arc<Self>, records: impl Into<BytesMut>, info: AppendInfo) -> Result<Appended, AppendError> {
         self.append_with_schemas(records.into(), info, None)
     }
@@ -63,7 +65,8 @@ impl Log {
         self.append_owned(records, info, schemas, None)
     }
 
-    /// Like [`append`](Log::append), but only if the first record gets this offset. The caller then knows all earlier records.
+    /// Like [`append`](Log::append), but only if the first record gets this offset.
+    /// The caller then knows all earlier records.
     ///
     /// # Errors
     /// Also `OtherEnd`.
@@ -113,7 +116,8 @@ impl Log {
         Ok(appended)
     }
 
-    /// Returns the result for a duplicate batch, which may not be on disk yet. The batch's timestamp replaces the time of the append.
+    /// Returns the result for a duplicate batch, which may not be on disk yet.
+    /// The batch's timestamp replaces the time of the append.
     pub(super) fn answer_duplicate(self: &Arc<Self>, duplicate: Duplicate) -> Appended {
         Appended {
             base_offset: duplicate.base_offset,
@@ -153,10 +157,11 @@ impl Log {
         now_ms: i64,
     ) -> Result<PendingAppend, StorageError> {
         let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.pending_to_end()) };
-        let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
+        let offset = first.header.base_offset;
+        let log_end_offset = self.log_end_offset();
         let route = self.choose_route(writer, log_end_offset, records.len())?;
-        // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a reader woken by the
-        // flush finds the batch.
+        // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a
+        // reader woken by the flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);
         let append = Entry {
             kind: EntryKind::Append,
@@ -171,8 +176,8 @@ impl Log {
         Ok(self.pending_to_end())
     }
 
-    /// Adds batches to the tail, and updates producers, transactions and leader epochs. Does this for one batch after the other, because a
-    /// segment that starts between them needs a snapshot of the producers.
+    /// Adds batches to the tail, and updates producers, transactions and leader epochs. Does this for one batch after
+    /// the other, because a segment that starts between them needs a snapshot of the producers.
     fn add_batches(
         &self,
         writer: &mut Writer,
@@ -254,7 +259,8 @@ impl Writer {
 
 /// Writes offsets and the leader epoch to the batches and their headers.
 fn assign_offsets(mut bytes: BytesMut, batches: &mut [CheckedBatch], base_offset: i64, leader_epoch: i32) -> Bytes {
-    let (mut at, mut offset) = (0, base_offset);
+    let mut at = 0;
+    let mut offset = base_offset;
     for CheckedBatch { header, .. } in batches {
         set_base_offset_and_epoch(&mut bytes[at..], offset, leader_epoch);
         header.base_offset = offset;

@@ -31,7 +31,8 @@ impl PendingAppend {
         if let Some(outcome) = truncations.outcome(later_count, self.end_offset) {
             return Some(outcome);
         }
-        // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
+        // A segment writer can still write records that the journal has dropped.
+        // Read the end last, because both writers raise it first.
         let is_dropped = self.log.state.status.is_broken() && !self.log.state.backlog.segment_write.get();
         let is_lost = is_dropped || self.log.is_deleted() || self.log.state.context.has_stopped();
         if self.end_offset <= self.log.acknowledged_end() {
@@ -49,8 +50,8 @@ impl PendingAppend {
     /// Blocks until the outcome is known.
     ///
     /// # Errors
-    /// A refusal if the records will never be acknowledged. After `Failing`, the log removes them before it accepts others. After `Offline`
-    /// or `Closed`, they may have reached the disk, and the next start may find them.
+    /// A refusal if the records will never be acknowledged. After `Failing`, the log removes them before it accepts
+    /// others. After `Offline` or `Closed`, they may have reached the disk, and the next start may find them.
     pub fn wait(&self) -> Result<(), StorageError> {
         let (sender, receiver) = channel();
         self.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap_or_default()));
@@ -64,8 +65,8 @@ impl fmt::Debug for PendingAppend {
     }
 }
 
-/// The truncations of a log since it was opened. Offsets are used again after a truncation, so an append belongs to one of the times
-/// between them.
+/// The truncations of a log since it was opened. Offsets are used again after a truncation, so an append belongs to one
+/// of the times between them.
 #[derive(Default)]
 pub(in crate::log) struct PastTruncations {
     last: VecDeque<PastTruncation>,
@@ -102,14 +103,15 @@ impl PastTruncations {
 }
 
 impl Log {
-    /// Returns a pending append for all records up to the end of the log. The caller holds `writer`, or no appends can run.
+    /// Returns a pending append for all records up to the end of the log.
+    /// The caller holds `writer`, or no appends can run.
     pub(in crate::log) fn pending_to_end(self: &Arc<Self>) -> PendingAppend {
         let truncations = self.segments.version().log_truncations();
         PendingAppend { log: self.clone(), end_offset: self.log_end_offset(), truncations }
     }
 
-    /// Notes that the log is about to be truncated. Appends above the acknowledged records are lost. The caller holds `writer`.
-    /// Also advances the `LogVersion`, so that no running rewrite can commit.
+    /// Notes that the log is about to be truncated. Appends above the acknowledged records are lost. The caller holds
+    /// `writer`. Also advances the `LogVersion`, so that no running rewrite can commit.
     pub(in crate::log) fn outdate_pending_work(&self) {
         let error = self.state.failure();
         let mut truncations = self.state.offsets.truncations();

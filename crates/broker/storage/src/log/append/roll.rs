@@ -1,4 +1,5 @@
-//! Predicts the state of the active segment after all appended batches are written, to decide at the append where the next segment starts.
+//! Predicts the state of the active segment after all appended batches are written, to decide at the append where the
+//! next segment starts.
 
 use protocol::records::BatchHeader;
 
@@ -15,7 +16,8 @@ pub(in crate::log) struct ActiveFacts {
     /// The largest timestamp so far, and the largest one in the time index; -1 if there is none.
     max_timestamp: i64,
     indexed_timestamp: i64,
-    /// Random for each log, so that the logs do not all roll at the same time. Determines the jitter, together with the base offset.
+    /// Random for each log, so that the logs do not all roll at the same time.
+    /// Determines the jitter, together with the base offset.
     pub(in crate::log) jitter_seed: u64,
 }
 
@@ -79,7 +81,8 @@ impl ActiveFacts {
 impl Log {
     /// Returns the state that the active segment will have after all batches in memory are written.
     pub(in crate::log) fn active_facts(&self, jitter_seed: u64) -> ActiveFacts {
-        let (config, now_ms) = (self.state.config.load(), self.state.context.host.clock.now_ms());
+        let config = self.state.config.load();
+        let now_ms = self.state.context.host.clock.now_ms();
         let active = self.segments.active();
         let mut facts = match active {
             Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
@@ -105,8 +108,8 @@ impl Log {
         Ok(())
     }
 
-    /// Creates an empty segment at the end of the log. Returns whether the last segment starts there now. The segment and the producer
-    /// snapshot are on disk when this returns.
+    /// Creates an empty segment at the end of the log. Returns whether the last segment starts there now. The segment
+    /// and the producer snapshot are on disk when this returns.
     pub(in crate::log) fn begin_empty_segment(&self, end: i64) -> Result<bool, StorageError> {
         if !self.roll_at(end) {
             return Ok(false);

@@ -1,7 +1,7 @@
 //! Decides how appended records reach the disk.
 //!
-//! Small appends share a write of the journal, and one flush covers those of all logs. Large appends are written only once, straight to
-//! their segment. For measurements, see `docs/decisions/large-writes-bypass-the-journal.md`.
+//! Small appends share a write of the journal, and one flush covers those of all logs. Large appends are written only
+//! once, straight to their segment. For measurements, see `docs/decisions/large-writes-bypass-the-journal.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,9 +36,11 @@ struct RouteFacts {
     large_bytes: usize,
     /// The topic acknowledges records when they are in the page cache.
     acks_from_memory: bool,
-    /// All earlier records are on disk or in the journal. Otherwise, a power failure could leave a gap before the new ones.
+    /// All earlier records are on disk or in the journal.
+    /// Otherwise, a power failure could leave a gap before the new ones.
     follows_journal: bool,
-    /// After a crash, the journal would remove newer records from the segment, because it contains a truncation or a deletion of the log.
+    /// After a crash, the journal would remove newer records from the segment, because it contains a truncation or a
+    /// deletion of the log.
     must_use_journal: bool,
 }
 
@@ -59,7 +61,8 @@ pub(in crate::log) struct Routing {
     journaled_end: i64,
     /// The journal contains all records below this offset, or notes that they are flushed.
     noted_end: i64,
-    /// When the last note was written, by the monotonic clock. `None` if a checkpoint or a new leader epoch needs another note.
+    /// When the last note was written, by the monotonic clock.
+    /// `None` if a checkpoint or a new leader epoch needs another note.
     noted_at: Option<Duration>,
     /// Size of the records that wait for a segment writer, which the journal's backlog includes.
     queued_bytes: usize,
@@ -68,7 +71,8 @@ pub(in crate::log) struct Routing {
 }
 
 impl Routing {
-    /// A start flushes the records above the recovery point. Until a checkpoint, only a note can tell the next start so.
+    /// A start flushes the records above the recovery point.
+    /// Until a checkpoint, only a note can tell the next start so.
     pub(in crate::log) fn starting_at(end_offset: i64, recovery_point: i64) -> Routing {
         Routing {
             journaled_end: end_offset,
@@ -91,8 +95,8 @@ impl Routing {
 }
 
 impl Log {
-    /// Chooses the route of the next `bytes`. `start` is the log end offset. Admits the records for that route, or fails if they cannot be
-    /// written, for example because the disk is full.
+    /// Chooses the route of the next `bytes`. `start` is the log end offset. Admits the records for that route, or
+    /// fails if they cannot be written, for example because the disk is full.
     pub(super) fn choose_route(&self, writer: &mut Writer, start: i64, bytes: usize) -> Result<Route, StorageError> {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
@@ -134,7 +138,8 @@ impl Log {
     }
 
     fn submit_to_journal(self: &Arc<Self>, writer: &mut Writer, append: Entry) {
-        let (start, end_offset) = (append.offset, append.end_offset);
+        let start = append.offset;
+        let end_offset = append.end_offset;
         if writer.routing.noted_end < start {
             self.note_flushed_end(writer);
         }
@@ -143,8 +148,9 @@ impl Log {
         writer.routing.noted_end = end_offset;
     }
 
-    /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
-    /// so that damage to them is not mistaken for an incomplete write. It also shows that the batches of a leader have no gaps.
+    /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which
+    /// records were flushed, so that damage to them is not mistaken for an incomplete write. It also shows that the
+    /// batches of a leader have no gaps.
     fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
         let offset = self.state.offsets.flushed_end();
         let noted = self.state.context.journal.submit(Entry {
@@ -177,15 +183,16 @@ impl Log {
         self.writer.lock().routing.expire_note();
     }
 
-    /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer must write them too.
-    /// Otherwise, this passes them to the journal.
+    /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer
+    /// must write them too. Otherwise, this passes them to the journal.
     fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
         let mut writer = self.writer.lock();
         self.note_flushed_end_if_due(&mut writer);
         let routing = &mut writer.routing;
         let tail = self.state.tail.read();
         let rest: usize = tail.since(self.state.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
-        // After a change of the settings, earlier records can still be only in the page cache. The journal cannot continue after them.
+        // After a change of the settings, earlier records can still be only in the page cache.
+        // The journal cannot continue after them.
         let follows_cache = tail.start_offset() > self.durable_end_offset();
         drop(tail);
         let rest_queued = rest.min(routing.queued_bytes);
@@ -205,7 +212,8 @@ impl Log {
         continues
     }
 
-    /// Submits all batches to the journal that it does not have and that are not on disk. The journal admitted them for the segment writer.
+    /// Submits all batches to the journal that it does not have and that are not on disk.
+    /// The journal admitted them for the segment writer.
     fn journal_rest(self: &Arc<Self>, writer: &mut Writer) {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
@@ -223,8 +231,8 @@ impl Log {
         }
     }
 
-    /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns whether a segment writer
-    /// must call this again. Blocks on disk I/O.
+    /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns
+    /// whether a segment writer must call this again. Blocks on disk I/O.
     pub(crate) fn write_segment(self: &Arc<Self>) -> bool {
         let written = self.segments.write_next_run();
         self.announce_high_watermark();

@@ -47,7 +47,8 @@ pub(super) fn check(
         Origin::Client | Origin::Transaction(_) => check_client(records, info, config, schemas)?,
         Origin::Coordinator | Origin::Marker { .. } | Origin::Raft => check_internal(records)?,
     };
-    let (size, size_max) = (checked.bytes.len(), config.segment_bytes as usize);
+    let size = checked.bytes.len();
+    let size_max = config.segment_bytes as usize;
     if info.origin != Origin::Raft {
         check_sizes(&checked, config)?;
     }
@@ -69,7 +70,8 @@ fn check_client(
     config: &LogConfig,
     mut schemas: Option<&mut SchemaCheck<'_>>,
 ) -> Result<Checked, AppendError> {
-    // Check the size before decompression, as the client compressed the batch. The recompressed batch is checked again later.
+    // Check the size before decompression, as the client compressed the batch.
+    // The recompressed batch is checked again later.
     let size_max = config.batch_bytes_max as usize;
     if bytes.len() > size_max {
         verify(&bytes)?;

@@ -17,7 +17,9 @@ pub(super) struct EpochCheck<'a> {
 impl EpochCheck<'_> {
     /// Rebuilds the leader epochs if the batches contradict them. All records must be in segments.
     pub(super) fn run(&self) -> Result<(), StorageError> {
-        let (start, end, epochs) = (self.log.local_log_start_offset(), self.log.log_end_offset(), self.log.epochs());
+        let start = self.log.local_log_start_offset();
+        let end = self.log.log_end_offset();
+        let epochs = self.log.epochs();
         let count = if self.match_checksum == Some(true) { CHECKED_EPOCHS_MAX } else { epochs.len() };
         let checked = epochs.iter().rev().take(count).chain(epochs.first());
         let boundaries = checked.map(|epoch| epoch.start_offset).filter(|offset| *offset > start);
@@ -32,7 +34,8 @@ impl EpochCheck<'_> {
         Ok(())
     }
 
-    /// Returns whether the batch at an offset shows that the list is wrong. If the batch can be the wrong one, a repair decides.
+    /// Returns whether the batch at an offset shows that the list is wrong.
+    /// If the batch can be the wrong one, a repair decides.
     fn refutes_epochs(&self, offset: i64) -> Result<bool, StorageError> {
         let Some(batch) = self.log.batch_with_epoch(offset)? else { return Ok(false) };
         let offsets = [batch.base_offset.max(self.log.local_log_start_offset()), batch.last_offset()];
@@ -57,7 +60,8 @@ impl EpochCheck<'_> {
     fn rebuild_epochs(&self) -> Result<(), StorageError> {
         let path = self.log.dir().join(leader_epochs::NAME);
         tracing::warn!(path = %path.display(), "the leader epoch file contradicts the log: the broker restores it from the log");
-        let (mut epochs, segments) = (LeaderEpochs::default(), self.log.segments.all());
+        let mut epochs = LeaderEpochs::default();
+        let segments = self.log.segments.all();
         for segment in segments {
             segment.add_epochs(&mut epochs, &self.log.epochs())?;
             segment.release_file();

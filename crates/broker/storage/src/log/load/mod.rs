@@ -76,13 +76,14 @@ struct Loaded {
 }
 
 impl LogFiles {
-    /// Returns the end of the records that the segments must contain. A crash can interrupt a truncation before it lowers the recovery point.
+    /// Returns the end of the records that the segments must contain. A crash can interrupt a truncation before it
+    /// lowers the recovery point.
     pub(crate) fn flushed_end(&self) -> i64 {
         self.recovery_point.min(self.replay.truncated_to.unwrap_or(i64::MAX))
     }
 
-    /// Returns the offset below which compaction can be the cause of a gap. Without a recovery point, that is any gap before the end of the
-    /// first unflushed segment.
+    /// Returns the offset below which compaction can be the cause of a gap. Without a recovery point, that is any gap
+    /// before the end of the first unflushed segment.
     fn complete_below(&self) -> i64 {
         if !self.has_lost_recovery_point {
             return self.recovery_point;
@@ -105,8 +106,8 @@ impl LogFiles {
         trusts_batches && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
     }
 
-    /// Returns the index checksums of segments that Apache Kafka has deleted, the transaction indexes that a crash has left incomplete,
-    /// and the base snapshots that the journal no longer needs.
+    /// Returns the index checksums of segments that Apache Kafka has deleted, the transaction indexes that a crash has
+    /// left incomplete, and the base snapshots that the journal no longer needs.
     fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let bases = self.segments();
         let is_orphan = move |base| bases.binary_search_by_key(&base, |(base, _)| *base).is_err();
@@ -181,7 +182,8 @@ fn load_epochs(
     partition_dir: &Arc<PartitionDir>,
     bases: &[(i64, u64)],
 ) -> Result<(LeaderEpochs, Option<bool>), StorageError> {
-    let (disk, path) = (&*partition_dir.disk, partition_dir.path.join(leader_epochs::NAME));
+    let disk = &*partition_dir.disk;
+    let path = partition_dir.path.join(leader_epochs::NAME);
     let stored = leader_epochs::load(disk, &path);
     let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
     let mut epochs = match stored {
@@ -196,19 +198,22 @@ fn load_epochs(
         loaded => loaded?,
     };
     if !files.clean {
-        // The file can contain epochs of truncated records. The batches after the recovery point determine these epochs again.
+        // The file can contain epochs of truncated records.
+        // The batches after the recovery point determine these epochs again.
         epochs.truncate_from_end(files.recovery_point);
     }
     Ok((epochs, epochs_match_checksum))
 }
 
-/// Returns the producer snapshot that recovery starts with, and its offset. Removes those that a crash can have outdated.
+/// Returns the producer snapshot that recovery starts with, and its offset.
+/// Removes those that a crash can have outdated.
 fn load_snapshot(
     files: &LogFiles,
     partition_dir: &Arc<PartitionDir>,
     bases: &[(i64, u64)],
 ) -> Option<(i64, Producers)> {
-    // Retention can pass the stored recovery point. Only the snapshot at the first segment has the producers of the deleted records.
+    // Retention can pass the stored recovery point.
+    // Only the snapshot at the first segment has the producers of the deleted records.
     let first_base = bases.first().map_or(0, |(base, _)| *base);
     let at_most = if files.clean { i64::MAX } else { files.recovery_point.max(first_base) };
     let snapshots = files.snapshots();
@@ -251,13 +256,15 @@ impl Opener<'_> {
         Ok(match next_base {
             Some(next_base) => Segment::sealed(self.partition_dir.clone(), base, size, next_base),
             None => {
-                let (end, interval_bytes) = (self.flushed_batch_end(), self.config.index_interval_bytes);
+                let end = self.flushed_batch_end();
+                let interval_bytes = self.config.index_interval_bytes;
                 Segment::open_ending_at(self.partition_dir.clone(), base, end, self.now_ms, interval_bytes)?
             }
         })
     }
 
-    /// Returns the end of the last batch that is known to be flushed. Compaction can have removed the batch at an outdated recovery point.
+    /// Returns the end of the last batch that is known to be flushed.
+    /// Compaction can have removed the batch at an outdated recovery point.
     fn flushed_batch_end(&self) -> Option<i64> {
         (self.flushed_below >= self.complete_below).then_some(self.flushed_below)
     }
@@ -291,7 +298,8 @@ impl Opener<'_> {
             return Ok(true);
         }
         let on_disk = self.on_disk(next_base, loaded.epochs.epoch_at(base - 1));
-        let (producers, epochs) = (&mut loaded.producers, &mut loaded.epochs);
+        let producers = &mut loaded.producers;
+        let epochs = &mut loaded.epochs;
         let mut aborted = Vec::new();
         let mut verified = |header: &protocol::records::BatchHeader, bytes: &[u8]| {
             if header.last_offset() >= snapshot_offset {
@@ -336,7 +344,8 @@ impl Opener<'_> {
         Ok(is_complete || (recovery.fault.is_none() && was_flushed))
     }
 
-    /// Removes the last segment if it follows a wide gap and has lost all records. Another leader can use the offsets of the gap.
+    /// Removes the last segment if it follows a wide gap and has lost all records.
+    /// Another leader can use the offsets of the gap.
     fn remove_last_gap(&self, loaded: &mut Loaded) -> Result<(), StorageError> {
         let [.., previous, last] = &loaded.segments.unsynced[..] else { return Ok(()) };
         if last.size() == 0 && last.base_offset() > previous.next_offset().max(self.complete_below) {
@@ -347,8 +356,9 @@ impl Opener<'_> {
         Ok(())
     }
 
-    /// Removes the segments after a truncated one, from the last one on. Another power failure does not bring them back, which matters if new
-    /// records end where one of them starts. Saves those with valid batches, and returns their size.
+    /// Removes the segments after a truncated one, from the last one on. Another power failure does not bring them
+    /// back, which matters if new records end where one of them starts.
+    /// Saves those with valid batches, and returns their size.
     fn remove_from(&self, bases: &[(i64, u64)]) -> Result<u64, StorageError> {
         let PartitionDir { disk, path, .. } = &**self.partition_dir;
         let mut saved_bytes = 0;
@@ -382,8 +392,8 @@ impl Log {
             recovery: LogRecovery::default(),
         };
         let log = Log::assemble(context, id, partition_dir, config, loaded, (start_offset, start_offset));
-        // The journal can contain the deletion of an earlier log of this partition. After a crash, only later records in the journal show
-        // that the partition exists again.
+        // The journal can contain the deletion of an earlier log of this partition. After a crash, only later records
+        // in the journal show that the partition exists again.
         log.state.status.use_journal_until(Lsn(last_deletion));
         log
     }
@@ -417,8 +427,10 @@ impl Log {
         };
         let mut recovery = loaded.recovery.clone();
         let files_start = files.log_start;
-        let (snapshots, stored_recovery_point) = (files.snapshots(), files.recovery_point);
-        // A checkpoint limits the log start offset to the recovery point, so a lost recovery point must not start below it.
+        let snapshots = files.snapshots();
+        let stored_recovery_point = files.recovery_point;
+        // A checkpoint limits the log start offset to the recovery point, so a lost recovery point must not start below
+        // it.
         let flushed_min = if files.has_lost_recovery_point { files_start } else { 0 };
         let first =
             loaded.segments.list.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
@@ -506,7 +518,8 @@ impl Log {
         })
     }
 
-    /// Makes the creation of a log without a directory durable. After an error, the log is unusable. Blocks on disk I/O.
+    /// Makes the creation of a log without a directory durable. After an error, the log is unusable.
+    /// Blocks on disk I/O.
     pub(crate) fn journal_creation(self: &Arc<Self>) -> Result<(), StorageError> {
         // A lost entry resets only an intact log. That reset would miss the directory, and take the disk offline.
         self.state.status.mark_broken();

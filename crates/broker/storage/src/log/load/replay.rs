@@ -31,7 +31,8 @@ pub(crate) struct Replay {
     truncated: Vec<BatchHeader>,
     /// All records below this offset were flushed in segments.
     pub(crate) flushed_end: i64,
-    /// The last leader epoch in which the broker is known to have appended records as the leader, since the last truncation.
+    /// The last leader epoch in which the broker is known to have appended records as the leader, since the last
+    /// truncation.
     pub(in crate::log) led_epoch: Option<i32>,
     /// [Missing](Conflict::Missing) records fail the replay with `Unopened`, before it appends a batch.
     pub(crate) refuses_gap: bool,
@@ -47,8 +48,8 @@ pub(crate) enum Conflict {
 }
 
 impl Replay {
-    /// Returns whether there is nothing to replay. This is the case if the journal contains only the creation of a copy whose directory was
-    /// not renamed yet.
+    /// Returns whether there is nothing to replay. This is the case if the journal contains only the creation of a copy
+    /// whose directory was not renamed yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.truncated_to.is_none() && self.start.is_none() && self.appends.is_empty()
     }
@@ -174,8 +175,8 @@ fn is_same(journalled: &BatchHeader, stored: &BatchHeader, is_inactive: bool) ->
 
 /// The replay itself.
 impl Replay {
-    /// Appends the journal's batches that the segments lack. Repeating this changes nothing. If the segments do not match the journal, they
-    /// stay unchanged.
+    /// Appends the journal's batches that the segments lack. Repeating this changes nothing. If the segments do not
+    /// match the journal, they stay unchanged.
     pub(super) fn apply(
         self,
         log: &Log,
@@ -217,9 +218,9 @@ impl Replay {
         Ok(())
     }
 
-    /// Checks whether the segments match the journal. If another program wrote to the segments, its records start after all that this
-    /// broker wrote. So the last batch of the journal within the segments shows it. Also returns the offsets of journal records that were
-    /// replaced.
+    /// Checks whether the segments match the journal. If another program wrote to the segments, its records start after
+    /// all that this broker wrote. So the last batch of the journal within the segments shows it. Also returns the
+    /// offsets of journal records that were replaced.
     fn compare(&self, log: &Log) -> Result<(bool, Option<Range<i64>>), StorageError> {
         if self.appends.is_empty() && self.truncated.is_empty() {
             return Ok((true, None));
@@ -251,7 +252,8 @@ impl Log {
             return;
         }
         let header = &header.following(self.log_end_offset());
-        let (config, now_ms) = (self.state.config.load(), self.state.context.host.clock.now_ms());
+        let config = self.state.config.load();
+        let now_ms = self.state.context.host.clock.now_ms();
         let marker = read_end_txn(&bytes).ok().flatten();
         let size = bytes.len();
         let batch = writer.tail_batch(self.log_end_offset(), header, bytes, &config, now_ms);

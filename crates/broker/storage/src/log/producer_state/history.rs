@@ -1,5 +1,6 @@
-//! The *history* of a log: the producers of records that it lacks, from another replica. A witness has skipped these records. A broker
-//! has deleted them, and then lost their snapshot. An empty or damaged file means that the log must ask a replica.
+//! The *history* of a log: the producers of records that it lacks, from another replica. A witness has skipped these
+//! records. A broker has deleted them, and then lost their snapshot.
+//! An empty or damaged file means that the log must ask a replica.
 
 use std::sync::atomic::Ordering;
 
@@ -45,7 +46,8 @@ impl Log {
         self.state.epochs_start()
     }
 
-    /// Stores another replica's [base producer snapshot](Log::base_snapshot_at) of committed records, and adds it to the producers. Blocks on disk I/O.
+    /// Stores another replica's [base producer snapshot](Log::base_snapshot_at) of committed records, and adds it to
+    /// the producers. Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error, or `Closed` after a deletion.
@@ -67,8 +69,9 @@ impl Log {
         history.iter().flatten().map(|entry| entry.producer_id).filter(|id| self.has_producer(*id)).collect()
     }
 
-    /// Leaves a snapshot at the next log start, and returns whether the earlier segments may go. They stay while their producers do not fit
-    /// on the disk. After other errors, an empty file lets a start notice the loss. A missing file means "no producers".
+    /// Leaves a snapshot at the next log start, and returns whether the earlier segments may go. They stay while their
+    /// producers do not fit on the disk. After other errors, an empty file lets a start notice the loss.
+    /// A missing file means "no producers".
     #[must_use]
     pub(in crate::log) fn reserve_snapshot(&self, offset: i64) -> bool {
         if offset <= self.segments.first_base_offset() {

@@ -28,17 +28,19 @@ impl Writer {
 }
 
 impl Log {
-    /// Notes that a producer has received an error for an appended batch. The next search includes all batches up to that time.
+    /// Notes that a producer has received an error for an appended batch.
+    /// The next search includes all batches up to that time.
     pub fn expect_late_retries(&self) {
         self.writer.lock().expects_retries = true;
     }
 
-    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order. Finds only batches of former leaders
-    /// and [expected retries](Log::expect_late_retries). Can block on disk I/O.
+    /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order. Finds only batches
+    /// of former leaders and [expected retries](Log::expect_late_retries). Can block on disk I/O.
     ///
     /// # Errors
-    /// Only a search fails: with `Leadership` if the log does not lead in this epoch afterwards, or with `Storage` if a segment is
-    /// unreadable. The next call repeats the search. `Producer` if the batch can be a retry, but the search has not found it.
+    /// Only a search fails: with `Leadership` if the log does not lead in this epoch afterwards, or with `Storage` if a
+    /// segment is unreadable. The next call repeats the search.
+    /// `Producer` if the batch can be a retry, but the search has not found it.
     pub fn find_late_retry(
         self: &Arc<Self>,
         retry: &BatchHeader,
@@ -61,7 +63,9 @@ impl Log {
     }
 
     fn search_backwards(&self, earlier: &mut EarlierBatches, retry: &BatchHeader) -> Result<(), StorageError> {
-        let (mut start, mut step, mut budget) = (i64::MAX, FIRST_STEP_OFFSETS, SEARCH_BYTES_MAX);
+        let mut start = i64::MAX;
+        let mut step = FIRST_STEP_OFFSETS;
+        let mut budget = SEARCH_BYTES_MAX;
         while let Some(end) = earlier.unread_end(retry) {
             // Compaction can leave a step without batches, so `end` alone would not advance.
             let end = end.min(start);
@@ -83,12 +87,14 @@ impl Log {
     fn headers_in(&self, offsets: Range<i64>, budget: &mut usize) -> Result<Option<Vec<BatchHeader>>, StorageError> {
         /// Even a read without batches costs a lookup in the index.
         const READ_COST_BYTES: usize = 4096;
-        let (mut headers, mut next) = (Vec::new(), offsets.start);
+        let mut headers = Vec::new();
+        let mut next = offsets.start;
         while next < offsets.end {
             let run = self.read_whole_run(next, offsets.end, Load::Verified)?.unwrap_or_default();
             let Some(rest) = budget.checked_sub(run.len() + READ_COST_BYTES) else { return Ok(None) };
             *budget = rest;
-            let (known, read) = (headers.len(), Batches::new(&run).map_while(Result::ok).map(|(header, _)| header));
+            let known = headers.len();
+            let read = Batches::new(&run).map_while(Result::ok).map(|(header, _)| header);
             headers.extend(read.filter(|header| (next..offsets.end).contains(&header.last_offset())));
             next = headers[known..].last().map_or(offsets.end, BatchHeader::next_offset);
         }

@@ -45,7 +45,8 @@ impl PendingSnapshot {
         let path = snapshot_path(partition_dir, self.offset);
         let write = || {
             let file = partition_dir.disk.open(&path, host::OpenMode::ReadWrite)?;
-            // After a truncation, ext4 writes the file to the disk at once. Most snapshots are removed before the kernel would write them.
+            // After a truncation, ext4 writes the file to the disk at once.
+            // Most snapshots are removed before the kernel would write them.
             if !file.is_empty()? {
                 file.set_len(0)?;
             }
@@ -65,8 +66,8 @@ impl Writer {
 }
 
 impl Log {
-    /// Writes the pending snapshots up to the end of the segments, and creates a new one at the log end offset. Removes older snapshots
-    /// that do not belong to a segment.
+    /// Writes the pending snapshots up to the end of the segments, and creates a new one at the log end offset. Removes
+    /// older snapshots that do not belong to a segment.
     pub(super) fn checkpoint_producers(&self) -> Result<(), StorageError> {
         let destaged_end = self.state.offsets.destaged_end();
         let mut writer = self.writer.lock();
@@ -111,7 +112,8 @@ impl Log {
         Ok(producers)
     }
 
-    /// Calls `on_batch` with the batches between two offsets, from segments or memory. Fails at a damaged header, but not at damaged records.
+    /// Calls `on_batch` with the batches between two offsets, from segments or memory.
+    /// Fails at a damaged header, but not at damaged records.
     pub(super) fn for_each_batch(
         &self,
         from: i64,
@@ -166,18 +168,20 @@ impl Log {
         self.writer.lock().producers.last_records()
     }
 
-    /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their number.
-    /// The time counts from the first call after the producer's last batch.
+    /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their
+    /// number. The time counts from the first call after the producer's last batch.
     pub fn expire_producers(&self, uptime_ms: i64, expiration_ms: i64) -> usize {
         self.note_expired(|producers| producers.expire(uptime_ms, expiration_ms))
     }
 
-    /// Like [`expire_producers`](Log::expire_producers), but keeps the producers whose last timestamp is above `timestamp_max`.
+    /// Like [`expire_producers`](Log::expire_producers), but keeps the producers whose last timestamp is above
+    /// `timestamp_max`.
     pub fn expire_old_producers(&self, uptime_ms: i64, idle_ms: i64, timestamp_max: i64) -> usize {
         self.note_expired(|producers| producers.expire_old(uptime_ms, idle_ms, timestamp_max))
     }
 
-    /// Lets the shutdown replace the snapshot of an idle log too. Otherwise each start would load the expired producers again.
+    /// Lets the shutdown replace the snapshot of an idle log too.
+    /// Otherwise each start would load the expired producers again.
     fn note_expired(&self, expire: impl FnOnce(&mut Producers) -> usize) -> usize {
         let mut with_history = self.producers_with_history();
         let count = expire(&mut self.writer.lock().producers);
@@ -192,15 +196,16 @@ impl Log {
     }
 }
 
-/// Returns the marker in a batch from a segment. A damaged marker ends its transaction without an entry for the transaction index: only an
-/// index with a valid checksum knows the outcome. If the transaction stayed open, a later abort would hide its records.
+/// Returns the marker in a batch from a segment. A damaged marker ends its transaction without an entry for the
+/// transaction index: only an index with a valid checksum knows the outcome. If the transaction stayed open, a later
+/// abort would hide its records.
 pub(super) fn stored_marker(header: &BatchHeader, bytes: &[u8]) -> Option<EndTxn> {
     let marker = header.is_control().then(|| verify(bytes).and_then(|_| read_end_txn(bytes)))?;
     marker.unwrap_or(Some(EndTxn { committed: true, coordinator_epoch: -1 }))
 }
 
-/// Returns the newest intact snapshot within the offsets of the segments. An older one lacks the markers of deleted segments.
-/// If all have outdated transactions, returns only the deleted batches.
+/// Returns the newest intact snapshot within the offsets of the segments. An older one lacks the markers of deleted
+/// segments. If all have outdated transactions, returns only the deleted batches.
 pub(super) fn newest_snapshot(
     partition_dir: &PartitionDir,
     offsets: &[i64],
@@ -213,10 +218,12 @@ pub(super) fn newest_snapshot(
         producers.add_history(&load_history(partition_dir, offset));
         (offset, producers)
     };
-    let (start, mut deleted) = (*within.start(), Vec::new());
+    let start = *within.start();
+    let mut deleted = Vec::new();
     for offset in offsets.iter().rev().filter(|offset| within.contains(offset)) {
         let Some(entries) = partition_dir.load_snapshot(*offset) else { continue };
-        // Retention and the tier also remove the first batch of a transaction, and then only the snapshot knows its producer.
+        // Retention and the tier also remove the first batch of a transaction, and then only the snapshot knows its
+        // producer.
         if !is_compacted || is_snapshot_current(&entries, *offset, segments) {
             return Some(with_history(*offset, &entries));
         }
@@ -228,8 +235,9 @@ pub(super) fn newest_snapshot(
     Some(with_history(start, &deleted)).filter(|(_, producers)| producers.entry_count() > 0)
 }
 
-/// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended. Apache Kafka can
-/// compact a marker away, and keep the snapshot. But a marker outlives its batches, and no cleaner changes the last segment.
+/// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended.
+/// Apache Kafka can compact a marker away, and keep the snapshot. But a marker outlives its batches, and no cleaner
+/// changes the last segment.
 pub(crate) fn is_snapshot_current(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
     let mut open = entries.iter().map(|entry| entry.current_txn_first_offset).filter(|first| *first >= 0);
     segments.last().is_some_and(|last| last.base_offset() <= offset)

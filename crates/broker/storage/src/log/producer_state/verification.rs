@@ -11,8 +11,8 @@ impl Log {
         self.writer.lock().producers.has_state(producer_id)
     }
 
-    /// Notes a batch that the leader has not appended, and returns whether it can have overtaken another one. The log remembers the
-    /// oldest such batch of each producer, until it appends one.
+    /// Notes a batch that the leader has not appended, and returns whether it can have overtaken another one. The log
+    /// remembers the oldest such batch of each producer, until it appends one.
     pub fn note_attempt(&self, batch: &BatchHeader, leader_epoch: i32) -> Order {
         self.writer.lock().producers.note_attempt(batch, leader_epoch)
     }
@@ -22,8 +22,8 @@ impl Log {
         self.writer.lock().producers.abandon_attempt(batch);
     }
 
-    /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
-    /// [`Origin::Transaction`] and the result.
+    /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch
+    /// with [`Origin::Transaction`] and the result.
     ///
     /// # Errors
     /// `StaleEpoch` if the partition knows a newer epoch of the producer. No verification begins.
@@ -35,11 +35,12 @@ impl Log {
         self.writer.lock().producers.begin_verification(write, uptime_ms)
     }
 
-    /// Checks a guard without an append. The group coordinator checks before it decides, because a rejected append reloads its groups.
+    /// Checks a guard without an append. The group coordinator checks before it decides, because a rejected append
+    /// reloads its groups.
     ///
     /// # Errors
-    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is not open here, and
-    /// the guard is missing or no longer valid.
+    /// `StaleEpoch` if the partition knows a newer epoch of the producer. Otherwise `Unverified` if the transaction is
+    /// not open here, and the guard is missing or no longer valid.
     pub fn check_guard(
         &self,
         producer_id: i64,
@@ -52,9 +53,11 @@ impl Log {
     /// Checks the epochs of a marker without an append, for the same reason as [`check_guard`](Log::check_guard).
     ///
     /// # Errors
-    /// `Invalid` if the batch cannot be decoded. `Producer` if the epoch of the producer or of the coordinator is stale.
+    /// `Invalid` if the batch cannot be decoded. `Producer` if the epoch of the producer or of the coordinator is
+    /// stale.
     pub fn check_marker(&self, batch: &[u8], is_v2: bool) -> Result<(), AppendError> {
-        let (header, marker) = (BatchHeader::parse(batch)?, read_end_txn(batch)?);
+        let header = BatchHeader::parse(batch)?;
+        let marker = read_end_txn(batch)?;
         self.writer.lock().producers.check(&header, marker, Origin::Marker { is_v2 })?;
         Ok(())
     }

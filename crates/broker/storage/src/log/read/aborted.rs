@@ -1,6 +1,7 @@
 //! Finds the aborted transactions of a read, in memory and in the transaction indexes.
 //!
-//! If an index has no valid checksum, a reader scans its own batches up to their markers. So it never waits for a rebuild.
+//! If an index has no valid checksum, a reader scans its own batches up to their markers.
+//! So it never waits for a rebuild.
 
 use crate::error::StorageError;
 use crate::files::transaction_index::AbortedTransaction;
@@ -26,8 +27,9 @@ fn merged(mut entries: Vec<AbortedTransaction>, recent: Vec<AbortedTransaction>)
 }
 
 impl Log {
-    /// Returns the aborted transactions with records between two offsets, the second one exclusive, sorted by last offset. An entry can
-    /// omit the part of its transaction below `from`. Can block on disk I/O if the first offset [is cold](Log::is_cold).
+    /// Returns the aborted transactions with records between two offsets, the second one exclusive, sorted by last
+    /// offset. An entry can omit the part of its transaction below `from`.
+    /// Can block on disk I/O if the first offset [is cold](Log::is_cold).
     ///
     /// # Errors
     /// The disk failed, or a damaged batch may be the marker of one of these records.
@@ -52,8 +54,8 @@ impl Log {
         Ok(found)
     }
 
-    /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are verified. A scan would miss a transaction
-    /// that is open there without a record.
+    /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are verified. A scan
+    /// would miss a transaction that is open there without a record.
     pub(crate) fn verified_aborted(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
         let recent = self.state.aborted.overlapping(from, to);
         if !self.is_below_tail(from) {
@@ -98,11 +100,12 @@ impl Log {
         })
     }
 
-    /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for `isolation.level=read_committed`. Ends before
-    /// a transaction whose marker it does not find.
+    /// Like [`read`](Log::read), and also returns the aborted transactions of the batches, for
+    /// `isolation.level=read_committed`. Ends before a transaction whose marker it does not find.
     ///
     /// # Errors
-    /// Those of [`read`](Log::read). Also `Storage` if a transaction index is unreadable, or if no batch is left and the marker may be damaged.
+    /// Those of [`read`](Log::read). Also `Storage` if a transaction index is unreadable, or if no batch is left and
+    /// the marker may be damaged.
     pub fn read_with_aborted(&self, request: ReadRequest) -> Result<(LogSlice, Vec<AbortedTransaction>), ReadError> {
         loop {
             let version = self.segments.version();
@@ -140,7 +143,8 @@ impl Log {
 
     /// Releases the transactions whose markers are below the high watermark.
     ///
-    /// The thread that raises the high watermark also does this, but a moment later. Call it before acknowledging a marker.
+    /// The thread that raises the high watermark also does this, but a moment later.
+    /// Call it before acknowledging a marker.
     pub fn refresh_last_stable_offset(&self) {
         self.update_last_stable_offset(&mut self.writer.lock());
     }

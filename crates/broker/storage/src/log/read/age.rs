@@ -36,7 +36,8 @@ pub enum NextMessage {
 }
 
 impl Log {
-    /// Returns the time of the last append. Before the first append since the log was opened, returns the newest known timestamp.
+    /// Returns the time of the last append. Before the first append since the log was opened, returns the newest known
+    /// timestamp.
     pub fn last_append_ms(&self) -> Option<i64> {
         self.counts.last_append_ms().or_else(|| self.newest_timestamp())
     }
@@ -64,7 +65,8 @@ impl Log {
             }
             let header = BatchHeader::parse(&start_of(&data, HEADER_BYTES)?).ok()?;
             if skipped == SKIPPED_BATCHES_MAX || self.has_messages(&header)? {
-                let (timestamp, producer_id) = (timestamp_at(offset, &header, &data), header.producer_id);
+                let timestamp = timestamp_at(offset, &header, &data);
+                let producer_id = header.producer_id;
                 let is_unstable = header.is_transactional()
                     && offset <= header.base_offset
                     && header.base_offset == self.last_stable_offset();
@@ -80,10 +82,11 @@ impl Log {
         }
     }
 
-    /// Returns the keys of the messages before an offset, in the order of their batches from new to old. Decodes at most a few
-    /// megabytes. Can block on a single read from disk, which omits the newest messages if they are large.
+    /// Returns the keys of the messages before an offset, in the order of their batches from new to old. Decodes at
+    /// most a few megabytes. Can block on a single read from disk, which omits the newest messages if they are large.
     pub fn keys_before(&self, mut offset: i64, count_max: usize) -> Vec<Option<Bytes>> {
-        let (mut keys, mut bytes_left) = (Vec::new(), 2 * DECODED_BYTES_MAX);
+        let mut keys = Vec::new();
+        let mut bytes_left = 2 * DECODED_BYTES_MAX;
         let mut stored = None;
         while keys.len() < count_max
             && let Some(last) = offset.checked_sub(1)
@@ -122,7 +125,8 @@ impl Log {
         Some(batches.map(|(_, batch)| run.slice_ref(batch)).collect())
     }
 
-    /// A consumer with `read_committed` never gets an aborted batch, so it may never commit an offset behind that batch.
+    /// A consumer with `read_committed` never gets an aborted batch, so it may never commit an offset behind that
+    /// batch.
     fn has_messages(&self, header: &BatchHeader) -> Option<bool> {
         let has_records = !header.is_control() && header.records_count > 0;
         if !has_records || !header.is_transactional() {
@@ -161,7 +165,8 @@ fn start_of(data: &SliceData, len: usize) -> Option<Bytes> {
     }
 }
 
-/// Returns the timestamp of the first message from `offset` on in the first batch of `data`. It can be a second too early.
+/// Returns the timestamp of the first message from `offset` on in the first batch of `data`.
+/// It can be a second too early.
 pub fn timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> i64 {
     // Compaction can replace the base timestamp with a delete horizon, which is later than all records (KIP-534).
     if header.timestamp_type() == TimestampType::LogAppendTime || header.base_timestamp > header.max_timestamp {

@@ -11,7 +11,8 @@ use crate::error::StorageError;
 use crate::log::{DECOMPRESSED_BYTES_MAX, Log, ReadRequest, SliceData};
 
 impl Log {
-    /// Returns the erased records of the topic, if this partition has some. Each erasure replaces the `Arc`, which outdates earlier reads.
+    /// Returns the erased records of the topic, if this partition has some.
+    /// Each erasure replaces the `Arc`, which outdates earlier reads.
     pub fn erased(&self) -> Option<Arc<ErasedTopic>> {
         let topics = self.state.context.erased.load();
         topics
@@ -41,8 +42,8 @@ impl Log {
         erased.erase_with_epoch(batch, *DECOMPRESSED_BYTES_MAX, |header| self.true_epoch(header))
     }
 
-    /// Filters batches from the tier or another replica, or for them. Can drop an incomplete one at the end. A caller that stores them
-    /// holds `writer` or runs a rewrite, so that a later erasure finds them.
+    /// Filters batches from the tier or another replica, or for them. Can drop an incomplete one at the end. A caller
+    /// that stores them holds `writer` or runs a rewrite, so that a later erasure finds them.
     ///
     /// # Errors
     /// A header is damaged, or a batch that can have an erased record is unreadable.

@@ -7,11 +7,12 @@ use crate::log::state::TailBatch;
 use crate::log::{DECOMPRESSED_BYTES_MAX, Log, OffsetSpec, ReadError, TimestampOffset};
 
 impl Log {
-    /// Returns the requested offset (ListOffsets), or `None` if there is no such record. `Latest` is the high watermark. Can block on disk
-    /// I/O.
+    /// Returns the requested offset (ListOffsets), or `None` if there is no such record. `Latest` is the high
+    /// watermark. Can block on disk I/O.
     ///
     /// # Errors
-    /// `Deleted` if the log was deleted. A search by timestamp fails with `Storage` if it meets an unreadable file or a damaged batch.
+    /// `Deleted` if the log was deleted. A search by timestamp fails with `Storage` if it meets an unreadable file or a
+    /// damaged batch.
     pub fn offset_for_timestamp(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ReadError> {
         let find = || match spec {
             OffsetSpec::Timestamp(timestamp) => self.segments.retry_if_replaced(|| self.first_at_or_after(timestamp)),
@@ -38,8 +39,8 @@ impl Log {
         self.with_start(|from| self.first_from(from, timestamp))
     }
 
-    /// Calls `search` with the log start offset. Repeats this if the offset has changed in the meantime, because segments may have been
-    /// deleted.
+    /// Calls `search` with the log start offset. Repeats this if the offset has changed in the meantime, because
+    /// segments may have been deleted.
     fn with_start<T>(&self, search: impl Fn(i64) -> Result<T, StorageError>) -> Result<T, StorageError> {
         loop {
             let start = self.local_log_start_offset();
@@ -62,7 +63,9 @@ impl Log {
             }
             let found = segment.find_timestamp(timestamp, from, segment.size(), *DECOMPRESSED_BYTES_MAX);
             if let Some(found) = found.inspect_err(|error| self.segments.suspect_after(error, &segment))? {
-                let (timestamp, offset, leader_epoch) = (found.timestamp, found.offset, found.leader_epoch);
+                let timestamp = found.timestamp;
+                let offset = found.offset;
+                let leader_epoch = found.leader_epoch;
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
             }
         }
@@ -89,7 +92,8 @@ impl Log {
         self.with_start(|from| self.max_from(from))
     }
 
-    /// Searches all of the segment that contains the log start offset, like Kafka. So the result can be below the log start offset.
+    /// Searches all of the segment that contains the log start offset, like Kafka.
+    /// So the result can be below the log start offset.
     fn max_from(&self, start: i64) -> Result<Option<TimestampOffset>, StorageError> {
         let from = self.segments.holding(start).map_or(0, |segment| segment.base_offset());
         // An empty batch keeps the timestamp of its former records.

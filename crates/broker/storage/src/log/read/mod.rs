@@ -49,21 +49,21 @@ impl Load {
 }
 
 impl Log {
-    /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a range of a segment
-    /// file. Can block on disk I/O if the offset [is cold](Log::is_cold).
+    /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a
+    /// range of a segment file. Can block on disk I/O if the offset [is cold](Log::is_cold).
     ///
     /// # Errors
-    /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends. An offset between
-    ///   the limit and the log end offset is no error: the slice is empty.
+    /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends.
+    ///   An offset between the limit and the log end offset is no error: the slice is empty.
     /// - `Deleted`: the log was deleted before or during the read.
-    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a [corrupt range](Log::corrupt_ranges). A failed
-    ///   disk takes the log directory offline.
+    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a
+    ///   [corrupt range](Log::corrupt_ranges). A failed disk takes the log directory offline.
     pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
         self.checked_read(|| self.read_slice(request))
     }
 
-    /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and removes its records and
-    /// files. So the result counts only if the log still exists afterwards.
+    /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and
+    /// removes its records and files. So the result counts only if the log still exists afterwards.
     fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
         let result = (!self.is_deleted()).then(read).filter(|_| !self.is_deleted()).ok_or(ReadError::Deleted)?;
         if let Err(ReadError::Storage(error)) = &result {
@@ -114,8 +114,8 @@ impl Log {
         }
     }
 
-    /// Returns the size of the batches before an offset since the log was opened. Returns `None` if later batches are no longer in memory.
-    /// Never blocks on disk I/O.
+    /// Returns the size of the batches before an offset since the log was opened. Returns `None` if later batches are
+    /// no longer in memory. Never blocks on disk I/O.
     pub fn bytes_before(&self, offset: i64) -> Option<u64> {
         self.state.tail.read().bytes_before(offset)
     }
@@ -134,8 +134,8 @@ impl Log {
         }
     }
 
-    /// Like [`read_below`](Log::read_below). Where a reader [has failed](crate::Pages::doubt), the result ends before the first damaged batch, and
-    /// a read of that batch fails.
+    /// Like [`read_below`](Log::read_below). Where a reader [has failed](crate::Pages::doubt), the result ends before
+    /// the first damaged batch, and a read of that batch fails.
     fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         let is_below_tail = self.is_below_tail(request.offset);
         let data = self.read_below(request, limit)?;
@@ -191,7 +191,8 @@ impl Log {
         }
     }
 
-    /// Returns the end of the last whole batch below an offset, or the start of the first segment if there is no such batch.
+    /// Returns the end of the last whole batch below an offset, or the start of the first segment if there is no such
+    /// batch.
     pub(super) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
         {
             let tail = self.state.tail.read();
@@ -209,7 +210,8 @@ impl Log {
     }
 
     /// Returns whole, unverified batches from an offset on. Returns `None` if there are none below `limit`. It skips
-    /// the segments that retention has deleted, so a caller that needs each batch must check the start of the log afterwards.
+    /// the segments that retention has deleted, so a caller that needs each batch must check the start of the log
+    /// afterwards.
     pub(super) fn read_run(&self, offset: i64, limit: i64) -> Result<Option<Bytes>, StorageError> {
         self.load_with(self.read_below(&run_from(offset), limit)?, Load::Unverified)
     }
@@ -217,8 +219,8 @@ impl Log {
     /// Copies the batches of a read into one buffer, or returns `None` if there are none. Can block on disk I/O.
     ///
     /// # Errors
-    /// The file is unreadable, or a batch fails the [`BatchChecker`](crate::BatchChecker). The segment is then a [suspect](crate::Scan::next_suspect). A
-    /// failed disk takes the log directory offline.
+    /// The file is unreadable, or a batch fails the [`BatchChecker`](crate::BatchChecker). The segment is then a
+    /// [suspect](crate::Scan::next_suspect). A failed disk takes the log directory offline.
     pub fn load(&self, data: SliceData) -> Result<Option<Bytes>, StorageError> {
         self.load_with(data, Load::Verified).inspect_err(|error| self.handle_disk_error(error))
     }
@@ -257,10 +259,12 @@ impl Log {
 }
 
 impl SliceData {
-    /// Verifies the batches in a file without keeping them. After a failure, the next read ends before the damage. Can block on disk I/O.
+    /// Verifies the batches in a file without keeping them. After a failure, the next read ends before the damage.
+    /// Can block on disk I/O.
     pub fn is_intact(&self) -> bool {
         let SliceData::File { pages, position, len, check, .. } = self else { return true };
-        let (mut check, end) = (check.clone(), position + *len as u64);
+        let mut check = check.clone();
+        let end = position + *len as u64;
         let mut chunks = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
         let is_intact =
             chunks.all(|chunk| Load::Verified.read(pages, chunk, &check).is_ok_and(|bytes| check.feed(&bytes).is_ok()));

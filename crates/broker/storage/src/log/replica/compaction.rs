@@ -12,8 +12,8 @@ fn lacks_offset(header: &BatchHeader, next: i64) -> bool {
 }
 
 impl Log {
-    /// Returns whether the log can be compacted: its topic is compacted, and it is neither closed nor deleted. The metadata log is never
-    /// compacted.
+    /// Returns whether the log can be compacted: its topic is compacted, and it is neither closed nor deleted. The
+    /// metadata log is never compacted.
     pub(crate) fn is_cleanable(&self) -> bool {
         self.state.config.load().compacted
             && !self.is_deleted()
@@ -22,8 +22,8 @@ impl Log {
             && self.state.id.topic_id != Uuid::METADATA_TOPIC_ID
     }
 
-    /// Notes whether all assigned replicas are in sync. Only then does compaction remove tombstones and transaction markers. An opened
-    /// log assumes that they are not, until this call or [`become_leader`](Log::become_leader).
+    /// Notes whether all assigned replicas are in sync. Only then does compaction remove tombstones and transaction
+    /// markers. An opened log assumes that they are not, until this call or [`become_leader`](Log::become_leader).
     pub fn set_all_in_sync(&self, are_all_in_sync: bool) {
         self.state.status.set_all_in_sync(are_all_in_sync);
     }
@@ -33,11 +33,13 @@ impl Log {
         !self.state.status.are_all_in_sync() || self.has_copy()
     }
 
-    /// Returns whether compaction may have removed records below an offset in favor of records from that offset on. A truncation there would
-    /// lose their keys, so a follower must [truncate its log fully](Log::truncate_fully_and_start_at) and copy it again. Blocks on disk I/O.
+    /// Returns whether compaction may have removed records below an offset in favor of records from that offset on. A
+    /// truncation there would lose their keys, so a follower must
+    /// [truncate its log fully](Log::truncate_fully_and_start_at) and copy it again. Blocks on disk I/O.
     ///
-    /// Only committed records replace others, so this needs an unclean election. The cleaned offset alone is no limit: it does not cover an
-    /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
+    /// Only committed records replace others, so this needs an unclean election.
+    /// The cleaned offset alone is no limit: it does not cover an interrupted cleaning, nor gaps that this log has
+    /// copied from a leader or from another log directory.
     ///
     /// # Errors
     /// A disk error if the operating system cannot read or rename a segment. A damaged batch is no error: the result
@@ -56,10 +58,11 @@ impl Log {
         }
     }
 
-    /// Returns whether compaction may have removed a tombstone or a marker between the end of this log and the end of the leader's next
-    /// `records`. An erasure alone never causes this, because it keeps each header.
+    /// Returns whether compaction may have removed a tombstone or a marker between the end of this log and the end of
+    /// the leader's next `records`. An erasure alone never causes this, because it keeps each header.
     pub fn misses_compacted_records(&self, records: &[u8]) -> bool {
-        let (mut next, mut batches) = (self.log_end_offset(), Batches::new(records).map_while(Result::ok));
+        let mut next = self.log_end_offset();
+        let mut batches = Batches::new(records).map_while(Result::ok);
         let found = batches.find(|(header, _)| {
             let expected = std::mem::replace(&mut next, header.next_offset());
             header.base_offset > expected || may_lack_deletion(header)
@@ -71,7 +74,8 @@ impl Log {
     fn has_gap_below(&self, end_offset: i64) -> Result<bool, StorageError> {
         let mut next = self.local_log_start_offset();
         while next < end_offset {
-            let (from, run) = (next, self.read_run(next, self.log_end_offset())?.unwrap_or_default());
+            let from = next;
+            let run = self.read_run(next, self.log_end_offset())?.unwrap_or_default();
             for (header, _) in Batches::new(&run).map_while(Result::ok) {
                 if next < end_offset && lacks_offset(&header, next) {
                     return Ok(true);

@@ -19,7 +19,8 @@ pub(in crate::log) struct MoveState {
     pub(in crate::log) frozen: RwLock<bool>,
     /// The copy in the other log directory.
     copy: Mutex<Weak<Log>>,
-    /// Whether the log may have been fully truncated since it was last copied. This is unknown after the log was opened.
+    /// Whether the log may have been fully truncated since it was last copied.
+    /// This is unknown after the log was opened.
     may_be_fully_truncated: AtomicBool,
 }
 
@@ -39,7 +40,8 @@ impl MoveState {
 }
 
 impl Log {
-    /// Rejects appends until the log is [thawed](Log::thaw). Waits for running appends, and returns a pending append for all records.
+    /// Rejects appends until the log is [thawed](Log::thaw).
+    /// Waits for running appends, and returns a pending append for all records.
     pub fn freeze(self: &Arc<Self>) -> PendingAppend {
         *self.moving.frozen.write() = true;
         let _writer = self.writer.lock();
@@ -56,17 +58,19 @@ impl Log {
         self.watchers.call();
     }
 
-    /// Returns whether the log is frozen. That ends soon: either appends are accepted again, or another log replaces this one.
+    /// Returns whether the log is frozen. That ends soon: either appends are accepted again, or another log replaces
+    /// this one.
     pub fn is_frozen(&self) -> bool {
         *self.moving.frozen.read() && !self.is_deleted()
     }
 
-    /// Copies the next records, about 1 MiB, and waits until the copy has flushed them. Before that, truncates the copy where this log was
-    /// truncated. Copies records above the high watermark only while the log is frozen, because others can still be truncated. Returns the
-    /// number of bytes, or 0 if nothing is left to copy. Blocks on disk I/O.
+    /// Copies the next records, about 1 MiB, and waits until the copy has flushed them. Before that, truncates the copy
+    /// where this log was truncated. Copies records above the high watermark only while the log is frozen, because
+    /// others can still be truncated. Returns the number of bytes, or 0 if nothing is left to copy. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The records of this log stay unchanged. The copy can be partly truncated, and the next call continues from there.
+    /// The records of this log stay unchanged. The copy can be partly truncated, and the next call continues from
+    /// there.
     ///
     /// - `Storage`: a disk error in either log, a damaged batch, or a refusal of the copy.
     /// - `Invalid`: the leader epochs of the batches fall. A retry fails too.
@@ -85,7 +89,8 @@ impl Log {
             let offset = copy.log_end_offset();
             let read = self.read_whole_run(offset, limit, Load::Verified);
             if offset < self.local_log_start_offset() {
-                // Retention has overtaken the copy. The read can have skipped a marker, whose transaction would stay open.
+                // Retention has overtaken the copy.
+                // The read can have skipped a marker, whose transaction would stay open.
                 continue;
             }
             let records = read.inspect_err(|error| self.handle_disk_error(error))?;
@@ -106,7 +111,8 @@ impl Log {
         self.moving.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
     }
 
-    /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
+    /// Fails if the next call would truncate and copy the batches from `offset` on again.
+    /// No checksum covers the leader epoch of a batch.
     fn check_progress(&self, copy: &Log, offset: i64, version: LogVersion) -> Result<(), BatchError> {
         let repeats = self.common_end(copy) <= offset;
         if repeats && !self.segments.is_truncated_since(version) && self.local_log_start_offset() <= offset {
@@ -115,8 +121,9 @@ impl Log {
         Ok(())
     }
 
-    /// Empties the copy of a compacted log that may have been fully truncated. The copy can [lack keys](Log::truncation_loses_keys) that this log has
-    /// received again, and the leader epochs do not show that. After a start, the cleaner may also not have known the copy.
+    /// Empties the copy of a compacted log that may have been fully truncated. The copy can
+    /// [lack keys](Log::truncation_loses_keys) that this log has received again, and the leader epochs do not show
+    /// that. After a start, the cleaner may also not have known the copy.
     fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
         if self.moving.take_full_truncation() && self.segments.may_be_compacted() && !copy.is_empty() {
             let truncated = copy.truncate_copy_fully(self.local_log_start_offset());
@@ -127,7 +134,8 @@ impl Log {
 
     /// Repeats the partial and full truncations of this log in a copy.
     fn truncate_diverged(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
-        let (local_start, common_end) = (self.local_log_start_offset(), self.common_end(copy));
+        let local_start = self.local_log_start_offset();
+        let common_end = self.common_end(copy);
         if !(copy.local_log_start_offset()..=common_end).contains(&local_start) {
             copy.truncate_copy_fully(local_start)
         } else if common_end < copy.log_end_offset() || copy.is_truncating() {
@@ -137,15 +145,15 @@ impl Log {
         }
     }
 
-    /// Flushes records that were acknowledged from memory. Otherwise a power failure could remove them only from this log. A single replica
-    /// keeps its leader epoch, so the copy would not notice that.
+    /// Flushes records that were acknowledged from memory. Otherwise a power failure could remove them only from this
+    /// log. A single replica keeps its leader epoch, so the copy would not notice that.
     fn flush_copied(&self, records: &[u8]) -> Result<(), StorageError> {
         let end_offset = Batches::new(records).flatten().last().map_or(0, |(header, _)| header.next_offset());
         if end_offset > self.durable_end_offset() { self.flush() } else { Ok(()) }
     }
 
-    /// Continues with the producer state of the copy that has become this log. A snapshot contains only the last batch of each producer,
-    /// but a producer can repeat five batches.
+    /// Continues with the producer state of the copy that has become this log. A snapshot contains only the last batch
+    /// of each producer, but a producer can repeat five batches.
     pub(crate) fn take_producers_of(&self, copy: &Log) {
         let producers = std::mem::take(&mut copy.writer.lock().producers);
         self.set_producers(&mut self.writer.lock(), producers);
@@ -157,7 +165,8 @@ impl Log {
         self.state.epochs.read().common_end(self.log_end_offset(), &epochs, copy.log_end_offset())
     }
 
-    /// Returns about 1 MiB of whole batches below the high watermark from an offset on, or `None` at the end. Blocks on disk I/O.
+    /// Returns about 1 MiB of whole batches below the high watermark from an offset on, or `None` at the end.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error if a segment is unreadable, or the header of the first batch is damaged.
@@ -169,8 +178,8 @@ impl Log {
     /// Appends batches of the original log to this copy with the same offsets. Skips those that the copy already has.
     ///
     /// # Errors
-    /// `Invalid` if a batch is incomplete, damaged or out of order. `LargerThanJournal` and `Storage` as for [`append`](Log::append). No
-    /// batch is appended.
+    /// `Invalid` if a batch is incomplete, damaged or out of order. `LargerThanJournal` and `Storage` as for
+    /// [`append`](Log::append). No batch is appended.
     pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         self.state.check_usable()?;
@@ -184,7 +193,9 @@ impl Log {
 
 /// Verifies the batches, and returns those that end at or after an offset.
 fn missing(records: &Bytes, offset: i64, is_empty: bool) -> Result<(Bytes, Vec<CheckedBatch>), AppendError> {
-    let (mut start, mut next_offset, mut batches) = (0, offset, Vec::new());
+    let mut start = 0;
+    let mut next_offset = offset;
+    let mut batches = Vec::new();
     for batch in Batches::new(records) {
         let (_, bytes) = batch?;
         let header = verify(bytes)?;

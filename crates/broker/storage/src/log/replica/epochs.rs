@@ -7,9 +7,9 @@ use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::log::Log;
 
 impl Log {
-    /// Lets the oldest leader epoch begin at the log start offset, if a deletion has moved that offset into a gap. A follower with an older
-    /// epoch would otherwise keep its records in the gap. Compaction keeps the last header of each epoch, so a gap has the epoch of the next
-    /// batch. That is not true of a witness. Can block on disk I/O.
+    /// Lets the oldest leader epoch begin at the log start offset, if a deletion has moved that offset into a gap. A
+    /// follower with an older epoch would otherwise keep its records in the gap. Compaction keeps the last header of
+    /// each epoch, so a gap has the epoch of the next batch. That is not true of a witness. Can block on disk I/O.
     ///
     /// # Errors
     /// A disk error.
@@ -25,7 +25,8 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing. Can block on disk I/O.
+    /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing.
+    /// Can block on disk I/O.
     ///
     /// # Errors
     /// A disk error.
@@ -43,7 +44,8 @@ impl Log {
         }
     }
 
-    /// Returns the leader epoch of a stored batch without a flipped bit. `None` for a deleted batch, whose epoch the log has forgotten.
+    /// Returns the leader epoch of a stored batch without a flipped bit.
+    /// `None` for a deleted batch, whose epoch the log has forgotten.
     pub(in crate::log) fn true_epoch(&self, batch: &BatchHeader) -> Option<i32> {
         let stored = batch.partition_leader_epoch;
         let listed = self.listed_epoch(batch.last_offset()).filter(|listed| *listed != stored);
@@ -51,8 +53,8 @@ impl Log {
         (batch.last_offset() >= self.local_log_start_offset()).then(epoch)
     }
 
-    /// Returns the epoch before and after a batch, if it is the same and above the batch's own. Epochs never fall, but a follower that
-    /// copies a flipped epoch also lists it.
+    /// Returns the epoch before and after a batch, if it is the same and above the batch's own. Epochs never fall, but
+    /// a follower that copies a flipped epoch also lists it.
     fn higher_epoch_around(&self, batch: &BatchHeader) -> Option<i32> {
         let after =
             self.state.epochs.read().epoch_at(batch.next_offset()).filter(|it| *it > batch.partition_leader_epoch)?;
@@ -65,8 +67,8 @@ impl Log {
         self.state.epochs.read().latest().map(|latest| latest.epoch)
     }
 
-    /// Returns the leader epoch of the record before the log start offset. A log that has deleted this record knows it at least until it
-    /// commits another one.
+    /// Returns the leader epoch of the record before the log start offset. A log that has deleted this record knows it
+    /// at least until it commits another one.
     pub fn last_deleted_epoch(&self) -> Option<i32> {
         self.state.epochs.read().last_deleted.map(|last| last.epoch)
     }

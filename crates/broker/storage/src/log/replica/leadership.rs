@@ -111,7 +111,8 @@ mod tests {
         };
         assert_eq!(codes(leadership, Role::Leader), [Some(ErrorCode::NotLeaderOrFollower); 3]);
         leadership.begin(Role::Leader, 5).unwrap();
-        let (old, unknown) = (Some(ErrorCode::FencedLeaderEpoch), Some(ErrorCode::UnknownLeaderEpoch));
+        let old = Some(ErrorCode::FencedLeaderEpoch);
+        let unknown = Some(ErrorCode::UnknownLeaderEpoch);
         assert_eq!(codes(leadership, Role::Leader), [old, None, unknown]);
         assert_eq!(codes(leadership, Role::Follower), [old, Some(ErrorCode::NotLeaderOrFollower), unknown]);
     }

@@ -16,11 +16,13 @@ pub(super) use leadership::{Leadership, Role};
 use super::{Log, Writer};
 
 impl Log {
-    /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The
-    /// high watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same.
+    /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log
+    /// end offset. The high watermark follows the records of this replica, as if there was no other one. Changes
+    /// nothing if the role is the same.
     ///
     /// # Errors
-    /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
+    /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed.
+    /// The log keeps its role.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         // No other replica can restore missing first segments.
         if let Some(missing) = self.segments.missing_start() {
@@ -30,8 +32,9 @@ impl Log {
         self.lead(leader_epoch, false)
     }
 
-    /// Like [`become_leader`](Log::become_leader), for a partition with several replicas. The high watermark starts at the
-    /// [known](Log::known_high_watermark) offset, and only [`raise_high_watermark`](Log::raise_high_watermark) raises it.
+    /// Like [`become_leader`](Log::become_leader), for a partition with several replicas.
+    /// The high watermark starts at the [known](Log::known_high_watermark) offset, and only
+    /// [`raise_high_watermark`](Log::raise_high_watermark) raises it.
     ///
     /// # Errors
     /// `OldEpoch` or `Truncating`, as for [`become_leader`](Log::become_leader).
@@ -60,8 +63,8 @@ impl Log {
         Ok(())
     }
 
-    /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change
-    /// the log. The high watermark starts at the [known](Log::known_high_watermark) offset.
+    /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and
+    /// truncations change the log. The high watermark starts at the [known](Log::known_high_watermark) offset.
     ///
     /// # Errors
     /// `OldEpoch` if the log has a newer leader epoch. It keeps its role.
@@ -95,14 +98,15 @@ impl Log {
         self.state.id.topic_id != Uuid::METADATA_TOPIC_ID && self.writer.lock().leadership.is_follower()
     }
 
-    /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a truncation has begun
-    /// and is not complete.
+    /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a
+    /// truncation has begun and is not complete.
     pub fn fence_truncations(&self, leader_epoch: i32) -> bool {
         let leadership = &mut self.writer.lock().leadership;
         leadership.is_follower() && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
     }
 
-    /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its last records.
+    /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its
+    /// last records.
     pub fn known_high_watermark(&self) -> i64 {
         self.high_watermark_of(&self.writer.lock())
     }
@@ -115,8 +119,8 @@ impl Log {
         stored.min(self.acknowledged_end()).max(self.local_log_start_offset())
     }
 
-    /// Raises the high watermark to an offset that all in-sync replicas have reached. It never passes the records that this replica has
-    /// stored.
+    /// Raises the high watermark to an offset that all in-sync replicas have reached.
+    /// It never passes the records that this replica has stored.
     pub fn raise_high_watermark(self: &Arc<Self>, offset: i64) {
         let high_watermark = self.high_watermark();
         self.state.offsets.raise_replicated_end(offset);

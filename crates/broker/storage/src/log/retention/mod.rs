@@ -1,4 +1,5 @@
-//! Applies the decisions of retention: advances the log start offset, replaces an expired active segment, and deletes files.
+//! Applies the decisions of retention: advances the log start offset, replaces an expired active segment, and deletes
+//! files.
 
 mod rules;
 mod start;
@@ -23,7 +24,8 @@ pub(crate) struct RetentionPlan {
     pub(crate) expired: Expired,
     /// The new log start offset.
     pub(crate) start: i64,
-    /// The end of the log, if all its records have expired. A new segment starts there, so that the last one can be deleted or tiered.
+    /// The end of the log, if all its records have expired.
+    /// A new segment starts there, so that the last one can be deleted or tiered.
     pub(crate) rolls_at: Option<i64>,
     /// Some expired records are not flushed to a segment yet.
     pub(crate) needs_flush: bool,
@@ -41,7 +43,8 @@ impl Log {
         let largest = |number: usize| {
             let unwritten = unwritten.max_timestamp.filter(|_| number + 1 == segments.len());
             match segments[number].largest_timestamp()?.max(unwritten.unwrap_or(i64::MIN)) {
-                // The tier keeps these records longer, so a producer's wrong clock need not fill the disk (KAFKA-20609).
+                // The tier keeps these records longer, so a producer's wrong clock need not fill the disk
+                // (KAFKA-20609).
                 largest if largest > now_ms && rules.ms != config.retention.ms => segments[number].modified_ms(),
                 largest => Ok(largest),
             }
@@ -64,8 +67,8 @@ impl Log {
         }))
     }
 
-    /// Starts to advance the log start offset, and returns the journal position to wait for. Returns `None` if the log already starts
-    /// there, or if new records in the active segment make the plan obsolete.
+    /// Starts to advance the log start offset, and returns the journal position to wait for. Returns `None` if the log
+    /// already starts there, or if new records in the active segment make the plan obsolete.
     pub(crate) fn begin_retention(self: &Arc<Self>, plan: &RetentionPlan) -> Result<Option<Lsn>, StorageError> {
         if let Some(end) = plan.rolls_at
             && !self.begin_empty_segment(end)?
@@ -80,8 +83,9 @@ impl Log {
         self.submit_start(plan.start)
     }
 
-    /// Deletes expired segments that are on disk, and returns their number. Works on a full disk, because it does not write to the journal.
-    /// After a crash, the log can therefore start before its first segment, until its role or a repair raises the start.
+    /// Deletes expired segments that are on disk, and returns their number. Works on a full disk, because it does not
+    /// write to the journal. After a crash, the log can therefore start before its first segment, until its role or a
+    /// repair raises the start.
     pub(crate) fn drop_expired_segments(&self, now_ms: i64) -> Result<usize, StorageError> {
         let Some(plan) = self.plan_retention(now_ms)? else { return Ok(0) };
         let start = plan.start.min(self.recovery_point());

@@ -1,7 +1,8 @@
-//! Kafka's rules for deleting old segments: `retention.ms`, `retention.bytes`, and segments below the log start offset (KIP-107). Pure.
+//! Kafka's rules for deleting old segments: `retention.ms`, `retention.bytes`, and segments below the log start offset
+//! (KIP-107). Pure.
 //!
-//! Only whole segments are deleted, from the oldest on, and only if all their records are below the high watermark. If the active segment
-//! has expired too, an empty one replaces it.
+//! Only whole segments are deleted, from the oldest on, and only if all their records are below the high watermark. If
+//! the active segment has expired too, an empty one replaces it.
 
 use protocol::ErrorCode;
 
@@ -44,7 +45,8 @@ pub(crate) struct LogBounds {
     pub(crate) size: u64,
 }
 
-/// Records arrive while retention runs, and clocks differ a little. Only a timestamp that is further ahead counts as one in the future.
+/// Records arrive while retention runs, and clocks differ a little.
+/// Only a timestamp that is further ahead counts as one in the future.
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
 
 /// Numbers of segments to delete, from the oldest on, by reason.
@@ -70,9 +72,9 @@ impl Expired {
     }
 }
 
-/// Decides which segments to delete. `largest_timestamp` returns the largest timestamp of a segment in milliseconds, or its modification
-/// time if its records have no timestamps. It is called only for segments whose age matters. Segments with timestamps in the future are
-/// kept.
+/// Decides which segments to delete. `largest_timestamp` returns the largest timestamp of a segment in milliseconds, or
+/// its modification time if its records have no timestamps. It is called only for segments whose age matters. Segments
+/// with timestamps in the future are kept.
 pub(super) fn expired<E>(
     segments: &[SegmentExtent],
     rules: &RetentionRules,
@@ -85,7 +87,8 @@ pub(super) fn expired<E>(
         return Ok(Expired { below_start, ..Expired::default() });
     }
     let by_size = count_by_size(segments, below_start, rules, bounds);
-    let (mut by_age, mut is_next_in_future) = (0, false);
+    let mut by_age = 0;
+    let mut is_next_in_future = false;
     if let Some(retention_ms) = rules.ms {
         let old = |number| {
             let largest = largest_timestamp(number)?;

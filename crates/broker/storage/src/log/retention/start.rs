@@ -8,12 +8,14 @@ use crate::journal::{EntryKind, Lsn};
 use crate::log::{DeletionError, Log};
 
 impl Log {
-    /// Deletes records below `offset`, or all records up to the high watermark if it is -1 (DeleteRecords, KIP-107). The deletion is on
-    /// disk when the journal has reached the returned position. Returns `None` if the log already starts there.
+    /// Deletes records below `offset`, or all records up to the high watermark if it is -1 (DeleteRecords, KIP-107).
+    /// The deletion is on disk when the journal has reached the returned position.
+    /// Returns `None` if the log already starts there.
     ///
     /// # Errors
-    /// `Refused` if the offset is out of range, or the topic is only compacted. `Storage` with a refusal if the log is closed or being
-    /// truncated, or the journal has failed. A full disk alone is no error, because the journal has a reserve. No record is deleted.
+    /// `Refused` if the offset is out of range, or the topic is only compacted. `Storage` with a refusal if the log is
+    /// closed or being truncated, or the journal has failed. A full disk alone is no error, because the journal has a
+    /// reserve. No record is deleted.
     pub fn delete_records(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, DeletionError> {
         Ok(self.submit_start(self.requested_start(offset)?)?)
     }
@@ -27,8 +29,8 @@ impl Log {
         Ok(requested_start(offset, config.compacted && !config.retention.delete, self.high_watermark())?)
     }
 
-    /// Advances the log start offset of a follower to that of its leader, and the high watermark with it. Returns the same as
-    /// [`delete_records`](Log::delete_records).
+    /// Advances the log start offset of a follower to that of its leader, and the high watermark with it. Returns the
+    /// same as [`delete_records`](Log::delete_records).
     ///
     /// # Errors
     /// The refusals of [`delete_records`](Log::delete_records). The high watermark has risen anyway.
@@ -37,12 +39,12 @@ impl Log {
         self.submit_start(offset)
     }
 
-    /// Advances the log start offset and removes segments below it. Blocks on disk I/O. First flushes the directory, because it contains
-    /// the snapshot that replaces the deleted records.
+    /// Advances the log start offset and removes segments below it. Blocks on disk I/O. First flushes the directory,
+    /// because it contains the snapshot that replaces the deleted records.
     ///
     /// # Errors
-    /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its segments remain. The
-    /// next call removes them.
+    /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its
+    /// segments remain. The next call removes them.
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
         let named = self.segments.partition_dir().disk.sync_dir(&self.state.context.dir);
         named.map_err(|source| StorageError::io(&self.state.context.dir, source))?;
@@ -52,7 +54,8 @@ impl Log {
         self.drop_segments_below_start().map(drop)
     }
 
-    /// Writes a new log start offset to the journal. Limits it to the high watermark, which a truncation can have lowered.
+    /// Writes a new log start offset to the journal.
+    /// Limits it to the high watermark, which a truncation can have lowered.
     pub(super) fn submit_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
         // No truncation may begin until the entry is queued.
         let mut writer = self.writer.lock();

@@ -1,7 +1,8 @@
 //! The log of a tiered topic. It begins at the local log start offset, and the tier has the earlier records.
 //!
-//! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *base
-//! producer snapshot*, which a full truncation keeps. Recovery repeats the truncation, so the snapshot stays while the journal has that entry.
+//! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it
+//! from a *base producer snapshot*, which a full truncation keeps. Recovery repeats the truncation, so the snapshot
+//! stays while the journal has that entry.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub struct SegmentPart {
 
 impl Log {
     /// Lets retention delete all committed records below `start`, and those below `stored_end` by
-    /// [`local_retention`](crate::LogConfig::local_retention). The caller has checked that the tier has the latter records of this log.
+    /// [`local_retention`](crate::LogConfig::local_retention).
+    /// The caller has checked that the tier has the latter records of this log.
     pub fn set_tier(&self, start: i64, stored_end: i64) {
         self.state.tier.set(start, stored_end);
         self.state.context.work.disk_may_have_space();
@@ -38,7 +40,8 @@ impl Log {
         self.dir().join(names::of_offset(offset, names::BASE_PRODUCER_SNAPSHOT))
     }
 
-    /// Returns the base producer snapshot for a replica that starts at `offset`: the earlier batches that their producers can still retry. Blocks on disk I/O.
+    /// Returns the base producer snapshot for a replica that starts at `offset`: the earlier batches that their
+    /// producers can still retry. Blocks on disk I/O.
     ///
     /// # Errors
     /// A segment is unreadable.
@@ -53,7 +56,8 @@ impl Log {
         Ok(producers.to_base_snapshot(offset))
     }
 
-    /// Stores the producers with which the log starts at `offset` after a [full truncation](Log::truncate_fully_and_start_at). Blocks on disk I/O.
+    /// Stores the producers with which the log starts at `offset` after a
+    /// [full truncation](Log::truncate_fully_and_start_at). Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error. The records stay unchanged.
@@ -61,10 +65,12 @@ impl Log {
         self.segments.store_producers(&self.base_snapshot_path(offset), producers)
     }
 
-    /// Like [`store_base_snapshot`](Log::store_base_snapshot), for a follower whose leader has deleted the records below `offset`.
+    /// Like [`store_base_snapshot`](Log::store_base_snapshot), for a follower whose leader has deleted the records
+    /// below `offset`.
     ///
     /// # Errors
-    /// A disk error. On a full disk, the log deletes its committed records below `offset` too, so that the next attempt has space.
+    /// A disk error. On a full disk, the log deletes its committed records below `offset` too, so that the next attempt
+    /// has space.
     pub fn prepare_full_truncation(
         self: &Arc<Self>,
         offset: i64,
@@ -77,8 +83,8 @@ impl Log {
         Err(error)
     }
 
-    /// Returns the producers of a log that has just started again. With a base snapshot, it leaves the same files as the expiry of all records:
-    /// an empty segment and its snapshot.
+    /// Returns the producers of a log that has just started again. With a base snapshot, it leaves the same files as
+    /// the expiry of all records: an empty segment and its snapshot.
     pub(in crate::log) fn restore_base_snapshot(&self, offset: i64) -> Result<Producers, StorageError> {
         let disk = &*self.segments.partition_dir().disk;
         let Some(snapshot) = load_whole(disk, &self.base_snapshot_path(offset))? else {
@@ -109,7 +115,8 @@ impl Log {
         copy.truncate_copy_fully(offset)
     }
 
-    /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. No batch can restore it later.
+    /// Restores the snapshot at the next local start, because a crash removes the newest snapshots.
+    /// No batch can restore it later.
     pub(in crate::log) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
         // The start of a follower rises before its retention removes the segments.
         let is_later_segment = self.segments.base_offsets().into_iter().skip(1).any(|base| base == offset);
@@ -121,7 +128,8 @@ impl Log {
         self.segments.store_producers(&snapshot_path(self.segments.partition_dir(), offset), producers)
     }
 
-    /// Raises the local start past the [corrupt ranges](Log::corrupt_ranges) whose records the tier has. Blocks on disk I/O.
+    /// Raises the local start past the [corrupt ranges](Log::corrupt_ranges) whose records the tier has.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`advance_log_start`](Log::advance_log_start).
@@ -134,8 +142,8 @@ impl Log {
         self.advance_log_start(next_segment.map_or(stored_end, |base| base.min(stored_end)))
     }
 
-    /// Describes the segments from an offset on. The last part is the active segment, whose size includes the batches in memory.
-    /// Blocks on disk I/O.
+    /// Describes the segments from an offset on. The last part is the active segment, whose size includes the batches
+    /// in memory. Blocks on disk I/O.
     ///
     /// # Errors
     /// A file is unreadable.

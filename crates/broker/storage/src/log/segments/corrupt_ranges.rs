@@ -40,7 +40,8 @@ impl LogSegments {
         found.corrupt_ranges.iter().filter(has_records).filter(|range| !is_gap(range)).cloned().collect()
     }
 
-    /// Returns the corrupt range before the first segment, if the log starts earlier. Its first batch can start below the log start offset.
+    /// Returns the corrupt range before the first segment, if the log starts earlier.
+    /// Its first batch can start below the log start offset.
     pub(crate) fn missing_start(&self) -> Option<CorruptRange> {
         let first = self.list.read().first()?.base_offset();
         let missing = self.first_expected_offset()..first;
@@ -48,7 +49,8 @@ impl LogSegments {
         is_corrupt.then_some(CorruptRange { offsets: 0..first, ..CorruptRange::default() })
     }
 
-    /// Fails if an offset is in a corrupt range. A reader would otherwise get damaged records, or skip the missing ones.
+    /// Fails if an offset is in a corrupt range. A reader would otherwise get damaged records, or skip the missing
+    /// ones.
     pub(crate) fn check_whole(&self, offset: i64) -> Result<(), SegmentError> {
         if offset >= self.state.tail.read().start_offset() {
             return Ok(());
@@ -70,7 +72,8 @@ impl LogSegments {
         missing.map_or(Ok(()), |range| Err(segment.refusal(&range)))
     }
 
-    /// Compares the end of a segment with the next segment, once. A reader would take missing records for a gap from compaction.
+    /// Compares the end of a segment with the next segment, once.
+    /// A reader would take missing records for a gap from compaction.
     fn check_end(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
         // Before its first role, a log does not know whether its topic is compacted.
         let is_served = self.state.status.has_role() && self.state.id.topic_id != Uuid::METADATA_TOPIC_ID;
@@ -102,7 +105,8 @@ impl LogSegments {
 
 /// Suspected damage.
 impl LogSegments {
-    /// Asks for a [check](crate::Scan::next_suspect) of the segment with this offset, because a reader has met damage. Never blocks.
+    /// Asks for a [check](crate::Scan::next_suspect) of the segment with this offset, because a reader has met damage.
+    /// Never blocks.
     pub fn suspect(&self, offset: i64) {
         if let Some(segment) = self.holding(offset) {
             self.state.context.suspects.add(&self.state.id, &segment);
@@ -178,7 +182,8 @@ impl LogSegments {
 
     /// Stores the findings of a scan. If they are outdated, the segment becomes a suspect instead.
     pub(crate) fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, version: LogVersion) {
-        // The cleaner may have skipped a segment that was unreadable for a while. It must see those keys before it removes tombstones.
+        // The cleaner may have skipped a segment that was unreadable for a while.
+        // It must see those keys before it removes tombstones.
         let was_damaged = segment.findings().is_some_and(|known| known.has_damaged_bytes()) || segment.awaits_check();
         let is_damaged = findings.has_damaged_bytes();
         let has_healed = was_damaged && !is_damaged;

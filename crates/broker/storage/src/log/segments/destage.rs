@@ -43,7 +43,8 @@ impl LogSegments {
         Ok(())
     }
 
-    /// Returns whether the log still has reserved disk space. Another checkpoint releases it if the log has become idle.
+    /// Returns whether the log still has reserved disk space.
+    /// Another checkpoint releases it if the log has become idle.
     pub(crate) fn reserves_space(&self) -> bool {
         let locked = self.lock();
         self.list.read().last().is_some_and(|active| locked.destage.allocated_end > active.size())

@@ -31,8 +31,9 @@ impl LogSegments {
         Ok(())
     }
 
-    /// Flushes the recovered segments, unless the journal contains all their records above the recovery point. Some of these records can be
-    /// only in the page cache, and the journal must not continue after records that a power failure can still remove.
+    /// Flushes the recovered segments, unless the journal contains all their records above the recovery point. Some of
+    /// these records can be only in the page cache, and the journal must not continue after records that a power
+    /// failure can still remove.
     pub(in crate::log) fn flush_recovered(
         &self,
         is_in_journal: impl FnOnce(Range<i64>) -> bool,
@@ -165,7 +166,8 @@ impl LockedSegments<'_> {
         self.flush_dirs()
     }
 
-    /// Flushes the names of new files and directories. The records of a large write are not in the journal, which could restore the files.
+    /// Flushes the names of new files and directories.
+    /// The records of a large write are not in the journal, which could restore the files.
     pub(super) fn flush_new_names(&mut self) -> Result<(), StorageError> {
         self.flush_names()?;
         self.flush_dirs()

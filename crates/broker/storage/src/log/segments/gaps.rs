@@ -1,10 +1,11 @@
 //! Gaps in the offsets of a log (pure). Followers and copies receive gaps from logs that are compacted.
 //!
-//! Recovery must distinguish a gap from the lost end of a segment. So a batch in the tail includes the gap before it, and a new segment
-//! starts where the previous segment ends.
+//! Recovery must distinguish a gap from the lost end of a segment. So a batch in the tail includes the gap before it,
+//! and a new segment starts where the previous segment ends.
 //!
-//! That is impossible if the gap is too wide for the indexes of a segment. Such a gap always crosses a multiple of [`BOUNDARY_OFFSETS`]. The
-//! log flushes all earlier segments before it starts a segment beyond this boundary, and recovery relies on that.
+//! That is impossible if the gap is too wide for the indexes of a segment. Such a gap always crosses a multiple of
+//! [`BOUNDARY_OFFSETS`]. The log flushes all earlier segments before it starts a segment beyond this boundary, and
+//! recovery relies on that.
 
 use protocol::records::BatchHeader;
 

@@ -43,7 +43,8 @@ impl LogSegments {
         self.list.read().first().map_or(0, |segment| segment.base_offset())
     }
 
-    /// A follower can start within a batch. Until that batch is written, its first records lie below the empty first segment.
+    /// A follower can start within a batch. Until that batch is written, its first records lie below the empty first
+    /// segment.
     pub(crate) fn first_stored_offset(&self) -> i64 {
         let unwritten =
             self.state.tail.read().since(self.state.offsets.destaged_end()).next().map(|batch| batch.base_offset);
@@ -95,8 +96,8 @@ impl LogSegments {
         written + unwritten as u64
     }
 
-    /// Returns the size of the segments and their end offset. Both are read together, so that a batch moving to a segment is not counted
-    /// twice.
+    /// Returns the size of the segments and their end offset. Both are read together, so that a batch moving to a
+    /// segment is not counted twice.
     fn extent(&self) -> (u64, i64) {
         let segments = self.list.read();
         segments
@@ -132,7 +133,8 @@ pub(super) fn are_ascending(segments: &[Arc<Segment>]) -> bool {
     segments.is_sorted_by(|earlier, later| earlier.base_offset() < later.base_offset())
 }
 
-/// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
+/// Returns the index of the segment that contains an offset.
+/// Ignores the end offsets, which a truncation resets for a moment.
 fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -103,9 +103,11 @@ pub(in crate::log) struct DestageState {
     flushing_end: i64,
     /// The files are in the same state as after a clean shutdown of Kafka.
     finished: bool,
-    /// A flush has failed. The kernel drops data that it could not write, and a second flush would succeed although the data is lost.
+    /// A flush has failed. The kernel drops data that it could not write, and a second flush would succeed although the
+    /// data is lost.
     must_rewind: bool,
-    /// A flush that releases the lock of this state holds this inner lock. It leaves its error here, until a thread sets `must_rewind`.
+    /// A flush that releases the lock of this state holds this inner lock.
+    /// It leaves its error here, until a thread sets `must_rewind`.
     unlocked_flush: Option<Arc<Mutex<Option<io::ErrorKind>>>>,
     /// A failed write can have left whole batches after the end of the active segment.
     has_failed_write: bool,

@@ -80,7 +80,8 @@ impl LogSegments {
     }
 
     pub(in crate::log) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
-        let (segments, mut end_offset) = (self.all(), offset);
+        let segments = self.all();
+        let mut end_offset = offset;
         for segment in segments.iter().rev().filter(|segment| segment.base_offset() <= offset) {
             end_offset = segment.end_below(offset)?;
             if end_offset > segment.base_offset() || end_offset <= self.state.offsets.log_start() {
@@ -103,7 +104,8 @@ impl LogSegments {
         Ok(None)
     }
 
-    /// Like [`stored_batch`](Self::stored_batch), but searches only one segment, and omits a batch with a wrong checksum.
+    /// Like [`stored_batch`](Self::stored_batch), but searches only one segment, and omits a batch with a wrong
+    /// checksum.
     pub(in crate::log) fn valid_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
         let Some(segment) = self.holding(offset) else { return Ok(None) };
         let Some(located) = segment.locate(offset, segment.size())? else { return Ok(None) };

@@ -81,7 +81,8 @@ impl LogSegments {
     }
 
     /// Puts a segment with flushed `.cleaned` files into the log. Refuses if the log was truncated since `version`, is
-    /// closed, or no longer has the originals. A truncation and a deletion need the same lock, so neither can intervene.
+    /// closed, or no longer has the originals. A truncation and a deletion need the same lock, so neither can
+    /// intervene.
     pub(crate) fn replace(
         &self,
         version: LogVersion,

@@ -21,8 +21,8 @@ impl LogSegments {
 }
 
 impl LockedSegments<'_> {
-    /// Removes what a failed write has left after the last batch. Otherwise, a start after a crash could find these records instead of later
-    /// ones with the same offsets. After this, all records in the segments are flushed.
+    /// Removes what a failed write has left after the last batch. Otherwise, a start after a crash could find these
+    /// records instead of later ones with the same offsets. After this, all records in the segments are flushed.
     pub(super) fn discard_failed_write(&mut self) -> Result<(), StorageError> {
         self.rewind_if_necessary()?;
         let Some(active) = self.trim_last_segment()? else { return Ok(()) };
@@ -33,7 +33,8 @@ impl LockedSegments<'_> {
         Ok(())
     }
 
-    /// Truncates the segments to the flushed records if a flush has failed. Later batches are still in memory and are written again.
+    /// Truncates the segments to the flushed records if a flush has failed.
+    /// Later batches are still in memory and are written again.
     pub(super) fn rewind_if_necessary(&mut self) -> Result<(), StorageError> {
         if self.destage.must_rewind {
             self.rewind()?;

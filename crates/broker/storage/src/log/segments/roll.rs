@@ -49,7 +49,8 @@ impl LogSegments {
 impl LockedSegments<'_> {
     /// Returns the segment for a batch: the last one, or a new one.
     pub(super) fn segment_for(&mut self, first: &TailBatch) -> Result<Arc<Segment>, StorageError> {
-        let (active, base_offset) = (self.segments.active(), first.segment_base_offset());
+        let active = self.segments.active();
+        let base_offset = first.segment_base_offset();
         let previous_base_offset = active.as_ref().map_or(first.base_offset, |active| active.base_offset());
         match active {
             Some(active) if base_offset < active.base_offset() => {
@@ -86,11 +87,13 @@ impl LockedSegments<'_> {
         list.push(segment);
     }
 
-    /// Completes a segment before the next one is created. Its final length must be on disk first. Otherwise recovery finds zeroes after the
-    /// last batch and removes the next segment. If the topic acknowledges records from memory, the next checkpoint flushes the segment.
+    /// Completes a segment before the next one is created. Its final length must be on disk first. Otherwise recovery
+    /// finds zeroes after the last batch and removes the next segment. If the topic acknowledges records from memory,
+    /// the next checkpoint flushes the segment.
     fn end_segment(&mut self, segment: &Segment) -> Result<(), StorageError> {
         trim(segment)?;
-        // The recovery point can reach the end of the segment without another flush. A start then trusts the length of the file.
+        // The recovery point can reach the end of the segment without another flush.
+        // A start then trusts the length of the file.
         let is_flushed_later = segment.next_offset() > self.destage.flushing_end.max(self.state.offsets.flushed_end());
         if self.state.config.load().ack_from_memory && is_flushed_later {
             self.mark_unflushed(segment.next_offset())?;

@@ -29,7 +29,8 @@ impl LogSegments {
         if written.is_err() && !self.state.status.is_deleted() {
             locked.destage.has_failed_write = true;
             if let Err(error) = locked.discard_failed_write() {
-                // The journal would continue after records that the disk may have lost, and a start would take the loss for a legal gap.
+                // The journal would continue after records that the disk may have lost, and a start would take the loss
+                // for a legal gap.
                 if self.state.offsets.durable_end() < self.state.offsets.acknowledged_end() {
                     self.state.check_in_memory(self.state.offsets.durable_end())?;
                 }

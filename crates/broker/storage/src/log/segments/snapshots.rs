@@ -37,7 +37,8 @@ impl LogSegments {
 
     /// No batches restore the snapshot at the log's start, so a crash must not tear that one.
     fn store_snapshot(&self, snapshot: &PendingSnapshot) -> Result<(), StorageError> {
-        let (dir, offset) = (&self.partition_dir, snapshot.offset);
+        let dir = &self.partition_dir;
+        let offset = snapshot.offset;
         let is_first = self.list.read().first().is_some_and(|first| first.base_offset() == offset);
         match is_first {
             true if dir.load_snapshot(offset).is_some() => Ok(()),
@@ -91,7 +92,8 @@ impl LogSegments {
 
     /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
     pub(in crate::log) fn forget_history(&self, expired: &HashSet<i64>) -> Result<(), StorageError> {
-        let (disk, path) = (&*self.partition_dir.disk, self.partition_dir.path.join(HISTORY_FILE));
+        let disk = &*self.partition_dir.disk;
+        let path = self.partition_dir.path.join(HISTORY_FILE);
         let _locked = self.lock();
         if expired.is_empty() || !self.state.status.is_open() {
             return Ok(());
@@ -104,7 +106,8 @@ impl LogSegments {
         Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_fingerprint()))?)
     }
 
-    /// Whether the log may have lost the transactions that are open at its first segment. A history has none. Blocks on disk I/O.
+    /// Whether the log may have lost the transactions that are open at its first segment. A history has none.
+    /// Blocks on disk I/O.
     pub(crate) fn has_lost_first_snapshot(&self) -> bool {
         let disk = &*self.partition_dir.disk;
         let path = snapshot_path(&self.partition_dir, self.first_base_offset());
@@ -124,8 +127,8 @@ impl LogSegments {
         self.lock().truncate_snapshots(end_offset).map(drop)
     }
 
-    /// Removes the snapshots below an offset that have open transactions, before compaction removes their markers. If a start had to use such
-    /// a snapshot, the transaction would never end.
+    /// Removes the snapshots below an offset that have open transactions, before compaction removes their markers. If a
+    /// start had to use such a snapshot, the transaction would never end.
     pub(crate) fn remove_snapshots_with_transactions(&self, end_offset: i64) -> Result<(), StorageError> {
         let disk = &*self.partition_dir.disk;
         for offset in self.snapshots_in_dir()?.into_iter().filter(|offset| *offset < end_offset) {
@@ -150,8 +153,8 @@ impl LogSegments {
 }
 
 impl LockedSegments<'_> {
-    /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery point of the newer one
-    /// is on disk.
+    /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery
+    /// point of the newer one is on disk.
     fn keep_snapshot(&mut self, offset: i64) {
         let [oldest, newest] = self.destage.kept_snapshots;
         if newest != Some(offset) {
@@ -162,7 +165,8 @@ impl LockedSegments<'_> {
         }
     }
 
-    /// Removes the snapshots above the new end of the log, because they contain truncated records. Returns whether there were any.
+    /// Removes the snapshots above the new end of the log, because they contain truncated records.
+    /// Returns whether there were any.
     pub(super) fn truncate_snapshots(&mut self, end_offset: i64) -> Result<bool, StorageError> {
         let offsets = self.segments.snapshots_in_dir()?;
         remove_snapshots_above(&self.segments.partition_dir, &offsets, end_offset);

@@ -1,7 +1,7 @@
 //! Decides how much disk space a growing segment reserves after its last batch. Pure.
 //!
-//! Reserved space makes the blocks of a file contiguous and its flushes cheap. But thousands of partitions that grow slowly must not fill the
-//! disk with it.
+//! Reserved space makes the blocks of a file contiguous and its flushes cheap. But thousands of partitions that grow
+//! slowly must not fill the disk with it.
 
 /// The smallest reserve of a segment that grows.
 const BYTES_MIN: u64 = 64 * 1024;
@@ -20,8 +20,8 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    /// Returns how many bytes to reserve after the last batch when the previous reserve is used up: at most as many as the segment contains,
-    /// and at most `ahead_bytes_max`.
+    /// Returns how many bytes to reserve after the last batch when the previous reserve is used up: at most as many as
+    /// the segment contains, and at most `ahead_bytes_max`.
     pub(super) fn ahead_bytes(self, ahead_bytes_max: u64) -> u64 {
         if self.recent_bytes == 0 {
             return 0;
@@ -30,8 +30,8 @@ impl Growth {
         useful.min(ahead_bytes_max).min(self.segment_bytes_max.saturating_sub(self.segment_bytes))
     }
 
-    /// Returns the new size of a reserve at a checkpoint, or `None` if it stays as it is. It shrinks if more than half of it is not useful, so
-    /// that a steady load never frees space that it needs again.
+    /// Returns the new size of a reserve at a checkpoint, or `None` if it stays as it is. It shrinks if more than half
+    /// of it is not useful, so that a steady load never frees space that it needs again.
     pub(super) fn shrunk_ahead_bytes(self, reserved_bytes: u64, ahead_bytes_max: u64) -> Option<u64> {
         let useful = self.ahead_bytes(ahead_bytes_max);
         (reserved_bytes > 2 * useful).then_some(useful)
@@ -113,7 +113,9 @@ mod tests {
     #[test]
     fn a_partition_that_becomes_slow_or_idle_releases_its_reserve() {
         let mut file = File::default();
-        (0..100).for_each(|_| file.write(MIB));
+        for _ in 0..100 {
+            file.write(MIB);
+        }
         file.checkpoint();
         assert!(file.reserved_bytes() > 10 * MIB);
         file.write(KIB);

@@ -1,5 +1,5 @@
-//! Replaces segments with a rewritten one. After a crash at any time, the log is complete. As in Kafka, the suffixes of the files show how
-//! far the replacement got.
+//! Replaces segments with a rewritten one. After a crash at any time, the log is complete. As in Kafka, the suffixes of
+//! the files show how far the replacement got.
 //!
 //! | step | files | after a crash |
 //! | --- | --- | --- |
@@ -35,7 +35,9 @@ pub(super) fn replace_files(
         cleaned.rename_files(FileState::Swap)?;
     }
     sync()?;
-    originals.iter().try_for_each(|original| original.rename_files(FileState::Deleted))?;
+    for original in originals.iter() {
+        original.rename_files(FileState::Deleted)?;
+    }
     sync()?;
     cleaned.rename_files(FileState::InLog)?;
     sync()
@@ -132,8 +134,8 @@ fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64) -> Result<i6
     Ok(segment.last_batch()?.map_or(base_offset, |last| last.next_offset()))
 }
 
-/// Returns the remaining files that the new segment replaces. Files after its last record can stay, because the log contains newer records
-/// for their keys.
+/// Returns the remaining files that the new segment replaces. Files after its last record can stay, because the log
+/// contains newer records for their keys.
 fn replaced(base_offset: i64, end_offset: i64, entries: &[DirEntry]) -> impl Iterator<Item = String> {
     let is_replaced = move |name: &str| {
         let snapshot = names::offset_in(name, names::PRODUCER_SNAPSHOT).filter(|offset| *offset > base_offset);

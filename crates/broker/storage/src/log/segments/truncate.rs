@@ -57,8 +57,8 @@ impl LogSegments {
         Ok(())
     }
 
-    /// Flushes what an interrupted truncation has removed only in the page cache. The replay finds nothing to remove there, and a power
-    /// failure would bring the old records back in place of new ones.
+    /// Flushes what an interrupted truncation has removed only in the page cache. The replay finds nothing to remove
+    /// there, and a power failure would bring the old records back in place of new ones.
     pub(in crate::log) fn flush_truncation(&self) -> Result<(), StorageError> {
         self.sync_partition_dir()?;
         let Some(last) = self.active() else { return Ok(()) };
@@ -111,10 +111,12 @@ impl LockedSegments<'_> {
         Ok(removed)
     }
 
-    /// Truncates the last segment. `reopen` is set if it was complete. After an error, the next rewind finishes the truncation.
+    /// Truncates the last segment. `reopen` is set if it was complete.
+    /// After an error, the next rewind finishes the truncation.
     fn truncate_last_segment(&mut self, offset: i64, reopen: bool) -> Result<(), StorageError> {
         let Some(mut last) = self.segments.active() else { return Ok(()) };
-        let (base_offset, now_ms) = (last.base_offset(), self.state.context.host.clock.now_ms());
+        let base_offset = last.base_offset();
+        let now_ms = self.state.context.host.clock.now_ms();
         let index_interval_bytes = self.state.config.load().index_interval_bytes;
         assert!(base_offset <= offset, "a segment of {} remains above its new end {offset}", self.state.id);
         if base_offset == offset {

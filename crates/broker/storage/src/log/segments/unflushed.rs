@@ -1,9 +1,11 @@
 //! `N.unflushed`: an empty file that says that the segment which ends at offset N may not be flushed.
 //!
-//! If a topic acknowledges records from memory, a power failure can remove the end of a segment and keep the next one. Compaction leaves the
-//! same kind of gap, but only below the recovery point. If the recovery point is lost, these marks tell both cases apart.
+//! If a topic acknowledges records from memory, a power failure can remove the end of a segment and keep the next one.
+//! Compaction leaves the same kind of gap, but only below the recovery point. If the recovery point is lost, these
+//! marks tell both cases apart.
 //!
-//! A mark needs no flush: it is created before the next segment, and the file system keeps the changes of a directory in order.
+//! A mark needs no flush: it is created before the next segment, and the file system keeps the changes of a directory
+//! in order.
 
 use std::io;
 use std::path::PathBuf;

@@ -4,8 +4,8 @@ use host::threads::RwLock;
 
 use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
 
-/// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
-/// readers do not wait for appends.
+/// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own
+/// lock, so that readers do not wait for appends.
 #[derive(Default)]
 pub(in crate::log) struct RecentlyAborted {
     entries: RwLock<Vec<AbortedTransaction>>,
@@ -39,7 +39,8 @@ impl RecentlyAborted {
 
     /// Returns the transactions with records between two offsets, the second one exclusive.
     pub(in crate::log) fn overlapping(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
-        let (entries, mut found) = (self.entries.read(), Vec::new());
+        let entries = self.entries.read();
+        let mut found = Vec::new();
         collect_aborted(&entries[count_below(&entries, from)..], from, to, &mut found);
         found
     }

@@ -8,7 +8,8 @@ use protocol::records::{ClientRules, TimestampType};
 use crate::log::RetentionRules;
 use crate::segment::RollRules;
 
-/// Largest size of a decompressed batch, in bytes: 1/8 of the memory. A broker with more memory can have accepted a larger batch.
+/// Largest size of a decompressed batch, in bytes: 1/8 of the memory.
+/// A broker with more memory can have accepted a larger batch.
 pub static DECOMPRESSED_BYTES_MAX: LazyLock<usize> =
     LazyLock::new(|| (host::memory_bytes() / 8).clamp(8 << 20, 256 << 20) as usize);
 
@@ -35,7 +36,8 @@ pub struct LogConfig {
     pub compaction: CompactionRules,
     /// `cleanup.policy` and `retention.*`.
     pub retention: RetentionRules,
-    /// `local.retention.*` of a tiered topic. They replace `retention`, and delete only [tiered](crate::Log::set_tier) records.
+    /// `local.retention.*` of a tiered topic. They replace `retention`, and delete only [tiered](crate::Log::set_tier)
+    /// records.
     pub local_retention: Option<RetentionRules>,
     /// `file.delete.delay.ms`.
     pub file_delete_delay_ms: i64,
@@ -107,8 +109,8 @@ impl LogConfig {
         }
     }
 
-    /// Returns the largest age of an active segment. It is also limited by `max.compaction.lag.ms`, because the active segment cannot be
-    /// compacted.
+    /// Returns the largest age of an active segment. It is also limited by `max.compaction.lag.ms`, because the active
+    /// segment cannot be compacted.
     fn segment_ms_max(&self) -> i64 {
         let lag_ms = self.compaction.max_compaction_lag_ms;
         if self.compacted && lag_ms > 0 { self.segment_ms.min(lag_ms) } else { self.segment_ms }

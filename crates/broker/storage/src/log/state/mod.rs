@@ -71,7 +71,8 @@ impl LogState {
         Ok(())
     }
 
-    /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains deletions and settings.
+    /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains
+    /// deletions and settings.
     pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
         let disk_full = self.context.journal.disk_full_error().filter(|_| !self.is_metadata_log());
         disk_full.map_or(Ok(()), Err)
@@ -86,8 +87,8 @@ impl LogState {
         Ok(())
     }
 
-    /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to advance it, because
-    /// that frees space.
+    /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to
+    /// advance it, because that frees space.
     pub(super) fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
         match self.check_usable() {
             Err(error)
@@ -110,7 +111,8 @@ impl LogState {
         self.context.failure().unwrap_or(StorageError::Failing("appends were lost".into()))
     }
 
-    /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
+    /// Returns whether the journal must contain all records.
+    /// The metadata log can use the journal's reserve on a full disk.
     pub(super) fn must_use_journal(&self) -> bool {
         self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
     }
@@ -151,7 +153,8 @@ impl LogState {
         self.context.budget.give_back(freed);
     }
 
-    /// Fails for good unless the tail has all records from an offset on, so that they can be written again after a failed flush.
+    /// Fails for good unless the tail has all records from an offset on, so that they can be written again after a
+    /// failed flush.
     pub(super) fn check_in_memory(&self, offset: i64) -> Result<(), StorageError> {
         if self.tail.read().start_offset() > offset {
             let reason = "a flush failed, and its records are no longer in memory";
@@ -160,7 +163,8 @@ impl LogState {
         Ok(())
     }
 
-    /// Removes the transactions whose segments and indexes are flushed. Keeps those of the tail, whose readers must not wait for the disk.
+    /// Removes the transactions whose segments and indexes are flushed.
+    /// Keeps those of the tail, whose readers must not wait for the disk.
     pub(super) fn forget_aborted_below(&self, recovery_point: i64) {
         let tail_start = self.tail.read().start_offset();
         self.aborted.forget_below(recovery_point.min(tail_start));

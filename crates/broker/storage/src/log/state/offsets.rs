@@ -17,8 +17,8 @@ const NO_TRUNCATION: i64 = i64::MAX;
 /// Value of `truncating_to` if the truncation removes all records.
 const FULL_TRUNCATION: i64 = -1;
 
-/// How far the records of a log have come. All ends are exclusive, and any thread reads them without a lock. The log end offset belongs to
-/// the tail, because it changes together with the batches.
+/// How far the records of a log have come. All ends are exclusive, and any thread reads them without a lock. The log
+/// end offset belongs to the tail, because it changes together with the batches.
 ///
 /// ```text
 /// recovery point <= flushed end <= destaged end <= acknowledged end <= fetchable end <= log end offset
@@ -34,11 +34,12 @@ const FULL_TRUNCATION: i64 = -1;
 ///
 /// These pairs have no order:
 ///
-/// - **The durable and the acknowledged end.** The acknowledged end follows the durable end a moment later. It runs ahead if the topic
-///   acknowledges records from memory (`yeoul.acks.flush=false`).
-/// - **The durable and the destaged end.** The journal has a small append before the segment. Records that are acknowledged from memory
-///   reach the segment before the disk.
-/// - **The replicated and the acknowledged end.** The high watermark of the leader can be above the records of a follower.
+/// - **The durable and the acknowledged end.** The acknowledged end follows the durable end a moment later. It runs
+///   ahead if the topic acknowledges records from memory (`yeoul.acks.flush=false`).
+/// - **The durable and the destaged end.** The journal has a small append before the segment. Records that are
+///   acknowledged from memory reach the segment before the disk.
+/// - **The replicated and the acknowledged end.** The high watermark of the leader can be above the records of a
+///   follower.
 /// - **The log start offset and the ends of the segments.** The journal can delete records that are in no segment yet.
 /// - **The log start offset and the high watermark.** A replica that becomes the only one skips its missing first
 ///   segments before its high watermark rises.
@@ -61,7 +62,8 @@ pub(in crate::log) struct LogOffsets {
 }
 
 impl LogOffsets {
-    /// Returns the offsets of a log whose records are all in segments. Limits the recovery point to the end, because it comes from a file.
+    /// Returns the offsets of a log whose records are all in segments.
+    /// Limits the recovery point to the end, because it comes from a file.
     pub(in crate::log) fn new(log_start: i64, recovery_point: i64, end: i64) -> LogOffsets {
         assert!(log_start <= end, "the log starts at {log_start}, after its end {end}");
         LogOffsets {
@@ -105,7 +107,8 @@ impl LogOffsets {
         self.durable_end.load(Ordering::Acquire)
     }
 
-    /// Returns the end of the records that this replica has stored: on disk, or in the page cache if the topic acknowledges from memory.
+    /// Returns the end of the records that this replica has stored: on disk, or in the page cache if the topic
+    /// acknowledges from memory.
     pub(in crate::log) fn acknowledged_end(&self) -> i64 {
         self.acknowledged_end.load(Ordering::Acquire)
     }
@@ -147,11 +150,12 @@ impl LogOffsets {
 
     /// Checks the offsets that cannot fall or race while `destage` is held. Other threads only raise the durable end.
     ///
-    /// No input can break the first two relations: the recovery point rises only to the offset of the preceding flush, a flush also raises
-    /// the durable end, and a truncation limits all three alike. The third also depends on the contents of the segments after a disk
-    /// failure. So tests and simulations check it, but it never stops a broker.
+    /// No input can break the first two relations: the recovery point rises only to the offset of the preceding flush,
+    /// a flush also raises the durable end, and a truncation limits all three alike. The third also depends on the
+    /// contents of the segments after a disk failure. So tests and simulations check it, but it never stops a broker.
     fn assert_order(&self, _destage: &DestageState) {
-        let (recovery_point, flushed_end) = (self.recovery_point(), self.flushed_end());
+        let recovery_point = self.recovery_point();
+        let flushed_end = self.flushed_end();
         assert!(recovery_point <= flushed_end, "the recovery point {recovery_point} is above the flushed records");
         assert!(flushed_end <= self.durable_end(), "the flushed records below {flushed_end} are not durable");
         debug_assert!(flushed_end <= self.destaged_end(), "the flushed records below {flushed_end} are in no segment");
@@ -184,7 +188,8 @@ impl LogOffsets {
         self.assert_order(destage);
     }
 
-    /// Sets the recovery point. The caller has [flushed](LogOffsets::note_flushed) up to it, and has held the lock since then.
+    /// Sets the recovery point. The caller has [flushed](LogOffsets::note_flushed) up to it, and has held the lock
+    /// since then.
     pub(in crate::log) fn set_recovery_point(&self, destage: &DestageState, offset: i64) {
         self.recovery_point.store(offset, Ordering::Release);
         self.assert_order(destage);
@@ -196,7 +201,8 @@ impl LogOffsets {
         self.assert_order(destage);
     }
 
-    /// Acknowledges the durable records. The lock keeps a truncation from lowering the ends between the read and the write.
+    /// Acknowledges the durable records. The lock keeps a truncation from lowering the ends between the read and the
+    /// write.
     pub(in crate::log) fn acknowledge_durable(&self, _truncations: &PastTruncations) {
         self.acknowledge(self.durable_end());
     }
@@ -217,7 +223,8 @@ impl LogOffsets {
     pub(in crate::log) fn set_replicated_end(&self, end: Option<i64>) {
         let end = end.unwrap_or(NO_REPLICAS);
         self.replicated_end.store(end, Ordering::Release);
-        // The first role after a start can lower the high watermark. Its return to the former offset must count as a change.
+        // The first role after a start can lower the high watermark.
+        // Its return to the former offset must count as a change.
         self.announced_end.fetch_min(end, Ordering::AcqRel);
     }
 
@@ -243,7 +250,8 @@ impl LogOffsets {
         self.truncations.lock()
     }
 
-    /// Records that the log will end at an offset. It rejects appends until the truncation has [ended](LogOffsets::end_truncation).
+    /// Records that the log will end at an offset. It rejects appends until the truncation has
+    /// [ended](LogOffsets::end_truncation).
     pub(in crate::log) fn begin_truncation(&self, end: i64) {
         self.truncating_to.store(end, Ordering::Release);
     }
@@ -363,7 +371,8 @@ mod tests {
 
     #[test]
     fn a_late_report_of_the_journal_or_of_a_flush_lowers_no_end() {
-        let (offsets, destage) = (LogOffsets::new(0, 10, 10), DestageState::default());
+        let offsets = LogOffsets::new(0, 10, 10);
+        let destage = DestageState::default();
         offsets.note_journaled(5);
         offsets.note_flushed(&destage, 5);
         assert_eq!(ends(&offsets), [10; 5]);
@@ -400,7 +409,8 @@ mod tests {
 
     #[test]
     fn a_truncation_lowers_only_the_ends_above_it() {
-        let (offsets, destage) = (LogOffsets::new(0, 4, 10), DestageState::default());
+        let offsets = LogOffsets::new(0, 4, 10);
+        let destage = DestageState::default();
         offsets.truncate(&destage, 7);
         assert_eq!(ends(&offsets), [4, 4, 7, 7, 7]);
         offsets.truncate(&destage, 2);

@@ -53,7 +53,8 @@ impl Status {
         self.deleted.store(true, Ordering::Release);
     }
 
-    /// Returns whether the journal has dropped the queued appends of the log. It must be [reset](crate::Log::reset) before it accepts more.
+    /// Returns whether the journal has dropped the queued appends of the log.
+    /// It must be [reset](crate::Log::reset) before it accepts more.
     pub(in crate::log) fn is_broken(&self) -> bool {
         self.broken.load(Ordering::Acquire)
     }
@@ -101,7 +102,8 @@ impl Status {
         self.first_unfenced_epoch.store(i64::from(leader_epoch) + 1, Ordering::Release);
     }
 
-    /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.
+    /// Returns the journal entry of the last truncation or deletion.
+    /// Until the journal has released it, all records must go to the journal.
     pub(super) fn journal_until(&self) -> Lsn {
         Lsn(self.journal_until.load(Ordering::Acquire))
     }

@@ -52,7 +52,8 @@ impl Tail {
         self.end_offset
     }
 
-    /// Returns the offset of the first batch, or the log end offset if there are no batches. The segments hold all earlier records.
+    /// Returns the offset of the first batch, or the log end offset if there are no batches.
+    /// The segments hold all earlier records.
     pub(in crate::log) fn start_offset(&self) -> i64 {
         self.batches.front().map_or(self.end_offset, |batch| batch.base_offset)
     }
@@ -84,8 +85,8 @@ impl Tail {
         self.batches.partition_point(|batch| batch.last_offset < offset)
     }
 
-    /// Returns batches that end below `limit`, starting with the one that contains `offset`. Returns at most `max_bytes`, but always one
-    /// batch if `min_one` is set.
+    /// Returns batches that end below `limit`, starting with the one that contains `offset`. Returns at most
+    /// `max_bytes`, but always one batch if `min_one` is set.
     pub(in crate::log) fn read(&self, offset: i64, limit: i64, max_bytes: usize, min_one: bool) -> Vec<Bytes> {
         let mut bytes = 0;
         let within = |batch: &&TailBatch| {
@@ -102,7 +103,8 @@ impl Tail {
         slices
     }
 
-    /// Returns the size of the batches before `offset` since the log was opened, or `None` if the offset is before the tail.
+    /// Returns the size of the batches before `offset` since the log was opened, or `None` if the offset is before the
+    /// tail.
     pub(in crate::log) fn bytes_before(&self, offset: i64) -> Option<u64> {
         let after = || self.since(offset).map(|batch| batch.bytes.len() as u64).sum::<u64>();
         (offset >= self.start_offset()).then(|| self.end_position - after())
@@ -125,8 +127,8 @@ impl Tail {
         self.batches.range(self.index_of(offset)..)
     }
 
-    /// Returns the next batches to write to the segment. They end below `limit`, belong to one segment and have at most `max_bytes`, or are
-    /// a single batch.
+    /// Returns the next batches to write to the segment. They end below `limit`, belong to one segment and have at most
+    /// `max_bytes`, or are a single batch.
     pub(in crate::log) fn next_to_destage(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
         let mut run = Vec::new();
         let mut bytes = 0;

@@ -18,7 +18,8 @@ impl Log {
         self.truncate_memory(writer, offset)
     }
 
-    /// Removes all records and leader epochs. Only a base snapshot keeps producers. `lsn` is the journal entry of the truncation.
+    /// Removes all records and leader epochs. Only a base snapshot keeps producers.
+    /// `lsn` is the journal entry of the truncation.
     pub(in crate::log) fn apply_full_truncation(
         &self,
         writer: &mut Writer,

@@ -22,8 +22,8 @@
 //! - **Before step 3**, no record is removed yet. The leader reports the divergence again.
 //! - **While the journal has the entry**, a start limits the stored recovery point to the new end, repeats step 4
 //!   (`log::load::replay`), and lowers the stored high watermark. Step 4 removes the newest segment first.
-//! - **During steps 4 and 5**, the journal has the entry, because `Context::journal_pin` delays the end of a checkpoint.
-//!   If a checkpoint releases the entry before that, step 3 repeats.
+//! - **During steps 4 and 5**, the journal has the entry, because `Context::journal_pin` delays the end of a
+//!   checkpoint. If a checkpoint releases the entry before that, step 3 repeats.
 //! - **After an error**, nothing pins the entry, so that the journal cannot fill up. The checkpoint that releases it
 //!   stores a recovery point within the remaining segments. The leader reports any remaining divergence again.
 //! - **After step 6**, a repeated step 4 removes new records too. So all appends use the journal until a checkpoint
@@ -40,29 +40,34 @@ pub(crate) use steps::Truncation;
 use super::{AppendError, Log};
 
 impl Log {
-    /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
-    /// removes the whole batch. Also removes a gap before the offset.
+    /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset
+    /// is within a batch, removes the whole batch. Also removes a gap before the offset.
     ///
-    /// If the offset is below the log start offset, [truncates the log fully](Log::truncate_fully_and_start_at) and starts it there. The truncation and all remaining records are
-    /// on disk when this returns, because the next fetch offset tells the leader so. Blocks on disk I/O.
+    /// If the offset is below the log start offset, [truncates the log fully](Log::truncate_fully_and_start_at) and
+    /// starts it there. The truncation and all remaining records are on disk when this returns, because the next fetch
+    /// offset tells the leader so. Blocks on disk I/O.
     ///
-    /// Only one thread may truncate a log. [`LogDir::truncate_logs`](crate::LogDir::truncate_logs) truncates several logs faster.
+    /// Only one thread may truncate a log. [`LogDir::truncate_logs`](crate::LogDir::truncate_logs) truncates several
+    /// logs faster.
     ///
     /// # Errors
-    /// - `Invalid` for a negative offset, and `Leadership` if the log does not follow in this epoch. The log stays unchanged.
-    /// - `Storage` with a refusal or a disk error. The log can be partly truncated. It then rejects appends and cannot lead, until another
-    ///   truncation succeeds. If a damaged batch hides the new end or its producer state, the log stays unchanged, so that a repair can run.
+    /// - `Invalid` for a negative offset, and `Leadership` if the log does not follow in this epoch.
+    ///   The log stays unchanged.
+    /// - `Storage` with a refusal or a disk error. The log can be partly truncated. It then rejects appends and cannot
+    ///   lead, until another truncation succeeds. If a damaged batch hides the new end or its producer state, the log
+    ///   stays unchanged, so that a repair can run.
     pub fn truncate(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
         let begun = Truncation::begin(self, offset, Some(leader_epoch))?;
         Ok(begun.run()?)
     }
 
-    /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A follower needs this if the
-    /// leader has deleted the next records. The truncation is on disk when this returns. Otherwise, the same applies as to
-    /// [`truncate`](Log::truncate).
+    /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A
+    /// follower needs this if the leader has deleted the next records. The truncation is on disk when this returns.
+    /// Otherwise, the same applies as to [`truncate`](Log::truncate).
     ///
     /// # Errors
-    /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could overflow.
+    /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could
+    /// overflow.
     pub fn truncate_fully_and_start_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
         let begun = Truncation::begin_full(self, offset, leader_epoch)?;
         Ok(begun.run()?)
@@ -80,8 +85,8 @@ impl Log {
         Ok(begun.run()?)
     }
 
-    /// Completes a truncation that a move or a full disk has interrupted, for a shutdown. A copy of the log can keep the removed
-    /// records, as after a crash: its follower truncates it again.
+    /// Completes a truncation that a move or a full disk has interrupted, for a shutdown. A copy of the log can keep
+    /// the removed records, as after a crash: its follower truncates it again.
     pub(crate) fn complete_truncation(self: &Arc<Self>) {
         if self.is_truncating() && !self.state.context.has_stopped() {
             self.thaw();

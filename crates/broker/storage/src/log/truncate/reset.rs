@@ -8,7 +8,8 @@ impl Log {
     pub(crate) fn reset(&self) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
         if let Some(error @ StorageError::Offline { .. }) = self.state.context.failure() {
-            // The journal can be in the middle of a write when the directory goes offline. The next start recovers the log.
+            // The journal can be in the middle of a write when the directory goes offline.
+            // The next start recovers the log.
             return Err(error);
         }
         assert!(
@@ -16,7 +17,8 @@ impl Log {
             "the journal would write records that {} removes",
             self.state.id
         );
-        // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
+        // A segment writer that does not know about the loss yet can still write some of the appends.
+        // Wait until it has finished.
         self.segments.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
         self.outdate_pending_work();
         self.reset_fetchable_end(&writer);

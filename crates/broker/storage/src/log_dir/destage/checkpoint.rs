@@ -13,8 +13,8 @@ use crate::pacing::WriteThrottle;
 /// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
 const PARALLEL_LOGS_MIN: usize = 512;
 
-/// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
-/// and the journal is not freed.
+/// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all
+/// logs stay dirty and the journal is not freed.
 pub(crate) fn checkpoint(context: &Context<Log>, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
     if let Some(error) = context.health.failure() {
         // The next start needs the journal.

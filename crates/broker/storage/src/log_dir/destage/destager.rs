@@ -21,7 +21,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A checkpoint takes a flush for each log, and the journal must hold the appends of that time.
 const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
 
-/// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped gains no space.
+/// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped
+/// gains no space.
 pub(crate) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
     if needs_journal_for_logs(context, options) {
         context.work.has_many_logs();
@@ -171,7 +172,8 @@ impl Destager {
         if self.is_ring_crowded() && self.may_grow() {
             self.grow();
         }
-        // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint does not include.
+        // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint
+        // does not include.
         let has_failed = self.context.journal.failure().is_some();
         let context = self.context.clone();
         let done = self.reset_broken().and_then(|()| self.retry_if_full(|throttle| checkpoint(&context, throttle)));
@@ -205,7 +207,8 @@ impl Destager {
         is_crowded && capacity < self.options.journal_backlog_bytes_max
     }
 
-    /// Returns whether the disk has enough space for a larger journal. This check does not apply when an entry needs a larger journal.
+    /// Returns whether the disk has enough space for a larger journal.
+    /// This check does not apply when an entry needs a larger journal.
     fn may_grow(&self) -> bool {
         let growth = self.context.journal.ring_usage().1.min(journal::GROWTH_BYTES_MAX);
         let space = self.context.host.disk.space(&self.context.dir).unwrap_or_default();

@@ -6,8 +6,8 @@ use crate::context::Context;
 use crate::log::Log;
 use crate::log_dir::strays::quarantine::Quarantine;
 
-/// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else quarantined records.
-/// Returns whether there was anything to remove.
+/// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else quarantined
+/// records. Returns whether there was anything to remove.
 pub(crate) fn free_space(context: &Context<Log>, quarantine: &Quarantine) -> bool {
     if context.remove_early() {
         return true;

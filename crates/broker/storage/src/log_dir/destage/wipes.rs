@@ -4,7 +4,8 @@ use crate::error::StorageError;
 use crate::log_dir::LogDir;
 
 impl LogDir {
-    /// Runs a checkpoint, and overwrites all journal entries from before this call with zeroes. Appends continue. Blocks on disk I/O.
+    /// Runs a checkpoint, and overwrites all journal entries from before this call with zeroes. Appends continue.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`checkpoint`](LogDir::checkpoint), or a refusal. The journal can still contain the entries.

@@ -1,7 +1,7 @@
 //! The epoch of the last broker whose acknowledged records are all in the log directory (KIP-966).
 //!
-//! Apache Kafka knows it only after a clean shutdown. The journal makes it valid after a crash too, unless a log acknowledges from memory.
-//! The file for a crash is in the folder of the journal, so a clean shutdown removes it.
+//! Apache Kafka knows it only after a clean shutdown. The journal makes it valid after a crash too, unless a log
+//! acknowledges from memory. The file for a crash is in the folder of the journal, so a clean shutdown removes it.
 
 use std::path::{Path, PathBuf};
 
@@ -59,7 +59,8 @@ fn overwrite(disk: &dyn Disk, path: &Path, epoch: i64) -> std::io::Result<()> {
 }
 
 impl LogDir {
-    /// Returns the broker epoch. At first, this is the epoch of the previous broker, or -1 if that broker may have lost records.
+    /// Returns the broker epoch. At first, this is the epoch of the previous broker, or -1 if that broker may have lost
+    /// records.
     pub fn broker_epoch(&self) -> i64 {
         self.broker_epoch.lock().current
     }
@@ -78,7 +79,8 @@ impl LogDir {
         if epoch.can_lose_records || epoch.stored == epoch.current {
             return Ok(());
         }
-        let (disk, path) = (&*self.context.host.disk, file_in(&self.context.dir));
+        let disk = &*self.context.host.disk;
+        let path = file_in(&self.context.dir);
         match clean_shutdown::store(disk, &path, epoch.current) {
             Err(error) if error.is_disk_full() => overwrite(disk, &path, epoch.current).or(Err(error))?,
             stored => stored?,
@@ -90,17 +92,19 @@ impl LogDir {
     /// Stores the id of a process that will register. It can crash before it learns its epoch. Blocks on disk I/O.
     ///
     /// # Errors
-    /// `File` if the write fails. After a crash, the next process may then be unable to [adopt](LogDir::adopt_broker_epoch) the epoch.
+    /// `File` if the write fails. After a crash, the next process may then be unable to
+    /// [adopt](LogDir::adopt_broker_epoch) the epoch.
     pub fn store_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
         let path = incarnation_file_in(&self.context.dir);
         Ok(store_whole(&*self.context.host.disk, &path, incarnation_id.to_string().as_bytes())?)
     }
 
-    /// Sets the epoch of a registration if it belongs to the stored incarnation, and no record is lost. Blocks on disk I/O.
+    /// Sets the epoch of a registration if it belongs to the stored incarnation, and no record is lost.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
-    /// `File` if the incarnation is unreadable, which leaves the epoch unchanged, or if [`store_broker_epoch`](LogDir::store_broker_epoch)
-    /// fails.
+    /// `File` if the incarnation is unreadable, which leaves the epoch unchanged, or if
+    /// [`store_broker_epoch`](LogDir::store_broker_epoch) fails.
     pub fn adopt_broker_epoch(&self, incarnation_id: Uuid, broker_epoch: i64) -> Result<(), StorageError> {
         let stored = load_whole(&*self.context.host.disk, &incarnation_file_in(&self.context.dir))?;
         if self.broker_epoch() >= 0 && stored == Some(incarnation_id.to_string().into_bytes()) {
@@ -109,8 +113,9 @@ impl LogDir {
         self.store_broker_epoch()
     }
 
-    /// Forgets the epoch if a log is missing, cannot be opened, has no topic id, or ends below an offset in a checkpoint.
-    /// A crash can keep the broker's own `truncations` out of the checkpoints. Call this before the checkpoints change.
+    /// Forgets the epoch if a log is missing, cannot be opened, has no topic id, or ends below an offset in a
+    /// checkpoint. A crash can keep the broker's own `truncations` out of the checkpoints.
+    /// Call this before the checkpoints change.
     pub(super) fn verify_broker_epoch(
         &self,
         checkpoints: [&Offsets; 2],

@@ -21,12 +21,14 @@ impl LogDir {
         self.context.repairing.lock()
     }
 
-    /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.
-    /// Apache Kafka can then use the directory. No other thread may truncate a log meanwhile. Blocks on disk I/O.
+    /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and
+    /// removes the journal. Apache Kafka can then use the directory. No other thread may truncate a log meanwhile.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
-    /// A refusal if the directory is offline or the disk is still full, or a disk error. The threads have stopped and the logs reject
-    /// appends, but the directory stays locked until it is dropped. No record is lost, because the next start recovers.
+    /// A refusal if the directory is offline or the disk is still full, or a disk error. The threads have stopped and
+    /// the logs reject appends, but the directory stays locked until it is dropped.
+    /// No record is lost, because the next start recovers.
     pub fn close(&self) -> Result<(), StorageError> {
         let logs = self.context.all_logs();
         for log in &logs {
@@ -106,7 +108,8 @@ impl LogDir {
 /// Recovers a log directory after a crash, so that Apache Kafka can use it. No broker may be running on it.
 ///
 /// # Errors
-/// Those of [`LogDir::open`] and [`LogDir::close`]. Apache Kafka must not use the directory until another call succeeds.
+/// Those of [`LogDir::open`] and [`LogDir::close`].
+/// Apache Kafka must not use the directory until another call succeeds.
 pub fn recover(host: Host, path: &Path, options: LogDirOptions) -> Result<RecoveryReport, StorageError> {
     let (log_dir, report) = LogDir::open(host, path, options)?;
     log_dir.close()?;

@@ -15,8 +15,8 @@ struct LastEntry {
     gaps: usize,
 }
 
-/// Finds the records that a damaged journal has lost. Returns the entries that can still be replayed, without those that depend on lost
-/// entries. `directories` are the subdirectories of the log directory.
+/// Finds the records that a damaged journal has lost. Returns the entries that can still be replayed, without those
+/// that depend on lost entries. `directories` are the subdirectories of the log directory.
 pub(crate) fn find_lost_records(
     entries: Vec<ReadEntry>,
     gaps: &[Gap],
@@ -50,13 +50,15 @@ impl JournalSearch<'_> {
     fn pass(&mut self, gaps: &[Gap], index: usize) {
         while let Some(gap) = gaps.get(self.gaps).filter(|gap| gap.before <= index) {
             self.lost_records.unknown_entries += gap.entries.saturating_sub(gap.damaged.len() as u64);
-            gap.damaged.iter().for_each(|damaged_entry| self.lose_damaged(damaged_entry));
+            for damaged_entry in gap.damaged.iter() {
+                self.lose_damaged(damaged_entry);
+            }
             self.gaps += 1;
         }
     }
 
-    /// Counts an entry whose header is readable but not protected by a checksum. Ignores the header if the log does not exist or ended at
-    /// another offset.
+    /// Counts an entry whose header is readable but not protected by a checksum. Ignores the header if the log does not
+    /// exist or ended at another offset.
     fn lose_damaged(&mut self, DamagedEntry { log, offsets }: &DamagedEntry) {
         if offsets.is_empty() {
             return;
@@ -130,7 +132,9 @@ mod tests {
 
     fn append(topic: &str, offset: i64, records: usize) -> ReadEntry {
         let mut builder = BatchBuilder::new(offset, Compression::None);
-        (0..records).for_each(|_| builder.push(1, None, None, &[]));
+        for _ in 0..records {
+            builder.push(1, None, None, &[]);
+        }
         let log = TopicIdPartition::new(topic, Uuid([7; 16]), 0);
         ReadEntry { kind: EntryKind::Append, log, offset, leader_epoch: 1, records: builder.build() }
     }

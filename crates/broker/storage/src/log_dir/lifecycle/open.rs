@@ -64,16 +64,17 @@ struct Opening<'a> {
 }
 
 impl LogDir {
-    /// Opens a log directory, or creates it. After a clean shutdown, this only reads the ends of the logs. After a crash, it verifies all
-    /// batches above the recovery points and replays the journal.
+    /// Opens a log directory, or creates it. After a clean shutdown, this only reads the ends of the logs. After a
+    /// crash, it verifies all batches above the recovery points and replays the journal.
     ///
     /// # Errors
     /// - `Locked`: another process uses the directory. No log is changed.
     /// - `NewerJournal` or `UnreleasedJournal`: another version has left its journal. No log is changed.
     /// - `LostRecords`: more acknowledged records are missing than [`LogDirOptions::accepted_lost_records`] allows.
     /// - `Io` if a partition directory is a symbolic link. No log is changed.
-    /// - A disk error. The next call repeats the recovery. Damaged files of a single log are no error, unless the journal has changes for
-    ///   it and the node has no [peers](LogDirOptions::has_peers): the log stays [unopened](LogDir::is_unopened).
+    /// - A disk error. The next call repeats the recovery. Damaged files of a single log are no error, unless the
+    ///   journal has changes for it and the node has no [peers](LogDirOptions::has_peers): the log stays
+    ///   [unopened](LogDir::is_unopened).
     pub fn open(
         host: Host,
         path: &Path,
@@ -135,7 +136,9 @@ impl LogDir {
             let is_kept = |entry: &ReadEntry| {
                 !(self.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID)
             };
-            entries.into_iter().filter(is_kept).for_each(|entry| replays.add(entry));
+            for entry in entries.into_iter().filter(is_kept) {
+                replays.add(entry);
+            }
         }
         let recovery_points = self.load_offsets(offset_checkpoint::RECOVERY_POINT)?;
         let has_lost_recovery_points = recovery_points.is_empty() && self.has_lost_recovery_points();
@@ -144,7 +147,8 @@ impl LogDir {
             // The next start would delete a new log of the same partition, unless the journal has its records.
             self.context.last_deletion.store(self.context.journal.durable().0, Ordering::Release);
         }
-        let (journaled, truncations) = (replays.unfinished_logs(), replays.truncations(entries));
+        let journaled = replays.unfinished_logs();
+        let truncations = replays.truncations(entries);
         let mut opening = Opening {
             clean: end.clean,
             journaled,
@@ -186,13 +190,16 @@ impl LogDir {
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
     }
 
-    /// Returns whether the file with the recovery points is damaged or missing. A directory gets this file before its first record.
+    /// Returns whether the file with the recovery points is damaged or missing.
+    /// A directory gets this file before its first record.
     fn has_lost_recovery_points(&self) -> bool {
-        let (disk, path) = (&*self.context.host.disk, self.path().join(offset_checkpoint::RECOVERY_POINT));
+        let disk = &*self.context.host.disk;
+        let path = self.path().join(offset_checkpoint::RECOVERY_POINT);
         !disk.exists(&path) || offset_checkpoint::load(disk, &path).is_err()
     }
 
-    /// Removes deleted logs from the checkpoint files, so that a new log of the same name does not start with old offsets.
+    /// Removes deleted logs from the checkpoint files, so that a new log of the same name does not start with old
+    /// offsets.
     fn remove_deleted_offsets<'a>(
         &self,
         mut known: impl Iterator<Item = &'a TopicPartition>,
@@ -330,14 +337,16 @@ impl LogDir {
         }
     }
 
-    /// Returns the topic id of a partition directory. The file of a new partition is not flushed, so a power failure can damage it.
+    /// Returns the topic id of a partition directory.
+    /// The file of a new partition is not flushed, so a power failure can damage it.
     fn load_topic_id(
         &self,
         dir: &Path,
         partition: &TopicPartition,
         opening: &Opening<'_>,
     ) -> Result<Option<Uuid>, StorageError> {
-        let (disk, path) = (&*self.context.host.disk, dir.join(partition_metadata::NAME));
+        let disk = &*self.context.host.disk;
+        let path = dir.join(partition_metadata::NAME);
         // `yeoul storage format` creates this directory before it contains a log.
         let reserved = dir.ends_with(names::METADATA_DIR).then_some(Uuid::METADATA_TOPIC_ID);
         let stored = match partition_metadata::load(disk, &path) {
@@ -355,7 +364,8 @@ impl LogDir {
     }
 
     fn add_log(&self, files: LogFiles, logs: &Logs, report: &mut RecoveryReport) -> Result<(), StorageError> {
-        // Keep everything until the topic's own retention settings are known: on a full disk, expired segments are deleted at once.
+        // Keep everything until the topic's own retention settings are known: on a full disk, expired segments are
+        // deleted at once.
         let retention = RetentionRules::KEEP;
         let config = LogConfig { retention, ..self.options.default_config.clone() };
         let flushed_end = files.flushed_end();
@@ -402,7 +412,9 @@ impl LogDir {
             self.make_dir(&dir, &id)?;
             report.recreated_logs += 1;
             let entries = Vec::new();
-            let (recovery_point, log_start, clean) = (0, 0, false);
+            let recovery_point = 0;
+            let log_start = 0;
+            let clean = false;
             let files = LogFiles {
                 was_compacted: false,
                 id,
@@ -424,8 +436,8 @@ impl LogDir {
         let path = self.context.dir.join(name);
         let entries = match offset_checkpoint::load(&*self.context.host.disk, &path) {
             Err(error @ FileError::Malformed { .. }) => {
-                // As in Kafka: recovery reads these logs from their first segment on, which also determines their log start offset.
-                // The cleaner takes them for dirty.
+                // As in Kafka: recovery reads these logs from their first segment on, which also determines their log
+                // start offset. The cleaner takes them for dirty.
                 tracing::error!(%error, "the broker ignores a damaged checkpoint file");
                 Vec::new()
             }
@@ -460,7 +472,8 @@ impl LogDir {
     }
 }
 
-/// Refuses a symbolic link to a partition directory. A listing shows it as a file, so a new log would replace its records.
+/// Refuses a symbolic link to a partition directory.
+/// A listing shows it as a file, so a new log would replace its records.
 fn check_no_links(disk: &dyn Disk, path: &Path, entries: &[DirEntry]) -> Result<(), StorageError> {
     let mut files = entries.iter().filter(|it| !it.is_dir && is_partition(&it.name)).map(|it| path.join(&it.name));
     let Some(link) = files.find(|file| disk.list(file).is_ok()) else { return Ok(()) };
@@ -495,7 +508,8 @@ pub const LOCK_FILE: &str = ".lock";
 /// Locks a log directory against other brokers until the lock is dropped. Creates the directory if it does not exist.
 ///
 /// # Errors
-/// `Locked` if another broker holds the lock; the call does not wait. `Io` if the directory or the lock file cannot be created.
+/// `Locked` if another broker holds the lock; the call does not wait.
+/// `Io` if the directory or the lock file cannot be created.
 pub fn lock(host: &Host, path: &Path) -> Result<Box<dyn FileLock>, StorageError> {
     make_root(&*host.disk, path).map_err(|source| StorageError::io(path, source))?;
     host.disk.lock(&path.join(LOCK_FILE)).map_err(|source| match source.kind() {
@@ -512,8 +526,8 @@ fn check_lost_records(dir: &Path, options: &LogDirOptions, lost_records: &LostRe
     Err(StorageError::LostRecords { dir: dir.to_owned(), lost_records: Arc::new(lost_records.clone()) })
 }
 
-/// Reads and removes the marker of a clean shutdown, and opens the journal or creates a new one. Fails before it changes the disk if a
-/// damaged journal has lost more records than the operator accepted.
+/// Reads and removes the marker of a clean shutdown, and opens the journal or creates a new one. Fails before it
+/// changes the disk if a damaged journal has lost more records than the operator accepted.
 fn open_journal(
     host: &Host,
     path: &Path,
@@ -546,7 +560,8 @@ fn open_journal(
     // One flush covers the removed marker and the new journal.
     disk.sync_dir(path).map_err(io_error)?;
     journal::guard_metadata_log(disk, path).map_err(io_error)?;
-    // A clean shutdown writes the marker and then removes the journal. A marker next to a journal therefore proves only the epoch.
+    // A clean shutdown writes the marker and then removes the journal.
+    // A marker next to a journal therefore proves only the epoch.
     let clean = marker.is_some() && journal.is_none();
     Ok((parts, LastShutdown { clean, broker_epoch: marked_epoch.or(crashed_epoch), journal }))
 }
@@ -575,7 +590,8 @@ impl Replays {
         replay.add(entry);
     }
 
-    /// Corrects a flipped bit of a stored topic id. Topic ids are random, so the ids of two topics differ in many bytes.
+    /// Corrects a flipped bit of a stored topic id.
+    /// Topic ids are random, so the ids of two topics differ in many bytes.
     fn correct_topic_id(&self, partition: &TopicPartition, stored: Uuid) -> Uuid {
         let others = self.topic_ids.get(partition).filter(|ids| !ids.contains(&stored));
         others
@@ -607,7 +623,8 @@ impl Replays {
         unfinished.map(|(id, _)| id.topic_partition()).collect()
     }
 
-    /// Removes and returns the entries of the log in a directory. Uses the topic id of the journal if the directory has none.
+    /// Removes and returns the entries of the log in a directory.
+    /// Uses the topic id of the journal if the directory has none.
     fn take(&mut self, partition: &TopicPartition, known_id: Option<Uuid>) -> (Uuid, Replay) {
         let same = |id: &TopicIdPartition| id.topic == partition.topic && id.partition == partition.partition;
         // The directory belongs to a deleted log only if the journal knows no later one.

@@ -35,8 +35,8 @@ pub struct RecoveryReport {
     pub deleted_logs: usize,
     /// Acknowledged records that are lost.
     pub lost_records: LostRecords,
-    /// New stray directories with valid batches that followed a damaged or incomplete one, so that their logs could not keep them.
-    /// On a full disk, the batches stay in the directory of their partition.
+    /// New stray directories with valid batches that followed a damaged or incomplete one, so that their logs could not
+    /// keep them. On a full disk, the batches stay in the directory of their partition.
     pub saved_dirs: Vec<PathBuf>,
     /// Duration of the start.
     pub took: Duration,
@@ -68,7 +68,8 @@ impl RecoveryReport {
 
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (logs, took) = (self.logs, self.took.as_millis());
+        let logs = self.logs;
+        let took = self.took.as_millis();
         let saved: Vec<String> = self.saved_dirs.iter().map(|dir| dir.display().to_string()).collect();
         let work: Vec<String> = [
             (self.verified_bytes, format!("{} bytes verified", self.verified_bytes)),

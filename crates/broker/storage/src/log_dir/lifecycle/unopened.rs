@@ -8,7 +8,8 @@ use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
 use crate::log_dir::LogDir;
 
-/// A log with this file lacks acknowledged records, so no start opens it. The file has the batches that the journal held.
+/// A log with this file lacks acknowledged records, so no start opens it.
+/// The file has the batches that the journal held.
 pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
 
 /// Returns the error for a log with the file [`INCOMPLETE`].
@@ -43,8 +44,9 @@ impl LogDir {
         self.context.unopened.write().insert(partition, log);
     }
 
-    /// Returns an error if the partition has files here that could not be opened. It is `OtherTopic` if they have another topic id.
-    /// [`rename_strays`](LogDir::rename_strays) then also removes their offsets from the checkpoints, which a new log must not inherit.
+    /// Returns an error if the partition has files here that could not be opened. It is `OtherTopic` if they have
+    /// another topic id. [`rename_strays`](LogDir::rename_strays) then also removes their offsets from the checkpoints,
+    /// which a new log must not inherit.
     pub(crate) fn check_unopened(&self, id: &TopicIdPartition) -> Result<(), StorageError> {
         let unopened = self.context.unopened.read();
         let Some(log) = unopened.get(&id.topic_partition()) else { return Ok(()) };

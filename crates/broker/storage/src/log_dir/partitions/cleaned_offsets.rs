@@ -16,7 +16,8 @@ impl LogDir {
             return Ok(());
         }
         match self.context.store_cleaned_offsets(&offsets) {
-            // With the old file, a new log of the same name would count as cleaned. Without a file, all logs count as dirty.
+            // With the old file, a new log of the same name would count as cleaned.
+            // Without a file, all logs count as dirty.
             Err(error) if error.is_disk_full() => {
                 let path = self.path().join(offset_checkpoint::CLEANER);
                 Ok(remove_if_there(&*self.context.host.disk, &path).map(drop)?)

@@ -1,10 +1,11 @@
 //! Deletion of logs.
 //!
-//! A deletion is unfinished while the journal or a checkpoint file describes the log as if it existed. A full disk can keep it in that
-//! state. The directory then creates no log, because a start would mix the new log with the old one.
+//! A deletion is unfinished while the journal or a checkpoint file describes the log as if it existed. A full disk can
+//! keep it in that state. The directory then creates no log, because a start would mix the new log with the old one.
 //!
-//! If the journal cannot store a deletion, the log's directory becomes its *note*: the broker renames it after the topic id, and keeps it
-//! without its files. That rarely needs disk space. A start ignores the journal entries of a log that has a note.
+//! If the journal cannot store a deletion, the log's directory becomes its *note*: the broker renames it after the
+//! topic id, and keeps it without its files. That rarely needs disk space.
+//! A start ignores the journal entries of a log that has a note.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use crate::log_dir::lifecycle::open::Logs;
 const NAME_BYTES_MAX: usize = 255;
 /// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
 const NOTE: &str = "-pending-delete";
-/// Suffix of a stray partition directory. The broker removes it only if it has [quarantined records](crate::log_dir::strays::quarantine).
+/// Suffix of a stray partition directory. The broker removes it only if it has
+/// [quarantined records](crate::log_dir::strays::quarantine).
 pub(crate) const STRAY: &str = "-stray";
 
 /// The remaining work of deletions.
@@ -47,8 +49,8 @@ impl UnfinishedDeletions {
 }
 
 impl LogDir {
-    /// Deletes a log, and returns whether it existed. A crash does not bring it back. Its directory is renamed, and removed after
-    /// `file.delete.delay.ms`. Blocks on disk I/O.
+    /// Deletes a log, and returns whether it existed. A crash does not bring it back. Its directory is renamed, and
+    /// removed after `file.delete.delay.ms`. Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`delete_logs`](LogDir::delete_logs).
@@ -60,8 +62,8 @@ impl LogDir {
     ///
     /// # Errors
     /// - `Offline` or `Closed` if the journal has stopped. Logs that remain in the directory reject appends.
-    /// - A disk error if a directory cannot be renamed, or a checkpoint file cannot be written. The next deletion, creation or retention
-    ///   continues the work. A full disk causes an error only if it prevents a rename.
+    /// - A disk error if a directory cannot be renamed, or a checkpoint file cannot be written. The next deletion,
+    ///   creation or retention continues the work. A full disk causes an error only if it prevents a rename.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<usize, StorageError> {
         self.remove_unopened(partitions, |dir| self.rename_and_remove(dir, Duration::ZERO))?;
         let deleted: Vec<Arc<Log>> = partitions.iter().filter_map(|partition| self.log(partition)).collect();
@@ -105,7 +107,8 @@ impl LogDir {
     }
 
     fn rename_to_note(&self, log: &Arc<Log>, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
-        let (disk, note) = (&*self.context.host.disk, self.note_of(log.id()));
+        let disk = &*self.context.host.disk;
+        let note = self.note_of(log.id());
         tracing::warn!(log = %log.id(), "the disk is full: the broker deletes a log without a journal entry");
         disk.rename(log.dir(), &note).map_err(|source| StorageError::io(log.dir(), source))?;
         unfinished.notes.push(note.clone());
@@ -126,7 +129,8 @@ impl LogDir {
         Ok(())
     }
 
-    /// Stores the unfinished deletions in the journal and in the checkpoint files, and removes their notes. Fails on a full disk.
+    /// Stores the unfinished deletions in the journal and in the checkpoint files, and removes their notes.
+    /// Fails on a full disk.
     pub(crate) fn finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
         if !unfinished.has_outdated_checkpoints {
             return Ok(());
@@ -171,7 +175,9 @@ impl LogDir {
             return Ok(());
         }
         let mut last = Lsn(0);
-        deleted.iter().for_each(|log| log.begin_deletion());
+        for log in deleted.iter() {
+            log.begin_deletion();
+        }
         for log in deleted {
             last = last.max(self.context.journal.submit(log.entry(EntryKind::Delete, 0))?);
         }
@@ -179,8 +185,8 @@ impl LogDir {
         self.context.journal.wait_durable(last)
     }
 
-    /// Renames the directories of stray partitions, which the cluster metadata does not know, as Kafka does. Deletes no records. Blocks on
-    /// disk I/O.
+    /// Renames the directories of stray partitions, which the cluster metadata does not know, as Kafka does. Deletes no
+    /// records. Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`checkpoint`](LogDir::checkpoint), before any log changes. If a rename fails, its log
@@ -254,7 +260,8 @@ pub(crate) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf 
     dir.with_file_name(format!("{}-{partition}{tail}", &topic[..topic.len().min(room)]))
 }
 
-/// Returns the partition number if a directory is named after this topic, with or without a [unique](unique_name) ending.
+/// Returns the partition number if a directory is named after this topic, with or without a [unique](unique_name)
+/// ending.
 pub(crate) fn partition_of(topic: &str, name: &str) -> Option<i32> {
     let is_unique = names::is_deleted_dir(name) || is_stray(name) || copied_partition(name).is_some();
     let (named, number) = names::partition_in(if is_unique { name.rsplit_once('.')?.0 } else { name })?;

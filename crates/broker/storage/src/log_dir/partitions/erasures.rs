@@ -10,7 +10,8 @@ use crate::log::Log;
 use crate::log_dir::LogDir;
 
 impl LogDir {
-    /// Replaces the erased records, by topic id. They apply to all later reads and copies, also in logs that do not exist yet.
+    /// Replaces the erased records, by topic id. They apply to all later reads and copies, also in logs that do not
+    /// exist yet.
     pub fn set_erased(&self, topics: BTreeMap<Uuid, Arc<ErasedTopic>>) {
         self.context.erased.store(Arc::new(topics));
     }

@@ -1,7 +1,8 @@
-//! Future replicas: logs that are copied here from another log directory and replace the original when they are complete (KIP-113).
+//! Future replicas: logs that are copied here from another log directory and replace the original when they are
+//! complete (KIP-113).
 //!
-//! The directory of a copy is named `TOPIC-P.<32 hexadecimal digits>-future`. The journal identifies the copy by its partition, like any
-//! other log, because a log directory never contains both a partition and its copy.
+//! The directory of a copy is named `TOPIC-P.<32 hexadecimal digits>-future`. The journal identifies the copy by its
+//! partition, like any other log, because a log directory never contains both a partition and its copy.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,11 +28,12 @@ impl LogDir {
         self.context.futures.read().values().cloned().collect()
     }
 
-    /// Creates an empty copy that starts at an offset, unless the log has a copy. When this returns, a crash no longer loses the copy.
-    /// Blocks on disk I/O.
+    /// Creates an empty copy that starts at an offset, unless the log has a copy. When this returns, a crash no longer
+    /// loses the copy. Blocks on disk I/O.
     ///
     /// # Errors
-    /// `OtherCase`, a refusal or a disk error, also if a full disk keeps an earlier deletion from finishing. The directory lists no new copy.
+    /// `OtherCase`, a refusal or a disk error, also if a full disk keeps an earlier deletion from finishing. The
+    /// directory lists no new copy.
     pub fn create_future_log(
         &self,
         id: &TopicIdPartition,
@@ -51,8 +53,8 @@ impl LogDir {
         let dir = self.context.dir.join(name);
         let unfinished = self.make_unfinished_copy(&dir, &bits, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, start_offset);
-        // The journal may still hold the deletion of an earlier log of this partition. Recovery would apply it to a directory that
-        // already has its final name.
+        // The journal may still hold the deletion of an earlier log of this partition. Recovery would apply it to a
+        // directory that already has its final name.
         log.journal_creation()?;
         let disk = &*self.context.host.disk;
         let renamed = disk.rename(&unfinished, log.dir()).and_then(|()| disk.sync_dir(&self.context.dir));
@@ -72,12 +74,14 @@ impl LogDir {
         self.make_dir(&unfinished, id)?;
         let disk = &*self.context.host.disk;
         partition_metadata::store(disk, &unfinished.join(partition_metadata::NAME), id.topic_id)?;
-        // Flush the removal of an earlier copy's directory. Otherwise the next journal entry could bring that copy back after a crash.
+        // Flush the removal of an earlier copy's directory.
+        // Otherwise the next journal entry could bring that copy back after a crash.
         disk.sync_dir(&self.context.dir).map_err(|source| StorageError::io(&self.context.dir, source))?;
         Ok(unfinished)
     }
 
-    /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Works on a full disk. Blocks on disk I/O.
+    /// Deletes a copy, and returns whether it existed. A crash does not bring it back. Works on a full disk.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`delete_logs`](LogDir::delete_logs).
@@ -88,12 +92,12 @@ impl LogDir {
         self.delete_from(&self.context.futures, &[log], |_| Duration::ZERO).map(|()| true)
     }
 
-    /// Replaces the log of a partition with its complete copy. Returns `None` if there is no copy. The new directory name is on disk when
-    /// this returns. Blocks on disk I/O.
+    /// Replaces the log of a partition with its complete copy. Returns `None` if there is no copy. The new directory
+    /// name is on disk when this returns. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Those of [`checkpoint`](LogDir::checkpoint), or a disk error. The copy rejects appends from then on. Its directory can already have
-    /// the final name, so that the next start takes it for the log.
+    /// Those of [`checkpoint`](LogDir::checkpoint), or a disk error. The copy rejects appends from then on. Its
+    /// directory can already have the final name, so that the next start takes it for the log.
     pub fn promote_future_log(&self, partition: &TopicPartition) -> Result<Option<Arc<Log>>, StorageError> {
         let Some(future) = self.future_log(partition) else { return Ok(None) };
         future.close();
@@ -126,7 +130,8 @@ impl LogDir {
         id: TopicIdPartition,
         dir: PathBuf,
     ) -> Result<Arc<Log>, StorageError> {
-        let (recovery_point, log_start) = (finished.log_end_offset(), finished.local_log_start_offset());
+        let recovery_point = finished.log_end_offset();
+        let log_start = finished.local_log_start_offset();
         let entries = self.context.host.disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
         let files = LogFiles {
             was_compacted: finished.config().compacted,

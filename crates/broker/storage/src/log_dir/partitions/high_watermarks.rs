@@ -7,7 +7,8 @@ impl LogDir {
     /// Stores the high watermarks of all logs, if any has changed. Blocks on disk I/O.
     ///
     /// # Errors
-    /// `File` if the write fails, and the next call tries again. A closed or offline directory is no error: it stores nothing.
+    /// `File` if the write fails, and the next call tries again.
+    /// A closed or offline directory is no error: it stores nothing.
     pub fn store_high_watermarks(&self) -> Result<(), StorageError> {
         // The lock keeps a shutdown from releasing the directory in between.
         let lock = self.lock.lock();

@@ -1,6 +1,7 @@
 //! Adds older records in front of a closed log, for `yeoul storage download`.
 //!
-//! The new segments lie below the log start offset until the last step lowers it. So the log stays as it was after a crash.
+//! The new segments lie below the log start offset until the last step lowers it.
+//! So the log stays as it was after a crash.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +20,8 @@ const INDEX_INTERVAL_BYTES: u32 = 4096;
 /// Kafka's default of `segment.bytes`.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Writes the segments below the first one of a log. The log directory must be closed cleanly, and [locked](crate::lock).
+/// Writes the segments below the first one of a log.
+/// The log directory must be closed cleanly, and [locked](crate::lock).
 pub struct History {
     id: TopicIdPartition,
     dir: Arc<PartitionDir>,
@@ -33,8 +35,8 @@ pub struct History {
 }
 
 impl History {
-    /// Removes the segments that end at or below the log start offset, such as those of an interrupted attempt. Also returns the base offset
-    /// of the first remaining segment. The new batches must end there.
+    /// Removes the segments that end at or below the log start offset, such as those of an interrupted attempt. Also
+    /// returns the base offset of the first remaining segment. The new batches must end there.
     ///
     /// # Errors
     /// A file cannot be listed or created. Or the first segment has damage, which its log start offset may have hidden.
@@ -52,7 +54,9 @@ impl History {
         let entries = dir.disk.list(&dir.path).map_err(|source| StorageError::io(&dir.path, source))?;
         let bases = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::LOG));
         let first = bases.clone().filter(|base| *base <= offsets.start).max().unwrap_or(offsets.start);
-        bases.filter(|base| *base < first).for_each(|base| Segment::sealed(dir.clone(), base, 0, base).remove_files());
+        for base in bases.filter(|base| *base < first) {
+            Segment::sealed(dir.clone(), base, 0, base).remove_files();
+        }
         if let Some(kept) =
             entries.iter().find(|it| first < offsets.start && it.name == names::of_offset(first, names::LOG))
         {
@@ -60,7 +64,8 @@ impl History {
                 .for_each_verified::<StorageError>(0..kept.len, |_, _| Ok(()))?;
         }
         let (producers, epochs) = Default::default();
-        let (id, log_dir) = (id.clone(), log_dir.to_owned());
+        let id = id.clone();
+        let log_dir = log_dir.to_owned();
         Ok((History { id, dir, log_dir, segment: None, end_offset: 0, producers, epochs }, first))
     }
 
@@ -106,7 +111,8 @@ impl History {
     /// The disk is full or has failed.
     pub fn finish(mut self, log_start_offset: i64) -> Result<(), StorageError> {
         self.roll(0)?;
-        let (disk, path) = (&*self.dir.disk, self.dir.path.join(leader_epochs::NAME));
+        let disk = &*self.dir.disk;
+        let path = self.dir.path.join(leader_epochs::NAME);
         for known in leader_epochs::load(disk, &path)?.entries() {
             self.epochs.assign(known.epoch, known.start_offset);
         }

@@ -25,14 +25,15 @@ impl Failures {
 }
 
 impl LogDir {
-    /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log start offset. Also
-    /// finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
+    /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log
+    /// start offset. Also finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
     ///
     /// Returns false if a log has failed, or must wait for space on the disk.
     ///
     /// # Errors
-    /// A refusal or a disk error in a step that all logs share: the checkpoint, the write of the journal, or the delayed deletions. Some
-    /// logs can have a new start offset already, and the next run removes their segments. The failure of a single log is only logged.
+    /// A refusal or a disk error in a step that all logs share: the checkpoint, the write of the journal, or the
+    /// delayed deletions. Some logs can have a new start offset already, and the next run removes their segments. The
+    /// failure of a single log is only logged.
     pub fn apply_retention(&self) -> Result<bool, StorageError> {
         let now_ms = self.context.host.clock.now_ms();
         let mut failures = Failures::default();

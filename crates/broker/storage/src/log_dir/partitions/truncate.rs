@@ -21,8 +21,8 @@ pub struct FullTruncation {
 }
 
 impl LogDir {
-    /// Like [`Log::truncate_fully_and_start_at`], with producers. The logs share their flushes. A crash leaves of each either the new log with its
-    /// producers, or the old log, or an empty log at offset 0.
+    /// Like [`Log::truncate_fully_and_start_at`], with producers. The logs share their flushes. A crash leaves of each
+    /// either the new log with its producers, or the old log, or an empty log at offset 0.
     ///
     /// Returns a result for each log, with the errors of [`Log::truncate_fully_and_start_at`].
     pub fn truncate_logs_fully(&self, truncations: &[FullTruncation]) -> Vec<Result<(), AppendError>> {
@@ -38,13 +38,13 @@ impl LogDir {
         Ok(Truncation::run_all(&self.context, begun.collect::<Result<_, _>>()?)?)
     }
 
-    /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of the truncation. A change
-    /// of leaders can truncate thousands of logs, so they share one write of the journal and one checkpoint file. Skips logs that are not
-    /// followers in this leader epoch, and negative offsets.
+    /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of
+    /// the truncation. A change of leaders can truncate thousands of logs, so they share one write of the journal and
+    /// one checkpoint file. Skips logs that are not followers in this leader epoch, and negative offsets.
     ///
     /// # Errors
-    /// A refusal or a disk error. The logs can then reject appends until another truncation succeeds. A closed log, for example of a
-    /// deleted topic, causes `Closed`, but the truncations of the other logs complete.
+    /// A refusal or a disk error. The logs can then reject appends until another truncation succeeds. A closed log, for
+    /// example of a deleted topic, causes `Closed`, but the truncations of the other logs complete.
     pub fn truncate_logs(&self, truncations: &[(Arc<Log>, i64, i32)]) -> Result<(), StorageError> {
         let Err(error) = self.truncate_together(truncations) else { return Ok(()) };
         let open: Vec<_> = truncations.iter().filter(|(log, ..)| !log.is_closed()).cloned().collect();

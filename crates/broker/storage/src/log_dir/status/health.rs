@@ -9,7 +9,8 @@ impl LogDir {
         self.context.health.failure()
     }
 
-    /// Runs a callback when the directory goes offline, or now if it is offline. Any thread can run it, and it must not block.
+    /// Runs a callback when the directory goes offline, or now if it is offline.
+    /// Any thread can run it, and it must not block.
     pub fn when_offline(&self, callback: Box<dyn FnOnce(StorageError) + Send>) {
         self.context.health.add(callback);
     }
@@ -19,8 +20,8 @@ impl LogDir {
         self.essential_refusal().or_else(|| self.context.journal.disk_full_error())
     }
 
-    /// Returns why the directory rejects even metadata records and new log start offsets. These can still be written to a full disk, from a
-    /// reserve.
+    /// Returns why the directory rejects even metadata records and new log start offsets. These can still be written to
+    /// a full disk, from a reserve.
     pub fn essential_refusal(&self) -> Option<StorageError> {
         self.context.essential_refusal()
     }

@@ -8,8 +8,9 @@ use crate::context::Context;
 use crate::log_dir::LogDir;
 
 impl LogDir {
-    /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some time. The broker calls this
-    /// at least every second. Returns the time without progress, which is zero for an idle directory. Never blocks on disk I/O.
+    /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some
+    /// time. The broker calls this at least every second. Returns the time without progress, which is zero for an idle
+    /// directory. Never blocks on disk I/O.
     pub fn watch_writes(&self) -> Duration {
         let now = self.context.host.clock.monotonic();
         self.watch_journal(now);
@@ -25,7 +26,8 @@ impl LogDir {
         journal.stalled_for().max(segment_writers.stalled_for()).max(memory_writers.stalled_for())
     }
 
-    /// Returns the durations of all writes that producers have waited for, with their flushes. Never blocks on disk I/O.
+    /// Returns the durations of all writes that producers have waited for, with their flushes.
+    /// Never blocks on disk I/O.
     pub fn write_times(&self) -> HistogramReading {
         self.context.journal.write_times()
     }

@@ -22,15 +22,16 @@ struct TopicDir {
 }
 
 impl LogDir {
-    /// Removes the deleted logs of a topic, and erases records in its stray directories and saved batches. Also deletes undecodable bytes
-    /// that could contain the records. `erased` has the records of each partition. Returns all stray directories with the topic's name,
-    /// because those of an earlier topic can have the same person's data. Blocks on disk I/O.
+    /// Removes the deleted logs of a topic, and erases records in its stray directories and saved batches. Also deletes
+    /// undecodable bytes that could contain the records. `erased` has the records of each partition. Returns all stray
+    /// directories with the topic's name, because those of an earlier topic can have the same person's data.
+    /// Blocks on disk I/O.
     ///
     /// Erase the open logs first, because they can become strays at any time.
     ///
     /// # Errors
-    /// `FormerLog` if a directory can still contain a record, for example that of an unopened log. The other directories are erased
-    /// anyway. Also a refusal or a disk error. The next call continues the work.
+    /// `FormerLog` if a directory can still contain a record, for example that of an unopened log. The other
+    /// directories are erased anyway. Also a refusal or a disk error. The next call continues the work.
     pub fn erase_in_former_logs(
         &self,
         topic: &str,
@@ -38,7 +39,8 @@ impl LogDir {
         erased: &BTreeMap<i32, ErasedRecords>,
     ) -> Result<Vec<PathBuf>, StorageError> {
         let _alone = self.erasing_former_logs.lock();
-        let (mut strays, mut outcome) = (Vec::new(), Ok(()));
+        let mut strays = Vec::new();
+        let mut outcome = Ok(());
         for found in self.topic_dirs(topic)? {
             let dir = self.path().join(&found.name);
             let done = match names::is_deleted_dir(&found.name) {
@@ -61,12 +63,14 @@ impl LogDir {
 
     /// Lists the directories of a topic. The deleted ones are first, because a rewrite can need their space.
     fn topic_dirs(&self, topic: &str) -> Result<Vec<TopicDir>, StorageError> {
-        // A listing can miss a directory during its rename. And an incomplete stray or copy has the name of a deleted log.
+        // A listing can miss a directory during its rename.
+        // And an incomplete stray or copy has the name of a deleted log.
         let creating = (self.creating_stray.write(), self.creating_copy.lock());
         let mut deletions = self.deletions.lock();
         self.check_online()?;
         self.try_to_finish_deletions(&mut deletions)?;
-        let (logs, unopened) = (self.context.all_logs(), self.context.unopened.read());
+        let logs = self.context.all_logs();
+        let unopened = self.context.unopened.read();
         let entries = self.context.host.disk.list(self.path());
         drop((unopened, deletions, creating));
         // A power failure must not undo a rename or a removal that the listing shows.
@@ -82,7 +86,8 @@ impl LogDir {
         Ok(dirs)
     }
 
-    /// Returns whether the topic id of a directory is this one or unknown. A flipped bit in the id is one of the causes of strays.
+    /// Returns whether the topic id of a directory is this one or unknown.
+    /// A flipped bit in the id is one of the causes of strays.
     fn may_have_id(&self, dir: &Path, topic_id: Uuid) -> io::Result<bool> {
         match partition_metadata::load(&*self.context.host.disk, &dir.join(partition_metadata::NAME)) {
             Ok(Some(stored)) => Ok(partition_metadata::differing_bytes(stored, topic_id) <= 1),
@@ -133,9 +138,11 @@ impl LogDir {
         disk.sync_dir(dir)
     }
 
-    /// Replaces a file with a filtered copy. The file itself must not change, because it can be a second name of a segment.
+    /// Replaces a file with a filtered copy. The file itself must not change, because it can be a second name of a
+    /// segment.
     fn rewrite(&self, dir: &Path, file: &DirEntry, files: &[DirEntry], erased: &ErasedRecords) -> io::Result<()> {
-        let (disk, path) = (&*self.context.host.disk, dir.join(&file.name));
+        let disk = &*self.context.host.disk;
+        let path = dir.join(&file.name);
         let temporary = dir.join(format!("{}{}", file.name, names::TEMPORARY));
         self.check_room_for_copy(&path, file.len).map_err(io::Error::other)?;
         let replace = || {
@@ -157,14 +164,16 @@ impl LogDir {
     }
 }
 
-/// Returns whether a file can contain an erased record. Only the sorted `bases` of the segments limit the offsets of a file.
+/// Returns whether a file can contain an erased record.
+/// Only the sorted `bases` of the segments limit the offsets of a file.
 fn may_contain(name: &str, bases: &[i64], erased: &ErasedRecords) -> bool {
     let Some(base) = names::offset_in(name, names::LOG) else { return true };
     let next = bases.get(bases.partition_point(|other| *other <= base));
     erased.overlaps(base..next.copied().unwrap_or(i64::MAX))
 }
 
-/// Returns whether a rewrite of `log` outdates the file `name`. A broker needs none of these files to open the log again.
+/// Returns whether a rewrite of `log` outdates the file `name`.
+/// A broker needs none of these files to open the log again.
 fn is_index_of(log: &str, name: &str) -> bool {
     let suffix = log.split_once(names::LOG).and_then(|(base, _)| name.strip_prefix(base)).unwrap_or_default();
     let outdated = [names::OFFSET_INDEX, names::TIME_INDEX, names::INDEX_CHECKSUM];

@@ -1,8 +1,8 @@
 //! Quarantines the committed records that a follower must truncate, because they can be the last copy.
 //!
-//! They go to [`.saved`](names::SAVED) files in a stray directory. The file `yeoul.cut` distinguishes it from other strays, which stay for
-//! ever. It contains the partition number, and the last time at which the replica was not in sync, in milliseconds since 1970.
-//! The word `replaced` follows if the replica has copied the records again.
+//! They go to [`.saved`](names::SAVED) files in a stray directory. The file `yeoul.cut` distinguishes it from other
+//! strays, which stay for ever. It contains the partition number, and the last time at which the replica was not in
+//! sync, in milliseconds since 1970. The word `replaced` follows if the replica has copied the records again.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,8 +42,9 @@ struct QuarantinedRecords {
 }
 
 impl LogDir {
-    /// Saves the batches of a follower from `offset` on, before it truncates them. Whole segments need no space, because they only get a
-    /// second name. Returns the stray directory, or `None` if there are no such batches. Blocks on disk I/O.
+    /// Saves the batches of a follower from `offset` on, before it truncates them. Whole segments need no space,
+    /// because they only get a second name. Returns the stray directory, or `None` if there are no such batches.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// A refusal or a disk error, also if a copy would take more than half of the free space. Nothing is saved then.
@@ -51,8 +52,8 @@ impl LogDir {
         self.save_from(log, offset, false)
     }
 
-    /// Like [`save_before_truncation`](LogDir::save_before_truncation) for a whole log that the leader also has. Skips the parts that it
-    /// cannot read, or for which it has no space.
+    /// Like [`save_before_truncation`](LogDir::save_before_truncation) for a whole log that the leader also has. Skips
+    /// the parts that it cannot read, or for which it has no space.
     ///
     /// # Errors
     /// A refusal or a disk error.
@@ -73,7 +74,8 @@ impl LogDir {
         records.dir = self.create_stray(log, |dir| {
             let segments = log.segments().since(offset);
             for (index, segment) in segments.iter().enumerate() {
-                // The truncation changes the file that contains its offset, and the last file has spare space at its end.
+                // The truncation changes the file that contains its offset, and the last file has spare space at its
+                // end.
                 let is_final = (is_replaced || segment.base_offset() > offset) && index + 1 < segments.len();
                 let target = dir.join(names::of_offset(segment.base_offset().max(offset), names::SAVED));
                 if !is_final || self.context.host.disk.hard_link(&segment.path(names::LOG), &target).is_err() {
@@ -100,8 +102,9 @@ impl LogDir {
         Ok(())
     }
 
-    /// Removes quarantined records 7 days after their replica has returned to the ISR. `lags` says whether the replica with a topic id and a
-    /// partition number is outside the ISR now. Can block on disk I/O. After an error, the next call tries again.
+    /// Removes quarantined records 7 days after their replica has returned to the ISR. `lags` says whether the replica
+    /// with a topic id and a partition number is outside the ISR now. Can block on disk I/O.
+    /// After an error, the next call tries again.
     pub fn expire_quarantined_records(&self, lags: impl Fn(Uuid, i32) -> bool) {
         let now_ms = self.context.host.clock.now_ms();
         self.quarantine.records.lock().retain_mut(|records| {
@@ -118,7 +121,8 @@ impl LogDir {
         });
     }
 
-    /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them. Never blocks.
+    /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them.
+    /// Never blocks.
     pub fn quarantine_dirs(&self) -> Vec<PathBuf> {
         let all = self.quarantine.records.try_lock();
         all.iter()

@@ -1,4 +1,5 @@
-//! Reads the valid batches of a file that belongs to no log, without their erased records. The file can have damage anywhere.
+//! Reads the valid batches of a file that belongs to no log, without their erased records.
+//! The file can have damage anywhere.
 
 use std::io;
 use std::path::Path;
@@ -15,12 +16,14 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 const CHECKED_FROM: u64 = 21;
 /// Position of the key's length in a message of format 0, and of format 1.
 const KEY_AT: [u64; 2] = [18, 26];
-/// Record values can imitate headers. The search gives up when damaged batches have cost this many passes over the file.
+/// Record values can imitate headers. The search gives up when damaged batches have cost this many passes over the
+/// file.
 const PASSES_MAX: u64 = 64;
 
 /// A single pass over a file. Needs memory for the largest valid batch.
 ///
-/// The scan of a segment would drop valid batches here: after damage, it finds only those of format 2 with offsets of that segment.
+/// The scan of a segment would drop valid batches here: after damage, it finds only those of format 2 with offsets of
+/// that segment.
 pub(super) struct Salvage<'a> {
     file: Arc<dyn File>,
     len: u64,
@@ -37,7 +40,9 @@ pub(super) struct Salvage<'a> {
 impl<'a> Salvage<'a> {
     pub(crate) fn open(disk: &dyn Disk, path: &Path, erased: &'a ErasedRecords) -> io::Result<Salvage<'a>> {
         let file = disk.open(path, OpenMode::Read)?;
-        let (len, window, has_erased) = (file.len()?, Vec::new(), false);
+        let len = file.len()?;
+        let window = Vec::new();
+        let has_erased = false;
         Ok(Salvage {
             file,
             len,
@@ -64,7 +69,8 @@ impl<'a> Salvage<'a> {
 
     /// Writes the remaining records to an empty file. Returns the number of undecodable bytes.
     pub(crate) fn copy_to(mut self, copy: &dyn File) -> io::Result<u64> {
-        let (mut kept, mut written) = (Vec::new(), 0);
+        let mut kept = Vec::new();
+        let mut written = 0;
         while self.position < self.len {
             self.advance(|batch| kept.extend_from_slice(batch))?;
             if kept.len() >= CHUNK_BYTES || self.position == self.len {
@@ -85,7 +91,8 @@ impl<'a> Salvage<'a> {
             self.position += 1;
             return Ok(());
         };
-        let (erased, batch) = (self.erased, self.bytes(self.position, size)?);
+        let erased = self.erased;
+        let batch = self.bytes(self.position, size)?;
         match erased.erase(batch, *DECOMPRESSED_BYTES_MAX) {
             Ok(rest) => {
                 keep(rest.as_deref().unwrap_or(batch));
@@ -124,7 +131,8 @@ impl<'a> Salvage<'a> {
         })
     }
 
-    /// Returns whether key and value fill a message of format 0 or 1. Many other bytes look like the header of such a message.
+    /// Returns whether key and value fill a message of format 0 or 1.
+    /// Many other bytes look like the header of such a message.
     fn has_message_until(&self, end: u64, magic: i8) -> io::Result<bool> {
         let skip_field = |at: u64| {
             let mut length = [0; 4];

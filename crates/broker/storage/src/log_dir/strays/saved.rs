@@ -17,7 +17,8 @@ pub(crate) fn is_saved(entry: &DirEntry) -> bool {
 }
 
 impl LogDir {
-    /// Moves the saved files of a log to a new stray directory, unless the disk is full. Returns the directory that has them.
+    /// Moves the saved files of a log to a new stray directory, unless the disk is full.
+    /// Returns the directory that has them.
     pub(crate) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
         let moved = match self.move_to_stray(log) {
             Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => self.move_to_stray(log),
@@ -37,7 +38,8 @@ impl LogDir {
     }
 
     fn move_to_stray(&self, log: &Log) -> Result<PathBuf, StorageError> {
-        let (disk, dir) = (&*self.context.host.disk, log.dir());
+        let disk = &*self.context.host.disk;
+        let dir = log.dir();
         let stray = self.create_stray(log, |_| Ok(()))?;
         let move_files = || {
             for entry in disk.list(dir)?.iter().filter(|entry| is_saved(entry)) {
@@ -62,15 +64,16 @@ impl LogDir {
         has_room.then_some(()).ok_or_else(|| StorageError::io(path, std::io::ErrorKind::StorageFull.into()))
     }
 
-    /// Creates a stray directory with the topic id of a log, which Apache Kafka expects, and with the files that `fill` stores in it. A start
-    /// removes an incomplete directory.
+    /// Creates a stray directory with the topic id of a log, which Apache Kafka expects, and with the files that `fill`
+    /// stores in it. A start removes an incomplete directory.
     pub(crate) fn create_stray(
         &self,
         log: &Log,
         fill: impl FnOnce(&Path) -> Result<(), StorageError>,
     ) -> Result<PathBuf, StorageError> {
         let _creating = self.creating_stray.read();
-        let (disk, mut bits) = (&*self.context.host.disk, [0; 16]);
+        let disk = &*self.context.host.disk;
+        let mut bits = [0; 16];
         self.context.host.random.fill(&mut bits);
         let [incomplete, stray] = [names::DELETED_DIR, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
         disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;

@@ -35,7 +35,8 @@ fn fill(running: &RunningLog, keys: &mut Keys, batches: u64, distinct: u64) {
 #[sim::test]
 fn a_log_knows_its_newest_timestamp_after_all_its_records_were_cleaned() {
     let running = RunningLog::open(&SimDisk::new(), 1, NOW_MS, settings());
-    let (log, mut keys) = (&running.log, Keys::default());
+    let log = &running.log;
+    let mut keys = Keys::default();
     fill(&running, &mut keys, 200, 10);
     let end_offset = running.clean_all()[0].end_offset;
     log.become_follower(99).expect("the epoch is new");
@@ -223,7 +224,8 @@ fn readers_and_writers_continue_during_a_cleaning() {
     let busy = CleanerSettings { threads: 2, backoff: Duration::from_millis(1), ..settings() };
     let running = RunningLog::open(&disk, 1, NOW_MS, busy);
     running.cleaner.start().expect("threads");
-    let (log, done) = (running.log.clone(), Arc::new(AtomicBool::new(false)));
+    let log = running.log.clone();
+    let done = Arc::new(AtomicBool::new(false));
     let ended = done.clone();
     let reader = spawn("reader", move || {
         let mut passes = 0;
@@ -377,7 +379,8 @@ fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
 #[sim::test]
 fn an_opened_log_keeps_expired_tombstones_until_it_knows_that_all_replicas_are_in_sync() {
     for are_in_sync in [false, true] {
-        let (disk, mut keys) = (SimDisk::new(), Keys::default());
+        let disk = SimDisk::new();
+        let mut keys = Keys::default();
         let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         running.append(&mut keys, Compression::None, &[("deleted".to_owned(), None)]);
         fill(&running, &mut keys, 30, 10);

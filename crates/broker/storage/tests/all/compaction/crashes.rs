@@ -6,7 +6,8 @@ use protocol::compression::Compression;
 use crate::compaction_support::*;
 use crate::support::*;
 
-/// Creates a log on disk that was cleaned once and is dirty again. It has several segments and few keys, some of them deleted.
+/// Creates a log on disk that was cleaned once and is dirty again.
+/// It has several segments and few keys, some of them deleted.
 fn dirty_log(disk: &SimDisk) -> Keys {
     let mut keys = Keys::default();
     let running = RunningLog::open(disk, 1, NOW_MS, settings());

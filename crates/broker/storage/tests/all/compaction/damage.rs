@@ -91,7 +91,8 @@ fn a_segment_whose_checksum_fails_only_once_is_not_skipped() {
     fill(&running, 0..100);
     damage(&disk, "value-0005", 20);
     let size_bytes = read(&disk, FIRST).len() as u64;
-    let (read_bytes, cleaner) = (disk.read_bytes(), running.cleaner.clone());
+    let read_bytes = disk.read_bytes();
+    let cleaner = running.cleaner.clone();
     let cleaning = host::threads::spawn("cleaner", move || cleaner.clean_filthiest()).unwrap();
     support::wait_until("the cleaner pauses after its first read", || disk.read_bytes() >= read_bytes + size_bytes);
     // This flips the bit back.
@@ -139,7 +140,9 @@ fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_ret
     running.append(&mut Keys::default(), Compression::None, &[("k1".to_owned(), None)]);
     let fill = |key: &str| {
         let row = (key.to_owned(), Some("x".repeat(60)));
-        (0..50).for_each(|_| running.append(&mut Keys::default(), Compression::None, std::slice::from_ref(&row)));
+        for _ in 0..50 {
+            running.append(&mut Keys::default(), Compression::None, std::slice::from_ref(&row));
+        }
         running.dir.checkpoint().expect("the disk works");
     };
     fill("k2");
@@ -204,7 +207,8 @@ fn a_truncation_cancels_a_running_cleaning() {
     let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
     let before = read_records(&running.log);
-    let (hold, cleaner) = (disk.hold_writes(".cleaned"), running.cleaner.clone());
+    let hold = disk.hold_writes(".cleaned");
+    let cleaner = running.cleaner.clone();
     let cleaning = host::threads::spawn("cleaner", move || cleaner.clean_filthiest()).unwrap();
     support::wait_until("the cleaner writes", || hold.is_reached());
     support::truncate(&running.log, 30).unwrap();
@@ -241,12 +245,16 @@ fn a_start_without_snapshots_keeps_the_start_of_an_epoch_whose_first_records_are
     };
     append(3, b"kept");
     running.log.become_leader(4).unwrap();
-    (0..20).for_each(|_| append(4, b"replaced"));
+    for _ in 0..20 {
+        append(4, b"replaced");
+    }
     running.dir.checkpoint().unwrap();
     assert_eq!(running.clean_all().len(), 1);
     let epochs = running.log.epochs();
     disk.kill();
-    disk.files(".snapshot").iter().for_each(|path| disk.remove_file(path).unwrap());
+    for path in disk.files(".snapshot").iter() {
+        disk.remove_file(path).unwrap();
+    }
     let (dir, _) = support::open(&disk, 2).unwrap();
     assert_eq!(dir.log(&running.log.id().topic_partition()).unwrap().epochs(), epochs);
 }

@@ -1,4 +1,5 @@
-//! After an unclean election, a truncation can remove the records that have replaced older values. The follower must notice that.
+//! After an unclean election, a truncation can remove the records that have replaced older values.
+//! The follower must notice that.
 
 use std::ops::Range;
 use std::path::Path;
@@ -21,7 +22,9 @@ fn append(running: &RunningLog, offset: i64) {
 }
 
 fn fill(running: &RunningLog, offsets: Range<i64>) {
-    offsets.for_each(|offset| append(running, offset));
+    for offset in offsets {
+        append(running, offset);
+    }
     running.dir.checkpoint().expect("the disk works");
 }
 
@@ -120,7 +123,8 @@ fn the_uncommitted_records_of_a_log_without_a_role_replace_nothing() {
 #[sim::test]
 fn the_copy_in_another_directory_also_receives_the_missing_keys() {
     for crashes in [false, true] {
-        let (disk, other_disk) = (SimDisk::new(), SimDisk::new());
+        let disk = SimDisk::new();
+        let other_disk = SimDisk::new();
         let RunningLog { dir, log, .. } = cleaned(&disk);
         let other = LogDir::open(host_at(&other_disk, 2, NOW_MS), Path::new(DIR), small_options()).unwrap().0;
         let copy = other.create_future_log(&id("t", 0), compacted(), 0).unwrap();
@@ -162,7 +166,9 @@ fn a_crash_does_not_undo_a_cleaning_that_follows_a_truncation() {
     fill(&running, 0..6);
     support::truncate(&running.log, 5).unwrap();
     // The checkpoint raises the recovery point, but the journal keeps the truncation.
-    (5..45).for_each(|offset| append(&running, offset));
+    for offset in 5..45 {
+        append(&running, offset);
+    }
     disk.fail_writes(names::JOURNAL_DIR, std::io::ErrorKind::StorageFull);
     running.dir.checkpoint().unwrap_err();
     running.clean_all();

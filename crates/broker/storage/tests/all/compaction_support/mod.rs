@@ -85,7 +85,8 @@ impl Keys {
             assert!(self.appended.contains(row), "{context}: {row:?} was never appended");
         }
         assert!(found.windows(2).all(|pair| pair[0].0 < pair[1].0), "{context}: offsets ascend");
-        let (last, found) = (last_of_each(&self.appended), last_of_each(&found));
+        let last = last_of_each(&self.appended);
+        let found = last_of_each(&found);
         for (key, (offset, value)) in &last {
             match (found.get(key), value) {
                 (None, None) => {}

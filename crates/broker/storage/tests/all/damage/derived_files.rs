@@ -1,4 +1,5 @@
-//! Indexes, producer snapshots, leader epochs and checkpoints are missing, shortened, outdated or damaged. The log gives the same answers.
+//! Indexes, producer snapshots, leader epochs and checkpoints are missing, shortened, outdated or damaged.
+//! The log gives the same answers.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,7 +67,8 @@ fn answers(log: &Log) -> Answers {
     }
 }
 
-/// Appends records with unordered timestamps, of an idempotent producer, of a committed transaction, and of one that stays open.
+/// Appends records with unordered timestamps, of an idempotent producer, of a committed transaction, and of one that
+/// stays open.
 fn append(log: &Arc<Log>, number: i64) {
     let leader_epoch = i32::try_from(number / BATCHES_PER_EPOCH * 2).expect("it is small");
     log.become_leader(leader_epoch).expect("the epoch is new");
@@ -99,23 +101,30 @@ fn files(disk: &SimDisk, suffix: &str) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Writes a log, stops the broker, damages all files with the suffix, and compares the answers after the next start.
 fn run(suffix: &str, damage: Damage, seed: u64) {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(seed);
     let dir = open_dir(&disk);
     let log =
         dir.create_log(&id("t", 0), LogConfig { index_interval_bytes: 100, ..small_segments() }).expect("it works");
-    (0..14).for_each(|number| append(&log, number));
+    for number in 0..14 {
+        append(&log, number);
+    }
     let deletion = log.delete_records(LOG_START).expect("the records exist").expect("the log starts earlier");
     dir.journal().wait_durable(deletion).expect("the disk works");
     dir.checkpoint().and_then(|()| dir.store_high_watermarks()).expect("the disk works");
     let outdated = files(&disk, suffix);
-    (14..BATCHES - 4).for_each(|number| append(&log, number));
+    for number in 14..BATCHES - 4 {
+        append(&log, number);
+    }
     if matches!(damage, Damage::ShortWrites) {
         disk.fail_at_random(DiskFault::ShortWrite, suffix, 1 + seed % 2, seed);
         let _ = (dir.checkpoint(), dir.checkpoint(), dir.store_high_watermarks());
         disk.heal();
     }
     dir.checkpoint().expect("the disk works");
-    (BATCHES - 4..BATCHES).for_each(|number| append(&log, number));
+    for number in BATCHES - 4..BATCHES {
+        append(&log, number);
+    }
     threads::sleep(Duration::from_millis(1));
     let expected = answers(&log);
     if seed.is_multiple_of(2) {
@@ -153,7 +162,9 @@ fn check(suffix: &str, damages: &[Damage]) {
             Damage::Shortened | Damage::ShortWrites => 1..7,
             Damage::FlippedBit => seeds("RUNS", 20),
         };
-        runs.for_each(|seed| Schedule::run(seed, 0, || run(suffix, *damage, seed)));
+        for seed in runs {
+            Schedule::run(seed, 0, || run(suffix, *damage, seed));
+        }
     }
 }
 
@@ -197,7 +208,9 @@ fn deleted_records_stay_deleted_if_a_crash_follows_a_start_without_recovery_poin
     let disk = SimDisk::new();
     let dir = open_dir(&disk);
     let [log, other] = ["t", "u"].map(|topic| dir.create_log(&id(topic, 0), small_segments()).unwrap());
-    (0..=LOG_START).for_each(|number| append(&log, number));
+    for number in 0..=LOG_START {
+        append(&log, number);
+    }
     dir.journal().wait_durable(log.delete_records(LOG_START).unwrap().unwrap()).unwrap();
     dir.checkpoint().unwrap();
     disk.kill();
@@ -219,7 +232,9 @@ fn a_snapshot_beyond_the_end_of_the_log_is_ignored() {
         let disk = SimDisk::new();
         let dir = open_dir(&disk);
         let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
-        (0..8).for_each(|number| append(&log, number));
+        for number in 0..8 {
+            append(&log, number);
+        }
         let expected = answers(&log);
         dir.close().unwrap();
         let path = Path::new(DIR).join("t-0").join(names::of_offset(9, names::PRODUCER_SNAPSHOT));
@@ -234,7 +249,9 @@ fn a_rebuild_of_the_leader_epochs_keeps_those_behind_a_damaged_length() {
     let disk = SimDisk::new();
     let dir = open_dir(&disk);
     let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
-    (0..BATCHES).for_each(|number| append(&log, number));
+    for number in 0..BATCHES {
+        append(&log, number);
+    }
     let expected = log.epochs();
     dir.close().unwrap();
     let mut outdated = leader_epochs::LeaderEpochs::default();

@@ -1,4 +1,5 @@
-//! Bits flip in the fields that the CRC of a batch does not cover. No valid batch is deleted, and no reader receives a wrong offset.
+//! Bits flip in the fields that the CRC of a batch does not cover.
+//! No valid batch is deleted, and no reader receives a wrong offset.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -165,7 +166,9 @@ fn an_earlier_batch_that_seems_to_end_at_the_recovery_point_does_not_cut_the_log
         };
         for_each_flip(&[4], &[(7, 1)], write, |stopped, context| {
             // An index entry for the next batch would make recovery skip the flipped one.
-            stopped.log_files(names::OFFSET_INDEX).iter().for_each(|path| stopped.disk.remove_file(path).unwrap());
+            for path in stopped.log_files(names::OFFSET_INDEX).iter() {
+                stopped.disk.remove_file(path).unwrap();
+            }
             stopped.check_repaired(context);
         });
     }
@@ -248,7 +251,9 @@ fn valid_batches_that_recovery_cannot_place_are_saved_in_a_stray_directory() {
     for (work, bits) in [(with_gaps, &[(7, 3)][..]), (without, &[(10, 3), (9, 1)])] {
         Schedule::run(1, 0, || {
             let stopped = Stopped::after(id("t", 0), work);
-            bits.iter().for_each(|bit| stopped.flip(2, *bit));
+            for bit in bits.iter() {
+                stopped.flip(2, *bit);
+            }
             let (_dir, log, report) = stopped.start();
             assert!(read_all(&log, 0) == stopped.batches[..2]);
             let [stray] = &report.saved_dirs[..] else { panic!("{report:?}") };
@@ -265,7 +270,8 @@ fn valid_batches_that_recovery_cannot_place_are_saved_in_a_stray_directory() {
     }
 }
 
-/// Reads like a consumer, until the end or the first error. Returns the base offsets and checksums, and whether it reached the end.
+/// Reads like a consumer, until the end or the first error.
+/// Returns the base offsets and checksums, and whether it reached the end.
 fn consume(log: &Log, mut offset: i64, max_bytes: usize) -> (Vec<(i64, u32)>, bool) {
     let mut found = Vec::new();
     while offset < log.log_end_offset() {
@@ -337,7 +343,9 @@ fn recovery_keeps_the_gap_before_the_last_batch_of_a_compacted_segment() {
     stopped.batches.remove(2);
     let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
     store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
-    stopped.log_files(names::PRODUCER_SNAPSHOT).iter().for_each(|path| stopped.disk.remove_file(path).unwrap());
+    for path in stopped.log_files(names::PRODUCER_SNAPSHOT).iter() {
+        stopped.disk.remove_file(path).unwrap();
+    }
     stopped.check_repaired("no damage");
 }
 
@@ -369,7 +377,9 @@ fn recovery_keeps_the_gaps_between_compacted_segments_without_any_checkpoint_fil
     stopped.batches.remove(3);
     let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
     store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
-    stopped.files(DIR.as_ref(), "-checkpoint").iter().for_each(|path| stopped.disk.remove_file(path).unwrap());
+    for path in stopped.files(DIR.as_ref(), "-checkpoint").iter() {
+        stopped.disk.remove_file(path).unwrap();
+    }
     stopped.check_repaired("no damage");
 }
 
@@ -431,8 +441,11 @@ fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
 #[sim::test]
 fn a_full_disk_prevents_a_start_only_until_the_valid_batches_are_saved() {
     let stopped = Stopped::after(id("t", 0), |_, log| append(log, 0..4, LARGE_BYTES));
-    [(10, 3), (9, 1)].into_iter().for_each(|bit| stopped.flip(2, bit));
-    let (disk, deleted) = (&stopped.disk, Path::new(DIR).join(format!("u-0.{}-delete", "0".repeat(32))));
+    for bit in [(10, 3), (9, 1)] {
+        stopped.flip(2, bit);
+    }
+    let disk = &stopped.disk;
+    let deleted = Path::new(DIR).join(format!("u-0.{}-delete", "0".repeat(32)));
     disk.create_dir_all(&deleted).unwrap();
     disk.fail_writes(names::SAVED, ErrorKind::StorageFull);
     let Err(error) = LogDir::open(scheduled_host(disk, 1), DIR.as_ref(), small_options()) else { panic!("it opens") };
@@ -440,7 +453,8 @@ fn a_full_disk_prevents_a_start_only_until_the_valid_batches_are_saved() {
     assert!(!disk.exists(&deleted));
     disk.heal();
     disk.kill();
-    // The start can write neither the topic id of the stray directory, nor the cleaned offsets without those of a deleted log.
+    // The start can write neither the topic id of the stray directory, nor the cleaned offsets without those of a
+    // deleted log.
     let cleaned = Path::new(DIR).join(offset_checkpoint::CLEANER);
     offset_checkpoint::store(disk, &cleaned, [("u", 0, 5)].into_iter()).unwrap();
     disk.fail_writes(".tmp", ErrorKind::StorageFull);

@@ -101,7 +101,9 @@ fn a_new_topic_inherits_no_offsets_from_an_unopened_log_of_the_same_name() {
         dir.rename_strays(&[new.topic_partition()]).unwrap();
     }
     let log = dir.lead_log(&new, small_segments()).unwrap();
-    (0..8).for_each(|number| log.append(batch(number, 2, 10), info()).unwrap().pending.wait().unwrap());
+    for number in 0..8 {
+        log.append(batch(number, 2, 10), info()).unwrap().pending.wait().unwrap();
+    }
     disk.kill();
     drop((dir, log));
     let (dir, _) = open(&disk, 4).unwrap();

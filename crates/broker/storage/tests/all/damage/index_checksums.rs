@@ -1,4 +1,5 @@
-//! Aborted records stay hidden, whatever happens to the files beside the log. Each value says whether its transaction commits.
+//! Aborted records stay hidden, whatever happens to the files beside the log.
+//! Each value says whether its transaction commits.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -103,7 +104,9 @@ fn shorten(disk: &SimDisk, path: &Path) {
 }
 
 fn damage_all(disk: &SimDisk, suffix: &str, damage: Damage) {
-    files(disk, suffix).iter().for_each(|path| damage(disk, path));
+    for path in files(disk, suffix).iter() {
+        damage(disk, path);
+    }
 }
 
 #[test]
@@ -115,9 +118,13 @@ fn a_damaged_index_exposes_no_record_and_is_rebuilt() {
                 fill_and_close(disk);
                 let intact = indexes(disk);
                 let running = is_running.then(|| start(disk));
-                running.iter().for_each(|running| check_consumers(&running.log, "before the damage"));
+                for running in running.iter() {
+                    check_consumers(&running.log, "before the damage");
+                }
                 damage_all(disk, names::TRANSACTION_INDEX, damage);
-                lost.iter().for_each(|suffix| damage_all(disk, suffix, remove));
+                for suffix in lost.iter() {
+                    damage_all(disk, suffix, remove);
+                }
                 let running = running.unwrap_or_else(|| start(disk));
                 let context = format!("damage {number}, without {lost:?}, while running: {is_running}");
                 check_consumers(&running.log, &context);
@@ -173,7 +180,8 @@ fn an_index_checksum_fails_after_another_broker_has_replaced_the_last_batch() {
         append(&running.log, record.append(NOW_MS, Some(b"key"), None, &[]).build());
         append(&running.log, end_txn_marker(NOW_MS, 1, 0, true, 0));
         running.dir.close().unwrap();
-        let (path, abort) = (&files(disk, names::LOG)[0], end_txn_marker(NOW_MS, 1, 0, false, 0));
+        let path = &files(disk, names::LOG)[0];
+        let abort = end_txn_marker(NOW_MS, 1, 0, false, 0);
         let at = load(disk, path).len() - content(&abort).len();
         disk.open(path, OpenMode::Existing).unwrap().write_all_at(content(&abort), at as u64).unwrap();
         assert_eq!(fetch(&start(disk).log, 0, 1_000).unwrap(), (vec![0], 6));
@@ -237,7 +245,9 @@ fn the_snapshots_of_kafka_give_the_same_indexes() {
 /// Appends 2,000 records without a producer.
 fn append_plain_records(running: &RunningLog) {
     let rows = vec![(String::new(), None); 100];
-    (0..20).for_each(|_| running.append(&mut Default::default(), Compression::None, &rows));
+    for _ in 0..20 {
+        running.append(&mut Default::default(), Compression::None, &rows);
+    }
 }
 
 /// Stops the log, and starts it with snapshots that have no fingerprint.
@@ -292,7 +302,8 @@ fn kafkas_own_snapshots_keep_their_producers_and_neither_a_start_nor_new_records
         let running = start(disk);
         fill(&running.log, 0..ROUNDS);
         append_plain_records(&running);
-        let (producers, end) = (running.log.producers(), running.log.log_end_offset());
+        let producers = running.log.producers();
+        let end = running.log.log_end_offset();
         running.dir.close().unwrap();
         remove_fingerprints(disk);
         disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
@@ -349,7 +360,9 @@ fn a_damaged_commit_marker_does_not_add_its_records_to_the_next_abort() {
         let path = &files(disk, names::LOG)[0];
         let marker_end: usize = Batches::new(&load(disk, path)).flatten().take(3).map(|(_, bytes)| bytes.len()).sum();
         // Two bits of the marker's type. The broker would repair a single one.
-        (1..3).for_each(|bit| disk.flip_bit(path, 8 * (marker_end as u64 - 9) + bit).unwrap());
+        for bit in 1..3 {
+            disk.flip_bit(path, 8 * (marker_end as u64 - 9) + bit).unwrap();
+        }
         let running = start(disk);
         let record = BatchBuilder::new(0, Compression::None).producer(1, 0, 1).transactional();
         append(&running.log, record.append(NOW_MS, Some(b"key"), None, &[]).build());
@@ -388,7 +401,8 @@ fn a_kill_after_a_recovery_loses_no_entry() {
             let _ = running.dir.close();
             disk.kill();
             drop(running);
-            let (running, context) = (start(disk), format!("seed {seed}, {changes} changes"));
+            let running = start(disk);
+            let context = format!("seed {seed}, {changes} changes");
             running.dir.close().unwrap();
             assert_eq!(indexes(disk).concat().len(), 5 * ENTRY_BYTES, "{context}");
             check_consumers(&start(disk).log, &context);
@@ -513,9 +527,13 @@ fn a_snapshot_with_a_fingerprint_reopens_no_transaction_that_kafka_has_compacted
             running.dir.close().unwrap();
             remove_fingerprints(disk);
             let (compacted, newer) = snapshots_around_last_segment(disk);
-            compacted.iter().for_each(|path| store_whole(disk, path, &outdated).unwrap());
+            for path in compacted.iter() {
+                store_whole(disk, path, &outdated).unwrap();
+            }
             if is_newest_too {
-                newer.iter().for_each(|path| remove(disk, path));
+                for path in newer.iter() {
+                    remove(disk, path);
+                }
             }
             if has_retention {
                 remove_first_segment(disk);

@@ -57,7 +57,9 @@ impl Replica {
     }
 
     fn remove(&self, segments: Range<usize>) {
-        self.segments()[segments].iter().for_each(|path| self.disk.remove_file(path).expect("it exists"));
+        for path in self.segments()[segments].iter() {
+            self.disk.remove_file(path).expect("it exists");
+        }
         self.disk.sync_dir(self.log.dir()).expect("the disk works");
     }
 
@@ -149,7 +151,8 @@ fn batches() -> Vec<Bytes> {
 
 /// Adds a transaction that starts at offset 5, and is aborted at this offset.
 fn with_abort_at(offset: usize) -> Vec<Bytes> {
-    let (mut batches, first) = (batches(), BatchBuilder::new(0, Compression::None).producer(9, 0, 0).transactional());
+    let mut batches = batches();
+    let first = BatchBuilder::new(0, Compression::None).producer(9, 0, 0).transactional();
     batches[5] = at(5, first.append(NOW_MS, None, Some(b"aborted"), &[]).build());
     batches[offset] = at(offset as i64, end_txn_marker(NOW_MS, 9, 0, false, 0));
     batches
@@ -163,7 +166,8 @@ fn from(offset: i64) -> ReadRequest {
 fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
     let batches = batches();
     for seed in seeds("REPAIRS", 30) {
-        let (random, replicas) = (SeededRandom::new(seed), [(); 3].map(|()| Replica::with(&batches)));
+        let random = SeededRandom::new(seed);
+        let replicas = [(); 3].map(|()| Replica::with(&batches));
         let first = random.below(20) as usize;
         for (number, batch) in batches.iter().skip(first).step_by(5 + random.below(20) as usize).enumerate() {
             let start = random.below(70) as usize;
@@ -196,7 +200,11 @@ fn a_read_reveals_a_corrupt_range_which_reads_then_refuse_also_after_a_restart()
 fn a_power_failure_at_any_step_of_a_repair_loses_nothing() {
     let (batches, source) = (batches(), Replica::with(&batches()));
     for step in 0.. {
-        let replica = Replica::with(&batches).restart(|it| [2..3, 0..1].into_iter().for_each(|gone| it.remove(gone)));
+        let replica = Replica::with(&batches).restart(|it| {
+            for gone in [2..3, 0..1] {
+                it.remove(gone);
+            }
+        });
         // As after retention. With a torn snapshot, the first records would need a new copy.
         for path in replica.disk.files(".snapshot") {
             replica.disk.open(&path, host::OpenMode::Existing).unwrap().sync_data().unwrap();
@@ -295,7 +303,9 @@ fn missing_first_records_need_a_new_copy_if_a_damaged_snapshot_has_lost_their_tr
     let batches = with_abort_at(159);
     let replica = Replica::with(&batches[..159]).restart(|it| {
         it.remove(0..1);
-        it.disk.files(".snapshot").iter().for_each(|path| it.disk.flip_bit(path, 100).unwrap());
+        for path in it.disk.files(".snapshot").iter() {
+            it.disk.flip_bit(path, 100).unwrap();
+        }
     });
     replica.log.append_fetched(batches[159].clone(), EPOCH).unwrap().wait().unwrap();
     let missing = replica.log.corrupt_ranges();
@@ -324,8 +334,12 @@ fn a_power_failure_at_any_step_of_a_deletion_above_the_stored_recovery_point_kee
 fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_copy_the_log() {
     let batches = with_abort_at(8);
     let [replica, other] = [(); 2].map(|()| Replica::with(&batches));
-    batches[6..11].iter().for_each(|batch| replica.damage(batch, 0..70));
-    batches[7..12].iter().for_each(|batch| other.damage(batch, 65..70));
+    for batch in batches[6..11].iter() {
+        replica.damage(batch, 0..70);
+    }
+    for batch in batches[7..12].iter() {
+        other.damage(batch, 65..70);
+    }
     assert_eq!([replica.scan(), other.scan()], [[(6, 11)], [(7, 12)]]);
     replica.repair(&[&other]).unwrap();
     other.repair(&[&replica]).unwrap();
@@ -340,7 +354,8 @@ fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_cop
 
 #[sim::test]
 fn a_batch_inside_a_value_is_not_taken_for_a_record() {
-    let (mut batches, forged) = (batches(), at(7, batch(999, 1, 10)));
+    let mut batches = batches();
+    let forged = at(7, batch(999, 1, 10));
     batches[7] = at(7, BatchBuilder::new(0, Compression::None).append(NOW_MS, None, Some(&forged), &[]).build());
     let replica = Replica::with(&batches);
     replica.damage(&batches[7], 0..30);
@@ -382,7 +397,8 @@ fn the_cleaner_leaves_a_segment_with_a_corrupt_range_until_its_repair() {
 #[sim::test]
 fn a_compacted_log_takes_only_the_batch_that_it_had() {
     let own = Vec::from_iter(batches().into_iter().step_by(2));
-    let (replica, source) = (Replica::with(&own).compacted(), Replica::with(&batches()));
+    let replica = Replica::with(&own).compacted();
+    let source = Replica::with(&batches());
     assert_eq!(replica.scan(), []);
     replica.damage(&own[3], 80..90);
     replica.scan();
@@ -422,7 +438,9 @@ fn a_truncation_far_behind_a_damaged_offset_keeps_the_transaction_of_that_batch(
     let batches = with_abort_at(150);
     for end in [30, 70] {
         let replica = Replica::with(&batches).restart(|it| it.damage(&batches[5], 6..7));
-        replica.disk.files(".snapshot").iter().for_each(|path| replica.disk.remove_file(path).unwrap());
+        for path in replica.disk.files(".snapshot").iter() {
+            replica.disk.remove_file(path).unwrap();
+        }
         replica.log.truncate(end, EPOCH).unwrap_err();
         assert_eq!(replica.scan_suspects(), [(5, 6)]);
         // The follower can try again before the repair.
@@ -480,7 +498,8 @@ fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_del
         let (batches, replica) = (batches(), Replica::with(&batches()));
         replica.damage(&batches[7], 80..90);
         replica.scan();
-        let (mut repair, mut diverged) = (Repair::all(&replica.log).remove(0), batches[7].to_vec());
+        let mut repair = Repair::all(&replica.log).remove(0);
+        let mut diverged = batches[7].to_vec();
         set_base_offset_and_epoch(&mut diverged, 7, 0);
         assert_eq!(repair.add_response(&RepairResponse::Batches(diverged.into()), false), 7);
         assert_eq!(repair.add_response(&RepairResponse::Batches(batches[7].clone()), false), 8);

@@ -174,7 +174,8 @@ fn run(steps: &[Step], is_append_time: bool) -> Result<(), TestCaseError> {
             }
             Step::Retain => _ = running.0.apply_retention().expect("the disk works"),
         }
-        let (start, end) = (running.1.local_log_start_offset(), running.1.log_end_offset());
+        let start = running.1.local_log_start_offset();
+        let end = running.1.log_end_offset();
         prop_assert!(start <= machine.first_covered(), "after {step:?}: {start} > {}", machine.first_covered());
         prop_assert_eq!(end, machine.timestamps.len() as i64);
     }

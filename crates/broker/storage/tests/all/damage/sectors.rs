@@ -92,7 +92,8 @@ fn an_interrupted_write_with_a_wrong_offset_keeps_the_broker_epoch() {
 fn damage_that_the_journal_cannot_restore_stops_a_single_node_but_only_one_replica_of_a_cluster() {
     // The second sector begins at the producer id, so the length and the offsets stay valid.
     for first_byte in [0, 43] {
-        let ((disk, batches), partition) = (killed(&[SMALL, LARGE, LARGE, SMALL]), id("t", 0).topic_partition());
+        let (disk, batches) = killed(&[SMALL, LARGE, LARGE, SMALL]);
+        let partition = id("t", 0).topic_partition();
         let position = size_of(&batches[..1]) + first_byte;
         fill(&disk, position..position + 512, 0);
         assert!(matches!(start(&disk, false), Err(StorageError::LostRecords { .. })));
@@ -123,7 +124,8 @@ fn a_replay_skips_no_lost_batch_between_those_of_the_journal() {
 fn a_truncation_takes_no_producer_state_from_a_damaged_header() {
     let (disk, batches) = killed(&[LARGE; 4]);
     let dir = start(&disk, true).unwrap();
-    let (log, position) = (&dir.logs()[0], size_of(&batches[..1]) + 43);
+    let log = &dir.logs()[0];
+    let position = size_of(&batches[..1]) + 43;
     fill(&disk, position..position + 512, 0x55);
     assert!(matches!(truncate(log, 3), Err(storage::AppendError::Storage(error)) if error.is_damaged_batch()));
     assert_eq!((log.log_end_offset(), log.producers().len()), (4, 0));

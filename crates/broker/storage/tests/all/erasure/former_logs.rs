@@ -64,7 +64,8 @@ fn kept_offsets() -> Vec<i64> {
 #[sim::test]
 fn an_erasure_survives_a_crash_at_each_write_and_the_stray_can_become_a_log_again() {
     for step in 0.. {
-        let ((disk, dir), random) = (start(), SeededRandom::new(step));
+        let (disk, dir) = start();
+        let random = SeededRandom::new(step);
         add_stray(&dir, &id("t", 0));
         dir.delete_log(&fill(&dir, &id("t", 0)).id().topic_partition()).unwrap();
         dir.checkpoint().unwrap();
@@ -97,7 +98,9 @@ fn an_erasure_survives_a_crash_at_each_write_and_the_stray_can_become_a_log_agai
 fn other_topics_and_partitions_keep_their_records() {
     let (disk, dir) = start();
     let others = [id("t", 1), id("t-0", 0), TopicIdPartition::new("t", Uuid([9; 16]), 0)];
-    others.iter().for_each(|id| add_stray(&dir, id));
+    for id in others.iter() {
+        add_stray(&dir, id);
+    }
     let contents = || Vec::from_iter(disk.files("-stray").iter().map(|path| load(&disk, path)));
     let before = contents();
     assert_eq!((erase(&dir, "t").unwrap().len(), erase(&dir, "tt").unwrap().len()), (2, 0));
@@ -107,9 +110,11 @@ fn other_topics_and_partitions_keep_their_records() {
 #[sim::test]
 fn truncated_names_damaged_topic_ids_and_leftovers_hide_no_record() {
     for is_missing in [true, false] {
-        let ((disk, dir), topic) = (start(), "x.".repeat(124));
+        let (disk, dir) = start();
+        let topic = "x.".repeat(124);
         add_stray(&dir, &id(&topic, 0));
-        let (metadata, segment) = (&disk.files(partition_metadata::NAME)[0], &disk.files("10.log")[0]);
+        let metadata = &disk.files(partition_metadata::NAME)[0];
+        let segment = &disk.files("10.log")[0];
         if is_missing { disk.remove_file(metadata) } else { disk.flip_bit(metadata, 8 * 21) }.unwrap();
         for suffix in ["log.deleted", "log.cleaned", "log.swap", "log.tmp"] {
             disk.hard_link(segment, &segment.with_extension(suffix)).unwrap();
@@ -123,7 +128,9 @@ fn truncated_names_damaged_topic_ids_and_leftovers_hide_no_record() {
 #[sim::test]
 fn an_erasure_waits_for_a_log_that_is_being_saved_and_changes_no_linked_segment() {
     let (disk, dir) = start();
-    let (log, saving, erasing) = (fill(&dir, &id("t", 0)), dir.clone(), dir.clone());
+    let log = fill(&dir, &id("t", 0));
+    let saving = dir.clone();
+    let erasing = dir.clone();
     let hold = disk.hold_writes("yeoul.cut");
     let saver = spawn("saver", move || saving.save_before_new_copy(&log).unwrap()).unwrap();
     wait_until("the segments are saved", || hold.is_reached());
@@ -141,7 +148,8 @@ fn an_erasure_waits_for_a_log_that_is_being_saved_and_changes_no_linked_segment(
 fn saved_batches_lose_only_their_undecodable_bytes() {
     let old = include_bytes!("../../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
     let (disk, dir) = start();
-    let (batches, large) = (read_all(&fill(&dir, &id("t", 0)), 0), batch(1, 1, 1_100_000));
+    let batches = read_all(&fill(&dir, &id("t", 0)), 0);
+    let large = batch(1, 1, 1_100_000);
     let path = Path::new("/data/t-0").join(names::of_offset(20, names::SAVED));
     // The length, the format and a value.
     for damaged_at in [8, 10, 16, 500] {
@@ -159,7 +167,8 @@ fn saved_batches_lose_only_their_undecodable_bytes() {
 
 #[sim::test]
 fn an_unopened_log_and_a_full_disk_keep_the_erasure_pending() {
-    let ((disk, dir), partition) = (start(), id("t", 0).topic_partition());
+    let (disk, dir) = start();
+    let partition = id("t", 0).topic_partition();
     fill(&dir, &id("t", 0));
     dir.close().unwrap();
     disk.fail_reads("20.log", std::io::ErrorKind::PermissionDenied);

@@ -21,7 +21,8 @@ const END: i64 = 180;
 fn batch_at(base: i64) -> Bytes {
     let mut builder = BatchBuilder::new(0, Compression::ALL[base as usize / 3 % 5]);
     for offset in base..base + 3 {
-        let (key, value) = (format!("k{}", offset % 50), format!("{offset:400}"));
+        let key = format!("k{}", offset % 50);
+        let value = format!("{offset:400}");
         builder.push(NOW_MS + offset, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     }
     builder.build()
@@ -81,7 +82,8 @@ fn offsets_in(bytes: &Bytes) -> Vec<i64> {
 
 #[sim::test]
 fn records_are_hidden_at_once_and_then_leave_the_files_in_all_codecs() {
-    let (disk, offsets) = (SimDisk::new(), [0, 1, 2, 4, 6, 11, 13, 16, 177, 178, 179]);
+    let disk = SimDisk::new();
+    let offsets = [0, 1, 2, 4, 6, 11, 13, 16, 177, 178, 179];
     let (dir, log) = filled(&disk);
     dir.checkpoint().unwrap();
     hide(&dir, &offsets.map(entry));
@@ -136,8 +138,10 @@ fn a_log_that_starts_within_an_unwritten_batch_erases_the_records_before_its_sta
 
 #[sim::test]
 fn a_follower_does_not_store_the_records_of_a_leader_that_knows_less() {
-    let (disk, (_leader_dir, leader)) = (SimDisk::new(), filled(&SimDisk::new()));
-    let ((dir, log), offsets) = (opened(&disk), [4, 177, 178, 179]);
+    let disk = SimDisk::new();
+    let (_leader_dir, leader) = filled(&SimDisk::new());
+    let (dir, log) = opened(&disk);
+    let offsets = [4, 177, 178, 179];
     hide(&dir, &offsets.map(entry));
     log.become_follower(3).unwrap();
     read_all(&leader, 0).into_iter().for_each(|(_, batch)| log.append_fetched(batch, 3).unwrap().wait().unwrap());
@@ -158,10 +162,12 @@ fn a_damaged_segment_keeps_the_erasure_pending_but_does_not_delay_other_segments
     assert_eq!(unstored(&disk), [170]);
 }
 
-/// Returns a log that has checked its offsets. Afterwards, a bit has flipped in a batch of its first segment. Also returns an offset of the batch.
+/// Returns a log that has checked its offsets. Afterwards, a bit has flipped in a batch of its first segment. Also
+/// returns an offset of the batch.
 fn with_flipped_bit(disk: &SimDisk, is_last: bool, bit: u64) -> (Arc<LogDir>, Arc<Log>, i64) {
     filled(disk).0.close().expect("the disk works");
-    let ((dir, log), path) = (opened(disk), Path::new(DIR).join("t-0/00000000000000000000.log"));
+    let (dir, log) = opened(disk);
+    let path = Path::new(DIR).join("t-0/00000000000000000000.log");
     let number = if is_last { Scan::all(&log)[1].base_offset() / 3 - 1 } else { 2 };
     let position: usize = read_all(&log, 0)[..number as usize].iter().map(|(_, batch)| batch.len()).sum();
     disk.flip_bit(&path, 8 * position as u64 + bit).expect("it exists");
@@ -232,7 +238,9 @@ fn a_missing_segment_behind_an_erased_record_is_still_a_corrupt_range() {
     segments.sort();
     disk.remove_file(&Path::new(DIR).join("t-0").join(&segments[1])).unwrap();
     let (_dir, log) = opened(&disk);
-    Scan::all(&log).iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
+    for scan in Scan::all(&log).iter_mut() {
+        while scan.step().unwrap() > 0 {}
+    }
     assert_eq!(log.corrupt_ranges().len(), 1);
 }
 
@@ -260,7 +268,8 @@ fn a_power_failure_at_any_change_of_the_disk_loses_no_other_record_and_restores_
 
 #[sim::test]
 fn a_follower_does_not_take_an_unknown_erasure_for_compaction() {
-    let ((leader_dir, leader), (_dir, follower)) = (filled(&SimDisk::new()), opened(&SimDisk::new()));
+    let (leader_dir, leader) = filled(&SimDisk::new());
+    let (_dir, follower) = opened(&SimDisk::new());
     follower.update_config(compacted());
     erase(&leader_dir, &[1, 3, 4, 5].map(entry)).unwrap();
     let batches = Vec::from_iter(read_all(&leader, 0).into_iter().map(|(_, batch)| batch));

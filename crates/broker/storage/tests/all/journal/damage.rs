@@ -1,4 +1,5 @@
-//! Damages the journal after a kill. Either all acknowledged records survive, or the start fails and reports the lost ones.
+//! Damages the journal after a kill. Either all acknowledged records survive, or the start fails and reports the lost
+//! ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -37,7 +38,8 @@ fn append_and_kill(disk: &SimDisk, random: &SeededRandom) -> Acknowledged {
             let bytes = batch(number, 1 + random.below(3) as usize, random.below(900) as usize);
             let appended = logs[partition as usize].append(bytes.clone(), info()).expect("the disk works");
             acknowledged.insert((partition, appended.base_offset), bytes);
-            // Otherwise, the journal rarely has a turn before the next append, and nearly all frames have several entries.
+            // Otherwise, the journal rarely has a turn before the next append, and nearly all frames have several
+            // entries.
             sleep(Duration::from_millis(random.below(2)));
             last = Some(appended.pending);
         }
@@ -115,12 +117,13 @@ enum Outcome {
     Whole,
     /// The lost records were reported exactly.
     Named,
-    /// More records were reported than were lost, because a segment already contained them or only the number of entries was known.
+    /// More records were reported than were lost, because a segment already contained them or only the number of
+    /// entries was known.
     Counted,
 }
 
-/// Opens the directory. All records must exist, or the lost ones must be reported, and only those may be missing after the loss is
-/// accepted.
+/// Opens the directory. All records must exist, or the lost ones must be reported, and only those may be missing after
+/// the loss is accepted.
 fn check(disk: &SimDisk, acknowledged: &Acknowledged, context: &str) -> Outcome {
     let before = files(disk, Path::new(DIR));
     let lost_records = match open(disk, 2) {
@@ -137,7 +140,8 @@ fn check(disk: &SimDisk, acknowledged: &Acknowledged, context: &str) -> Outcome 
     assert_eq!(report.lost_records, *lost_records, "{context}");
     let (dir, report) = open(disk, 4).expect(context);
     assert!(report.clean, "{context}");
-    let (missing, named) = (missing(&dir, acknowledged), named(&lost_records, acknowledged));
+    let missing = missing(&dir, acknowledged);
+    let named = named(&lost_records, acknowledged);
     let unnamed = missing.difference(&named).count() as u64;
     assert!(unnamed <= lost_records.unknown_entries, "{context}: {missing:?} are missing, but {lost_records}");
     append_more(&dir);
@@ -155,7 +159,8 @@ fn append_more(dir: &Arc<LogDir>) {
 #[sim::test]
 fn a_single_flipped_bit_in_the_journal_loses_no_records() {
     for seed in 0..60 {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         let acknowledged = append_and_kill(&disk, &random);
         let frames = frames(&disk);
         let (position, bytes) = match seed % 4 {
@@ -172,9 +177,11 @@ fn a_single_flipped_bit_in_the_journal_loses_no_records() {
 
 #[sim::test]
 fn lost_records_of_a_damaged_journal_are_reported_and_all_others_are_kept() {
-    let (mut named, mut counted) = (0, 0);
+    let mut named = 0;
+    let mut counted = 0;
     for seed in 0..60 {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         let acknowledged = append_and_kill(&disk, &random);
         let mut frames = frames(&disk);
         frames.pop();
@@ -182,7 +189,9 @@ fn lost_records_of_a_damaged_journal_are_reported_and_all_others_are_kept() {
         let newest = frames.len() as u64 - 1 - random.below(frames.len().min(8) as u64);
         let (position, bytes) = frames[newest as usize];
         let bits: BTreeSet<u64> = (0..2 + random.below(5)).map(|_| position * 8 + random.below(bytes * 8)).collect();
-        bits.iter().for_each(|bit| disk.flip_bit(&ring(), *bit).unwrap());
+        for bit in bits.iter() {
+            disk.flip_bit(&ring(), *bit).unwrap();
+        }
         match check(&disk, &acknowledged, &format!("seed {seed}, bits {bits:?}")) {
             Outcome::Whole => {}
             Outcome::Named => named += 1,
@@ -195,7 +204,8 @@ fn lost_records_of_a_damaged_journal_are_reported_and_all_others_are_kept() {
 #[sim::test]
 fn damaged_superblocks_lose_no_records() {
     for seed in 0..30 {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         let acknowledged = append_and_kill(&disk, &random);
         for place in [0, 1].into_iter().filter(|place| seed % 3 == 2 || seed % 3 == *place) {
             for _ in 0..5 {
@@ -208,12 +218,15 @@ fn damaged_superblocks_lose_no_records() {
 
 #[sim::test]
 fn the_journal_corrects_the_header_fields_that_the_crc_of_a_batch_omits() {
-    let (base_offset_byte, leader_epoch_byte) = (6, 15);
+    let base_offset_byte = 6;
+    let leader_epoch_byte = 15;
     for damaged in [base_offset_byte, leader_epoch_byte] {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
+        for number in 0..2 {
+            log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
+        }
         let acknowledged = read_all(&log, 0);
         disk.kill();
         drop((log, dir));

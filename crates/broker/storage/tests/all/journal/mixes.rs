@@ -1,5 +1,5 @@
-//! Writes random mixes of small and large records to a small journal, with power failures in between. The journal must accept every record,
-//! and no acknowledged record may be lost.
+//! Writes random mixes of small and large records to a small journal, with power failures in between. The journal must
+//! accept every record, and no acknowledged record may be lost.
 //!
 //! `tests/nightly` runs more mixes: `JOURNAL_MIXES` is their number, and `SEED` the first random seed.
 
@@ -97,7 +97,8 @@ fn check(dir: &LogDir, sent: &[Sent], context: &str) {
 
 /// Opens the log directory several times, and ends each run with a power failure.
 fn run(mix: &Mix, seed: u64) {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(seed);
     let mut acknowledged = Vec::new();
     for run in 0..3 {
         let context = format!("seed {seed}, run {run}");
@@ -122,7 +123,9 @@ fn mixes(usual: u64) -> std::ops::Range<u64> {
 fn a_small_journal_accepts_records_of_all_sizes_and_loses_none() {
     let options = LogDirOptions { journal_bytes_max: 0, ..journal_options() };
     let mix = Mix { appends: 12, record_bytes_max: 2 * 1024 * 1024 - 200, options };
-    mixes(30).for_each(|seed| Schedule::run(seed, 8, || run(&mix, seed)));
+    for seed in mixes(30) {
+        Schedule::run(seed, 8, || run(&mix, seed));
+    }
 }
 
 #[test]

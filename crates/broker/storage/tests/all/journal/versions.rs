@@ -100,7 +100,8 @@ fn a_lost_superblock_is_renewed_before_the_first_new_entry_at_any_power_failure(
             disk.cut_power_after(changes, seed as usize * 20);
             done = append(&disk, 2).is_ok();
             disk.lose_power(&SeededRandom::new(seed));
-            let (versions, context) = (versions(&disk), format!("{changes} changes, seed {seed}"));
+            let versions = versions(&disk);
+            let context = format!("{changes} changes, seed {seed}");
             assert!(!versions.is_empty(), "{context}: a superblock is intact");
             assert!(frames(&disk) == old_frames || versions == [2, 2], "{context}: {versions:?}");
             let found = read(&disk);
@@ -147,7 +148,9 @@ fn a_newer_journal_is_not_changed_even_if_a_superblock_is_damaged() {
         let disk = killed();
         set_version(&disk, 3);
         if let Some(place) = damaged {
-            [9, 80, 200].into_iter().for_each(|bit| disk.flip_bit(&ring(), place * BLOCK_BYTES * 8 + bit).unwrap());
+            for bit in [9, 80, 200] {
+                disk.flip_bit(&ring(), place * BLOCK_BYTES * 8 + bit).unwrap();
+            }
         }
         let changes = disk.changes();
         let error = open(&disk, 2).expect_err("the version is unknown");

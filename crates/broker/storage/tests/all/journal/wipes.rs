@@ -63,7 +63,9 @@ fn a_wipe_writes_only_where_frames_were() {
 #[sim::test]
 fn a_wipe_of_a_grown_journal_ends_during_constant_appends() {
     let (disk, dir, log) = with_secret(64 * KIB);
-    (0..6).for_each(|_| assert!(append(&log, SECRET, 800)));
+    for _ in 0..6 {
+        assert!(append(&log, SECRET, 800));
+    }
     disk.set_speed(DiskSpeed { write_bytes_per_second: None, flush: Duration::from_millis(2) });
     let _queued = log.append(batch(SECRET, 1, 10), info()).unwrap();
     let producing = log.clone();
@@ -85,7 +87,9 @@ fn a_wipe_of_a_grown_journal_ends_during_constant_appends() {
 fn a_power_failure_at_each_write_of_a_wipe_loses_no_record() {
     for changes in 0.. {
         let (disk, dir, log) = with_secret(64 * KIB);
-        (0..40).for_each(|_| assert!(append(&log, SECRET, 1)));
+        for _ in 0..40 {
+            assert!(append(&log, SECRET, 1));
+        }
         disk.cut_power_after(changes / 2, (changes % 2 * 5_000) as usize);
         let producer = spawn("producer", move || (0..4).take_while(|number| append(&log, *number, 1)).count()).unwrap();
         let is_wiped = dir.wipe_journal().is_ok();
@@ -110,7 +114,9 @@ fn lost_superblocks_after_a_wipe_lose_no_record() {
         assert!(append(&log, 1, 1));
         disk.lose_power(&SeededRandom::new(1));
         let ring = disk.open(Path::new(RING), OpenMode::Existing).unwrap();
-        lost.for_each(|block| ring.write_all_at(&[0xff; 64], block * BLOCK_BYTES as u64).unwrap());
+        for block in lost {
+            ring.write_all_at(&[0xff; 64], block * BLOCK_BYTES as u64).unwrap();
+        }
         assert_eq!(read_all(&start(&disk, 64 * KIB).1, 0).len(), 2);
     }
 }

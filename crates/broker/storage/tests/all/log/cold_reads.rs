@@ -33,7 +33,8 @@ struct OldData {
 
 impl TestDirectory {
     fn start() -> TestDirectory {
-        let (disk, clock) = (SimDisk::new(), Arc::new(ManualClock::new(NOW_MS)));
+        let disk = SimDisk::new();
+        let clock = Arc::new(ManualClock::new(NOW_MS));
         let open = |seed| {
             let opened = LogDir::open(host_at(&disk, seed, &clock), Path::new(DIR), LogDirOptions::default());
             opened.expect("the disk works").0
@@ -47,14 +48,16 @@ impl TestDirectory {
         drop((dir, old));
         let dir = open(2);
         let log = |topic| dir.lead_log(&id(topic, 0), LogConfig::default()).expect("the disk works");
-        let (old, new) = (log("old"), log("new"));
+        let old = log("old");
+        let new = log("new");
         // The last journal write must be long ago.
         clock.advance(Duration::from_secs(10));
         TestDirectory { disk, clock, dir, old, new }
     }
 
     fn old_data(&self) -> OldData {
-        let (max_bytes, up_to) = (OLD_BATCH_BYTES * 100, ReadLimit::HighWatermark);
+        let max_bytes = OLD_BATCH_BYTES * 100;
+        let up_to = ReadLimit::HighWatermark;
         let request = ReadRequest { offset: 0, max_bytes, min_one_batch: true, up_to };
         let data = self.old.read(request).expect("it exists").data;
         let SliceData::File { file, position, len, pages, .. } = data else { panic!("it is in memory") };

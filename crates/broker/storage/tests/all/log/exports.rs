@@ -12,7 +12,8 @@ use storage::{AppendInfo, Export, ExportError, Exported, Log, LogConfig, LogDir,
 use crate::support::*;
 
 pub fn export(log: &Arc<Log>, offsets: Range<i64>) -> Result<(Vec<u8>, Exported), ExportError> {
-    let (mut export, mut bytes) = (Export::new(log, offsets, info().leader_epoch), Vec::new());
+    let mut export = Export::new(log, offsets, info().leader_epoch);
+    let mut bytes = Vec::new();
     while let Some(run) = export.read()? {
         bytes.extend_from_slice(&run);
     }
@@ -26,7 +27,8 @@ fn stored(disk: &SimDisk, config: &LogConfig, offsets: &[i64], value_bytes: usiz
         let log = dir.lead_log(&id("t", 0), config.clone()).expect("the disk works");
         (dir, log)
     };
-    let ((dir, log), epoch) = (start(), info().leader_epoch);
+    let (dir, log) = start();
+    let epoch = info().leader_epoch;
     log.become_follower(epoch).expect("the epoch is current");
     for offset in offsets {
         let builder = BatchBuilder::new(*offset, Compression::None).leader_epoch(epoch).append(NOW_MS, None, None, &[]);
@@ -93,7 +95,9 @@ fn an_export_names_a_transaction_that_spans_it_without_a_record() {
             .append(NOW_MS, None, None, &[])
             .build(),
     );
-    (1..9).for_each(|number| append(batch(number, 1, 3_000)));
+    for number in 1..9 {
+        append(batch(number, 1, 3_000));
+    }
     let aborted = || Export::new(&log, 3..5, info().leader_epoch).aborted();
     assert!(matches!(aborted(), Err(ExportError::Changed)));
     append(end_txn_marker(NOW_MS, 7, 0, false, 0));

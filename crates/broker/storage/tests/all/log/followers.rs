@@ -167,7 +167,9 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = follower(&dir, 5);
-        (0..20).for_each(|number| drop(log.append_fetched(fetched(number, number as i64 * 2, 1), 5).unwrap()));
+        for number in 0..20 {
+            drop(log.append_fetched(fetched(number, number as i64 * 2, 1), 5).unwrap());
+        }
         if has_base_snapshot {
             let entry = storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() };
             log.store_base_snapshot(1_001, vec![entry]).unwrap();
@@ -364,7 +366,9 @@ fn a_deletion_during_a_truncation_keeps_the_log_start_offset_within_the_log() {
         deletion.join().unwrap();
         assert!(log.local_log_start_offset() <= 2 && log.log_end_offset() == 2, "seed {seed}: {log:?}");
     };
-    (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
+    for seed in 0..60 {
+        sim::Schedule::run(seed, 2, || run(seed));
+    }
 }
 
 #[sim::test]
@@ -403,7 +407,8 @@ fn a_segment_that_rolls_after_a_checkpoint_has_no_zeros_at_its_end() {
     }
 }
 
-/// Stores the high watermark 4, changes the log, appends records up to offset 6, and crashes. Returns the high watermark as the next leader.
+/// Stores the high watermark 4, changes the log, appends records up to offset 6, and crashes. Returns the high
+/// watermark as the next leader.
 fn high_watermark_after_a_crash(change: impl FnOnce(&LogDir, &Arc<Log>)) -> i64 {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).expect("the disk works");
@@ -492,7 +497,9 @@ fn a_new_leader_finds_the_batches_of_each_former_leader() {
     log.append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
     log.lead_followers(6).unwrap();
     let send = |number| log.append(fetched(number, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
-    (60..66).for_each(|number| assert!(!send(number).unwrap().duplicate));
+    for number in 60..66 {
+        assert!(!send(number).unwrap().duplicate);
+    }
     let found = [60, 59, 24, 54].map(|number| late_retry(&log, number, 6));
     assert_eq!(found, [Err(ErrorCode::RequestTimedOut), Ok(118), Ok(48), Ok(108)]);
     log.expect_late_retries();
@@ -510,8 +517,8 @@ fn the_search_for_a_late_retry_ends_at_the_log_start() {
 
 /// Returns a follower with 200 batches in several segments, and these batches.
 fn long_follower(dir: &LogDir) -> (Arc<Log>, Vec<Bytes>) {
-    let (log, batches) =
-        (follower(dir, 1), Vec::from_iter((0..200).map(|number| fetched(number, 2 * number as i64, 1))));
+    let log = follower(dir, 1);
+    let batches = Vec::from_iter((0..200).map(|number| fetched(number, 2 * number as i64, 1)));
     for batch in &batches {
         log.append_fetched(batch.clone(), 1).and_then(|end| Ok(end.wait()?)).expect("the disk works");
     }
@@ -543,7 +550,9 @@ fn saved_records_survive_their_truncation_new_records_and_a_power_failure() {
 
 #[sim::test]
 fn saved_records_stay_for_seven_days_after_their_replica_is_in_sync() {
-    let (disk, clock, day) = (SimDisk::new(), Arc::new(ManualClock::new(NOW_MS)), Duration::from_secs(86_400));
+    let disk = SimDisk::new();
+    let clock = Arc::new(ManualClock::new(NOW_MS));
+    let day = Duration::from_secs(86_400);
     let open = || LogDir::open(host_at(&disk, 1, &clock), Path::new(DIR), small_options()).unwrap().0;
     let dir = open();
     dir.save_before_truncation(&long_follower(&dir).0, 10).unwrap();

@@ -96,7 +96,11 @@ fn late_readers_find_the_flushed_records_in_the_page_cache() {
         append_all(&log, &numbered(0..8, 500_000));
         dir.checkpoint().unwrap();
         assert!(log.is_cold(7));
-        let read_bytes = bytes_from_disk(|| (0..4).for_each(|_| assert_eq!(read_all(&log, 0).len(), 8)));
+        let read_bytes = bytes_from_disk(|| {
+            for _ in 0..4 {
+                assert_eq!(read_all(&log, 0).len(), 8);
+            }
+        });
         // The kernel is free to evict some pages.
         assert!(read_bytes < 2_000_000, "{read_bytes} bytes from disk: {large_write_bytes}, {ack_from_memory}");
         dir.close().unwrap();
@@ -349,14 +353,18 @@ fn a_flush_does_not_count_if_a_simultaneous_one_fails() {
             let (dir, _) = open(&disk, 1);
             let log = from_memory(&dir);
             append_all(&log, &numbered(0..2, 10));
-            let (hold, checkpointed, truncated) = (disk.hold_writes(".log"), dir.clone(), log.clone());
+            let hold = disk.hold_writes(".log");
+            let checkpointed = dir.clone();
+            let truncated = log.clone();
             let checkpoint = spawn("checkpoint", move || _ = checkpointed.checkpoint()).unwrap();
             let truncation = spawn("truncation", move || _ = truncate(&truncated, 1)).unwrap();
             // Simulated time passes only when both threads wait.
             sleep(Duration::from_millis(1));
             disk.fail_next_flush(".log", io::ErrorKind::StorageFull);
             drop(hold);
-            [checkpoint, truncation].into_iter().for_each(|thread| thread.join().unwrap());
+            for thread in [checkpoint, truncation] {
+                thread.join().unwrap();
+            }
             wait_until("both succeed", || truncate(&log, 1).is_ok() && dir.checkpoint().is_ok());
             disk.lose_power(&SeededRandom::new(seed));
             drop((dir, log));
@@ -407,7 +415,8 @@ fn a_topic_that_acknowledges_after_the_flush_again_has_no_gap_after_a_power_fail
 #[test]
 fn a_segment_write_that_ends_during_a_deletion_does_not_revive_the_log() {
     Schedule::run(1, 0, || {
-        let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
+        let disk = SimDisk::new();
+        let partition = id("t", 0).topic_partition();
         let (dir, _) = open(&disk, 1);
         let log = create(&dir);
         append(&log, 0, LARGE_BYTES).unwrap();

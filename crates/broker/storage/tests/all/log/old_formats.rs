@@ -105,7 +105,8 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
     let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
     let copies = SimDisk::new();
     let other = RunningLog::open(&copies, 3, NOW_MS, settings());
-    let (mut offset, copy) = (0, &other.log);
+    let mut offset = 0;
+    let copy = &other.log;
     while let Some(records) = running.log.read_acknowledged(offset).expect("it exists") {
         let pending = copy.append_copy(&records).expect("the append succeeds");
         pending.wait().expect("the disk works");

@@ -557,12 +557,14 @@ fn an_old_batch_survives_a_crash_although_it_exceeds_the_current_limits() {
     assert_eq!(error.code(), ErrorCode::MessageTooLarge);
 }
 
-/// Appends and deletes records and applies retention in random order, until a power failure. Repeats this several times.
+/// Appends and deletes records and applies retention in random order, until a power failure.
+/// Repeats this several times.
 fn run_and_crash(cut: u64) {
     let mut machine = Machine::new();
     let random = SeededRandom::new(cut + 1);
     // The last acknowledged log start and end offsets.
-    let (mut start, mut end) = (0, 0);
+    let mut start = 0;
+    let mut end = 0;
     for run in 0..3 {
         machine.disk.cut_power_after(cut + random.below(40), random.below(9_000) as usize);
         if let Some((dir, log)) = machine.try_start(by_age(24 * HOUR_MS)) {

@@ -53,7 +53,8 @@ fn a_reader_that_keeps_up_finds_each_record_in_the_tail() {
 fn the_batches_of_a_quiet_log_leave_with_those_of_the_same_age() {
     for large_write_bytes in LARGE_WRITE_BYTES {
         let dir = open_dir(&SimDisk::new(), large_write_bytes);
-        let (quiet, busy) = (lead(&dir, 0, false), lead(&dir, 1, false));
+        let quiet = lead(&dir, 0, false);
+        let busy = lead(&dir, 1, false);
         // No follower fetches, so the high watermark stays at 0.
         quiet.lead_followers(info().leader_epoch).unwrap();
         for _ in 0..20 {

@@ -42,7 +42,8 @@ fn of_producer(producer_id: i64, sequence: i32) -> BatchBuilder {
     )
 }
 
-/// Producer 1 writes offset 0. Producer 2 leaves a transaction open at the offsets 1 to 9. Segments start at the even offsets.
+/// Producer 1 writes offset 0. Producer 2 leaves a transaction open at the offsets 1 to 9.
+/// Segments start at the even offsets.
 fn filled(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
     let (dir, log) = start(disk);
     let transaction = (0..9).map(|sequence| of_producer(2, sequence).transactional());
@@ -130,7 +131,8 @@ fn a_copy_starts_again_if_retention_deletes_the_marker_that_it_needs_next() {
     let disk = SimDisk::new();
     let (other, _) = open(&disk, 2).unwrap();
     let copy = other.create_future_log(log.id(), tiered(), 4).unwrap();
-    let (storing, logs) = (disk.hold_writes(".seed"), (log.clone(), copy.clone()));
+    let storing = disk.hold_writes(".seed");
+    let logs = (log.clone(), copy.clone());
     let mover = host::threads::spawn("mover", move || while logs.0.copy_to(&logs.1).unwrap() > 0 {}).unwrap();
     wait_until("the copy gets the open transaction", || storing.is_reached());
     log.set_tier(0, 13);
@@ -144,8 +146,12 @@ fn a_copy_starts_again_if_retention_deletes_the_marker_that_it_needs_next() {
 fn a_corrupt_range_in_tiered_records_only_raises_the_local_start() {
     let disk = SimDisk::new();
     let (_dir, log) = filled(&disk);
-    ["002.log", "006.log"].iter().for_each(|name| disk.flip_bit(&disk.files(name)[0], 8_000).unwrap());
-    Scan::all(&log).iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
+    for name in &["002.log", "006.log"] {
+        disk.flip_bit(&disk.files(name)[0], 8_000).unwrap();
+    }
+    for scan in Scan::all(&log).iter_mut() {
+        while scan.step().unwrap() > 0 {}
+    }
     log.skip_tiered_corrupt_ranges().unwrap();
     assert_eq!(log.corrupt_ranges(), [2..3, 6..7]);
     log.set_tier(0, 6);
@@ -177,7 +183,9 @@ fn logs_share_the_writes_of_their_full_truncations_but_not_their_errors() {
         let (dir, _) = open(&disk, 1).unwrap();
         let logs = [0, 1, 2, 3].map(|number| dir.lead_log(&id("t", number), tiered()).unwrap());
         let mut truncations = logs.each_ref().map(|log| full_truncation(log, &[]).unwrap());
-        bad.into_iter().for_each(|bad| truncations[bad].offset = i64::MAX);
+        if let Some(bad) = bad {
+            truncations[bad].offset = i64::MAX;
+        }
         for (number, result) in dir.truncate_logs_fully(&truncations).iter().enumerate() {
             let expected = if bad == Some(number) { (false, 0) } else { (true, 100) };
             assert_eq!((result.is_ok(), logs[number].log_end_offset()), expected);
@@ -213,9 +221,12 @@ fn a_log_that_has_reached_the_end_of_the_tier_has_its_producers_after_any_power_
     let producers = filled(&SimDisk::new()).1.producers();
     for has_records in [false, true] {
         for changes in 0.. {
-            let (disk, mut end) = (SimDisk::new(), 0);
+            let disk = SimDisk::new();
+            let mut end = 0;
             let (dir, log) = start(&disk);
-            (0..3 * u64::from(has_records)).for_each(|it| _ = append(&log, batch(it, 1, 3_500), Origin::Client));
+            for it in 0..3 * u64::from(has_records) {
+                _ = append(&log, batch(it, 1, 3_500), Origin::Client);
+            }
             disk.cut_power_after(changes, 7);
             let is_complete = start_from_tier(&dir, &log, &producers, &mut end).is_ok();
             let mut running = (dir, log);

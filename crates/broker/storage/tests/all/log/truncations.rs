@@ -1,5 +1,5 @@
-//! Changes logs as followers do, while the disk fills up, the process is killed, or the power fails. Truncated records must not return, and
-//! acknowledged records must remain.
+//! Changes logs as followers do, while the disk fills up, the process is killed, or the power fails. Truncated records
+//! must not return, and acknowledged records must remain.
 //!
 //! `tests/nightly` runs more of them: `TRUNCATIONS` is their number, and `SEED` the first random seed.
 
@@ -106,7 +106,8 @@ impl Known {
     /// Begins a new leader epoch.
     fn follow(&mut self, log: &Log) {
         // Some epochs have no records in the log.
-        (self.batch_epoch, self.leader_epoch) = (self.leader_epoch + 1, self.leader_epoch + 4);
+        self.batch_epoch = self.leader_epoch + 1;
+        self.leader_epoch += 4;
         log.become_follower(self.leader_epoch).expect("the epoch is newer");
     }
 
@@ -157,18 +158,23 @@ impl Known {
         self.history.push(format!("truncate_fully at {start}"));
         self.follow(log);
         log.truncate_fully_and_start_at(start, self.leader_epoch)?;
-        (self.start, self.acknowledged_end, self.truncating_fully_at, self.has_deleted) = (start, start, None, false);
+        self.start = start;
+        self.acknowledged_end = start;
+        self.truncating_fully_at = None;
+        self.has_deleted = false;
         self.batches.clear();
         Ok(())
     }
 
     fn delete(&mut self, log: &Arc<Log>, offset: i64) -> Result<(), AppendError> {
         let offset = offset.min(self.acknowledged_end).max(self.start);
-        (self.deleting_to, self.has_deleted) = (Some(offset), true);
+        self.deleting_to = Some(offset);
+        self.has_deleted = true;
         self.history.push(format!("delete to {offset}"));
         log.raise_high_watermark(offset);
         log.advance_log_start(offset)?;
-        (self.start, self.deleting_to) = (offset, None);
+        self.start = offset;
+        self.deleting_to = None;
         Ok(())
     }
 
@@ -189,7 +195,9 @@ impl Known {
         let found: Vec<Bytes> = read_all(log, start).into_iter().map(|(_, batch)| batch).collect();
         if self.truncating_fully_at.take().is_some() || self.deleting_to.take() == Some(start) {
             // Some or all records may be removed.
-            (self.start, self.acknowledged_end, self.has_deleted) = (start, start, true);
+            self.start = start;
+            self.acknowledged_end = start;
+            self.has_deleted = true;
         }
         assert_eq!(start, self.start, "{context}: the log start offset");
         let truncating_to = self.truncating_to.take().unwrap_or(i64::MAX);
@@ -267,7 +275,9 @@ fn change(disk: &SimDisk, dir: &LogDir, known: &mut [Known], random: &SeededRand
     if random.below(2) == 0 {
         dir.checkpoint().or_else(|_| dir.checkpoint())?;
         dir.close()?;
-        known.iter_mut().for_each(|known| known.acknowledged_end = known.end());
+        for known in known.iter_mut() {
+            known.acknowledged_end = known.end();
+        }
     }
     Ok(())
 }
@@ -278,7 +288,8 @@ fn run_and_crash(seed: u64, first_cut: u64) {
 }
 
 fn run_and_crash_now(seed: u64, first_cut: u64) {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(seed);
     let conditions = Conditions::draw(&random);
     // Many, some, or no appends are written straight to their segments.
     let large_write_bytes = Some([200, 1_500, usize::MAX][seed as usize % 3]);
@@ -311,7 +322,9 @@ fn run_and_crash_now(seed: u64, first_cut: u64) {
 
 #[test]
 fn truncated_records_stay_away_and_acknowledged_ones_remain_after_a_power_failure_at_any_change() {
-    seeds("TRUNCATIONS", 200).for_each(|seed| run_and_crash(seed, seed % 250));
+    for seed in seeds("TRUNCATIONS", 200) {
+        run_and_crash(seed, seed % 250);
+    }
 }
 
 #[sim::test]
@@ -353,7 +366,9 @@ fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let truncations = ["kept", "deleted"].map(|topic| {
         let log = dir.lead_log(&id(topic, 0), small_segments()).unwrap();
-        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
+        for number in 0..2 {
+            log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
+        }
         log.become_follower(4).unwrap();
         (log, 1, 4)
     });
@@ -385,7 +400,8 @@ fn a_truncation_within_a_batch_removes_the_whole_batch() {
 #[sim::test]
 fn a_start_flushes_a_truncation_that_is_only_in_the_page_cache() {
     for seed in 0..24 {
-        let (disk, end) = (SimDisk::new(), seed as i64 % 2);
+        let disk = SimDisk::new();
+        let end = seed as i64 % 2;
         let start = || {
             let (dir, _) = LogDir::open(host(&disk.process(), seed), Path::new(DIR), journal_options()).unwrap();
             let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
@@ -393,7 +409,9 @@ fn a_start_flushes_a_truncation_that_is_only_in_the_page_cache() {
         };
         let append = |log: &Arc<Log>, number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
         let (dir, log) = start();
-        (0..3).for_each(|number| append(&log, number));
+        for number in 0..3 {
+            append(&log, number);
+        }
         dir.checkpoint().unwrap();
         disk.fail_next_flush(".log", io::ErrorKind::Other);
         truncate(&log, end).unwrap_err();

@@ -1,4 +1,5 @@
-//! The log of a witness begins with a gap. A broker that took the end of this gap for the log start offset would delete its history.
+//! The log of a witness begins with a gap. A broker that took the end of this gap for the log start offset would delete
+//! its history.
 
 use std::error::Error;
 use std::path::Path;
@@ -12,7 +13,8 @@ use crate::support::*;
 
 /// The batch with this number has leader epoch `number + 2`. Two batches fill a segment.
 fn fetched(first: i64, number: i32) -> (i64, Bytes) {
-    let (offset, mut bytes) = (first + i64::from(number), BytesMut::from(batch(0, 1, 3_000)));
+    let offset = first + i64::from(number);
+    let mut bytes = BytesMut::from(batch(0, 1, 3_000));
     set_base_offset_and_epoch(&mut bytes, offset, number + 2);
     (offset, bytes.freeze())
 }
@@ -54,7 +56,9 @@ fn check(dir: &LogDir, log_start: i64, first: i64, confirmed: &Confirmed) {
 /// Cuts the power after a number of disk changes. Returns whether the witness had finished before.
 fn survives(changes: u64, log_start: i64, first: i64, large_write_bytes: usize) -> bool {
     println!("{changes} changes, a gap from {log_start} to {first}, large writes from {large_write_bytes}");
-    let (disk, random, mut confirmed) = (SimDisk::new(), SeededRandom::new(changes), Confirmed::default());
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(changes);
+    let mut confirmed = Confirmed::default();
     let (dir, _) = open_with_large_writes(&disk, changes, large_write_bytes).expect("the disk works");
     dir.set_of_witness(true).expect("the disk works");
     disk.cut_power_after(changes, 100);

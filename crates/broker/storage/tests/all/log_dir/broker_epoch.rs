@@ -48,7 +48,8 @@ fn the_epoch_survives_crashes_and_a_recovery_unless_the_operator_accepts_lost_re
 
 #[sim::test]
 fn only_a_complete_directory_of_the_registered_incarnation_adopts_its_epoch() {
-    let (stored, other) = (Uuid([1; 16]), Uuid([2; 16]));
+    let stored = Uuid([1; 16]);
+    let other = Uuid([2; 16]);
     for (registered, loses_records, expected) in [(stored, false, 9), (other, false, 7), (stored, true, -1)] {
         let disk = crashed(|dir| {
             dir.store_incarnation(stored).unwrap();
@@ -79,7 +80,9 @@ fn the_epoch_survives_a_power_failure_at_any_step_of_a_deletion_or_a_truncation(
         let (dir, _) = open(&disk, 1).unwrap();
         store(&dir, 7);
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..3).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
+        for number in 0..3 {
+            log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
+        }
         dir.checkpoint().and_then(|()| dir.store_high_watermarks()).unwrap();
         log.become_follower(99).unwrap();
         disk.cut_power_after(step, 0);

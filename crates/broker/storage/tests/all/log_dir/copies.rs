@@ -32,17 +32,22 @@ fn copy(from: &Log, to: &Arc<Log>) {
 #[sim::test]
 fn a_promoted_copy_has_all_batches_epochs_and_producers_of_its_original() {
     let disk = SimDisk::new();
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+    let from_dir = open_at(&disk, DIR, 1);
+    let to_dir = open_at(&disk, OTHER, 2);
     let (id, partition) = (id("t", 0), id("t", 0).topic_partition());
     let original = from_dir.lead_log(&id, small_segments()).unwrap();
     let produced = BatchBuilder::new(0, Compression::None).producer(9, 0, 0).append(NOW_MS, None, Some(b"x"), &[]);
     original.append(produced.clone().build(), info()).unwrap();
     let next = BatchBuilder::new(0, Compression::None).producer(9, 0, 1).append(NOW_MS, None, Some(b"y"), &[]);
     original.append(next.build(), info()).unwrap();
-    (1..20).for_each(|number| append(&original, number));
+    for number in 1..20 {
+        append(&original, number);
+    }
     let future = to_dir.create_future_log(&id, small_segments(), original.local_log_start_offset()).unwrap();
     copy(&original, &future);
-    (20..25).for_each(|number| append(&original, number));
+    for number in 20..25 {
+        append(&original, number);
+    }
     let frozen = original.freeze();
     assert_eq!(original.append(batch(0, 1, 1), info()).unwrap_err().code(), ErrorCode::KafkaStorageError);
     frozen.wait().unwrap();
@@ -71,17 +76,24 @@ fn a_copy_continues_after_a_power_failure() {
     let disk = SimDisk::new();
     let partition = id("t", 0).topic_partition();
     let end = {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..20).for_each(|number| append(&original, number));
+        for number in 0..20 {
+            append(&original, number);
+        }
         let future = to_dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
         copy(&original, &future);
-        (20..30).for_each(|number| append(&original, number));
+        for number in 20..30 {
+            append(&original, number);
+        }
         disk.lose_power(&SeededRandom::new(1));
         future.log_end_offset()
     };
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 3), open_at(&disk, OTHER, 4));
-    let (original, future) = (from_dir.log(&partition).unwrap(), to_dir.future_log(&partition).unwrap());
+    let from_dir = open_at(&disk, DIR, 3);
+    let to_dir = open_at(&disk, OTHER, 4);
+    let original = from_dir.log(&partition).unwrap();
+    let future = to_dir.future_log(&partition).unwrap();
     assert_eq!(future.log_end_offset(), end);
     copy(&original, &future);
     assert_eq!(read_all(&future, 0), read_all(&original, 0));
@@ -97,7 +109,8 @@ fn a_deleted_copy_does_not_return_and_the_original_accepts_appends_again() {
     let disk = SimDisk::new();
     let partition = id("t", 0).topic_partition();
     {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
         append(&original, 0);
         let future = to_dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
@@ -117,9 +130,11 @@ fn a_deleted_copy_does_not_return_and_the_original_accepts_appends_again() {
 
 #[sim::test]
 fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
-    let (disk, id) = (SimDisk::new(), id("t", 0));
+    let disk = SimDisk::new();
+    let id = id("t", 0);
     {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let original = from_dir.lead_log(&id, small_segments()).unwrap();
         append(&original, 0);
         let given_up = to_dir.create_future_log(&id, small_segments(), 0).unwrap();
@@ -128,7 +143,8 @@ fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
         to_dir.create_future_log(&id, small_segments(), 0).unwrap();
         disk.lose_power(&SeededRandom::new(1));
     }
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 3), open_at(&disk, OTHER, 4));
+    let from_dir = open_at(&disk, DIR, 3);
+    let to_dir = open_at(&disk, OTHER, 4);
     let original = from_dir.log(&id.topic_partition()).unwrap();
     let future = to_dir.future_log(&id.topic_partition()).unwrap();
     assert_eq!(future.log_end_offset(), 0);
@@ -138,14 +154,18 @@ fn an_empty_copy_survives_a_power_failure_after_an_earlier_copy_was_deleted() {
 
 #[sim::test]
 fn a_new_copy_does_not_inherit_the_recovery_point_of_a_deleted_copy() {
-    let (disk, id) = (SimDisk::new(), id("t", 0));
+    let disk = SimDisk::new();
+    let id = id("t", 0);
     {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let original = from_dir.lead_log(&id, small_segments()).unwrap();
         append(&original, 0);
         copy(&original, &to_dir.create_future_log(&id, small_segments(), 0).unwrap());
         to_dir.checkpoint().unwrap();
-        (1..4).for_each(|number| append(&original, number));
+        for number in 1..4 {
+            append(&original, number);
+        }
         original.advance_log_start(6).unwrap();
         to_dir.delete_future_log(&id.topic_partition()).unwrap();
         copy(&original, &to_dir.create_future_log(&id, small_segments(), 6).unwrap());
@@ -156,9 +176,11 @@ fn a_new_copy_does_not_inherit_the_recovery_point_of_a_deleted_copy() {
 
 #[sim::test]
 fn a_copy_that_has_filled_its_disk_is_deleted_for_good() {
-    let (disk, id) = (SimDisk::new(), id("t", 0));
+    let disk = SimDisk::new();
+    let id = id("t", 0);
     {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let original = from_dir.lead_log(&id, small_segments()).unwrap();
         append(&original, 0);
         copy(&original, &to_dir.create_future_log(&id, small_segments(), 0).unwrap());
@@ -176,9 +198,12 @@ fn a_copy_that_has_filled_its_disk_is_deleted_for_good() {
 #[sim::test]
 fn a_copy_has_the_log_start_offset_of_its_original() {
     let disk = SimDisk::new();
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+    let from_dir = open_at(&disk, DIR, 1);
+    let to_dir = open_at(&disk, OTHER, 2);
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    (0..20).for_each(|number| append(&original, number));
+    for number in 0..20 {
+        append(&original, number);
+    }
     original.advance_log_start(13).unwrap();
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 13).unwrap();
     copy(&original, &future);
@@ -202,10 +227,13 @@ fn a_damaged_batch_is_not_copied() {
 #[sim::test]
 fn a_truncation_of_the_original_reaches_the_copy() {
     let disk = SimDisk::new();
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+    let from_dir = open_at(&disk, DIR, 1);
+    let to_dir = open_at(&disk, OTHER, 2);
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
-    (0..20).for_each(|number| append(&original, number));
+    for number in 0..20 {
+        append(&original, number);
+    }
     copy(&original, &future);
     for (end, leader_epoch, appends) in [(30, 4, 2), (24, 5, 8), (0, 6, 0), (0, 7, 1)] {
         original.become_follower(leader_epoch).unwrap();
@@ -228,7 +256,8 @@ fn copies(disk: &SimDisk) -> Vec<String> {
 
 #[sim::test]
 fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
-    let (id, mut changes) = (id("t", 0), 0);
+    let id = id("t", 0);
+    let mut changes = 0;
     loop {
         let disk = SimDisk::new();
         let to_dir = open_at(&disk, OTHER, 1);
@@ -255,14 +284,17 @@ fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
 #[sim::test]
 fn a_full_truncation_of_the_original_reaches_the_copy() {
     let disk = SimDisk::new();
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+    let from_dir = open_at(&disk, DIR, 1);
+    let to_dir = open_at(&disk, OTHER, 2);
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 20).unwrap();
     for (start, appends) in [(20, 2), (10, 10), (100, 0)] {
         original.become_follower(3).unwrap();
         original.truncate_fully_and_start_at(start, 3).unwrap();
         original.become_leader(3).unwrap();
-        (0..appends).for_each(|number| append(&original, number));
+        for number in 0..appends {
+            append(&original, number);
+        }
         copy(&original, &future);
         assert_eq!(read_all(&future, start), read_all(&original, start), "start {start}");
     }
@@ -272,18 +304,24 @@ fn a_full_truncation_of_the_original_reaches_the_copy() {
 fn a_copy_has_no_record_that_its_original_can_lose_in_a_power_failure() {
     let disk = SimDisk::new();
     {
-        let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
+        let from_dir = open_at(&disk, DIR, 1);
+        let to_dir = open_at(&disk, OTHER, 2);
         let config = storage::LogConfig { ack_from_memory: true, ..small_segments() };
         let original = from_dir.lead_log(&id("t", 0), config.clone()).unwrap();
-        (0..3).for_each(|number| append(&original, number));
+        for number in 0..3 {
+            append(&original, number);
+        }
         copy(&original, &to_dir.create_future_log(&id("t", 0), config, 0).unwrap());
         to_dir.checkpoint().unwrap();
         disk.lose_power(&SeededRandom::new(1));
     }
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 3), open_at(&disk, OTHER, 4));
+    let from_dir = open_at(&disk, DIR, 3);
+    let to_dir = open_at(&disk, OTHER, 4);
     // A single replica keeps its leader epoch, so the epochs do not show that these records are new.
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    (3..7).for_each(|number| append(&original, number));
+    for number in 3..7 {
+        append(&original, number);
+    }
     let future = to_dir.future_log(&id("t", 0).topic_partition()).unwrap();
     copy(&original, &future);
     assert!(read_all(&future, 0) == read_all(&original, 0));
@@ -304,7 +342,8 @@ fn a_batch_with_a_damaged_leader_epoch_ends_the_copy() {
     append(&from_dir.lead_log(&id("t", 0), small_segments()).unwrap(), 0);
     from_dir.close().unwrap();
     disk.flip_bit(Path::new("/data/t-0/00000000000000000000.log"), 14 * 8).unwrap();
-    let (from_dir, to_dir) = (open_at(&disk, DIR, 2), open_at(&disk, OTHER, 3));
+    let from_dir = open_at(&disk, DIR, 2);
+    let to_dir = open_at(&disk, OTHER, 3);
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 0).unwrap();
     assert!((0..10).any(|_| original.copy_to(&future).is_err()), "the copy repeats the same batch");
@@ -350,7 +389,9 @@ fn a_shutdown_completes_a_truncation_that_a_move_has_interrupted() {
     let disk = SimDisk::new();
     let dir = open_at(&disk, DIR, 1);
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    (0..3).for_each(|number| append(&log, number));
+    for number in 0..3 {
+        append(&log, number);
+    }
     dir.checkpoint().unwrap();
     let journal = disk.hold_writes("yeoul.journal");
     let follower = log.clone();

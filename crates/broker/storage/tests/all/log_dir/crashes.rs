@@ -1,4 +1,5 @@
-//! Power failures and a full disk at chosen moments. No acknowledged record may be lost. `log_dir_simulation` chooses them at random.
+//! Power failures and a full disk at chosen moments. No acknowledged record may be lost.
+//! `log_dir_simulation` chooses them at random.
 
 use std::io;
 use std::sync::Arc;
@@ -164,7 +165,9 @@ fn recovery_does_not_take_a_gap_of_compaction_for_a_flipped_bit() {
     disk.kill();
     drop((log, dir));
     // Without snapshots, recovery reads the compacted segments too.
-    disk.files(".snapshot").iter().for_each(|path| disk.remove_file(path).unwrap());
+    for path in disk.files(".snapshot").iter() {
+        disk.remove_file(path).unwrap();
+    }
     let (dir, _) = open(&disk, 2).unwrap();
     assert!(read_all(&dir.logs()[0], 0) == before);
 }

@@ -12,7 +12,9 @@ use crate::support::*;
 fn all_reads_of_a_deleted_log_report_the_deletion() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    (0..30).for_each(|number| log.append(batch(number, 2, 700), info()).unwrap().pending.wait().unwrap());
+    for number in 0..30 {
+        log.append(batch(number, 2, 700), info()).unwrap().pending.wait().unwrap();
+    }
     dir.checkpoint().unwrap();
     dir.delete_log(&id("t", 0).topic_partition()).unwrap();
     let request = ReadRequest { offset: 0, max_bytes: 1_000, min_one_batch: true, up_to: ReadLimit::LastStable };

@@ -1,4 +1,5 @@
-//! Fills a small disk. Reads continue, operations that free space succeed, and then appends do too. No acknowledged record is lost.
+//! Fills a small disk. Reads continue, operations that free space succeed, and then appends do too.
+//! No acknowledged record is lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -56,7 +57,8 @@ fn append(log: &Arc<Log>, batch: Bytes) -> bool {
 impl Full {
     /// Writes to both logs until the disk is full.
     fn new(seed: u64) -> Full {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         disk.set_now_ms(NOW_MS);
         disk.set_size_bytes(Some(1_800 * KIB + random.below(2_000) * KIB + random.below(5_000)));
         let clock = Arc::new(ManualClock::new(NOW_MS));
@@ -119,7 +121,8 @@ impl Full {
     }
 }
 
-/// Fills disks of random sizes, frees space, and waits until appends succeed. Half of the tests open the directory again before that.
+/// Fills disks of random sizes, frees space, and waits until appends succeed.
+/// Half of the tests open the directory again before that.
 fn relieve(make_room: impl Fn(&Full)) {
     for seed in 0..6 {
         let mut full = Full::new(seed);
@@ -160,7 +163,9 @@ fn delete_on_full_disk(disk: &SimDisk, full_files: &[&str], value_bytes: usize) 
     let start = log.delete_records(2).expect("the records exist").expect("the log starts earlier");
     dir.journal().wait_durable(start).and_then(|()| dir.checkpoint()).expect("there is space");
     assert!(append(&log, batch(1, 1, value_bytes)) && append(&log, batch(2, 1, 10)));
-    full_files.iter().for_each(|name| disk.fail_writes(name, std::io::ErrorKind::StorageFull));
+    for name in full_files.iter() {
+        disk.fail_writes(name, std::io::ErrorKind::StorageFull);
+    }
     let _ = dir.delete_log(&id("old", 0).topic_partition());
     wait_until("the space is free", || disk.files("old-0").is_empty());
     dir
@@ -175,7 +180,8 @@ const FULL_FILES: [&[&str]; 3] = [&["yeoul.journal"], &["checkpoint"], &["yeoul.
 #[sim::test]
 fn a_log_that_was_deleted_on_a_full_disk_stays_deleted_after_crashes() {
     for (full_files, value_bytes) in FULL_FILES.into_iter().flat_map(|files| [(files, 10), (files, 5_000)]) {
-        let (disk, old) = (SimDisk::new(), id("old", 0));
+        let disk = SimDisk::new();
+        let old = id("old", 0);
         let mut dir = delete_on_full_disk(&disk, full_files, value_bytes);
         for seed in 2..5 {
             disk.lose_power(&SeededRandom::new(seed));
@@ -196,7 +202,8 @@ fn a_log_that_was_deleted_on_a_full_disk_stays_deleted_after_crashes() {
 #[sim::test]
 fn a_replica_that_returns_to_a_full_disk_inherits_nothing_from_its_deleted_log() {
     for (full_files, heals) in FULL_FILES.into_iter().flat_map(|files| [(files, false), (files, true)]) {
-        let (disk, old) = (SimDisk::new(), id("old", 0));
+        let disk = SimDisk::new();
+        let old = id("old", 0);
         let dir = delete_on_full_disk(&disk, full_files, 5_000);
         let returns = || dir.lead_log(&old, small_segments()).is_ok_and(|log| append(&log, batch(3, 1, 10)));
         if heals {
@@ -235,11 +242,14 @@ fn expired_records_free_space_on_a_full_disk() {
 
 #[sim::test]
 fn a_log_without_a_role_expires_only_committed_records() {
-    let (disk, clock) = (SimDisk::new(), Arc::new(ManualClock::new(NOW_MS)));
+    let disk = SimDisk::new();
+    let clock = Arc::new(ManualClock::new(NOW_MS));
     let dir = try_open(&disk, &clock, 1).unwrap();
     let log = dir.create_log(&id("t", 0), keeping(None, None)).unwrap();
     log.lead_followers(info().leader_epoch).unwrap();
-    (0..5).for_each(|number| assert!(append(&log, batch(number, 1, 5_000))));
+    for number in 0..5 {
+        assert!(append(&log, batch(number, 1, 5_000)));
+    }
     log.raise_high_watermark(2);
     dir.close().unwrap();
     let dir = try_open(&disk, &clock, 2).unwrap();
@@ -251,7 +261,8 @@ fn a_log_without_a_role_expires_only_committed_records() {
 #[sim::test]
 fn a_fast_producer_never_fills_the_disk_if_retention_keeps_a_quarter_of_it() {
     for seed in 0..4 {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         let size = 1_500 * KIB + random.below(3_000) * KIB;
         disk.set_size_bytes(Some(size));
         let clock = Arc::new(ManualClock::new(NOW_MS));

@@ -68,7 +68,8 @@ fn the_log_size_counts_no_batch_twice_while_it_is_destaged() {
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let batch_bytes = batch(0, 1, 200).len() as u64;
     let begun = Arc::new(AtomicUsize::new(0));
-    let (same_log, counter) = (log.clone(), begun.clone());
+    let same_log = log.clone();
+    let counter = begun.clone();
     let append_all = move || {
         for number in 0..3000 {
             counter.fetch_add(1, Ordering::SeqCst);
@@ -92,7 +93,9 @@ fn the_journal_restores_acknowledged_batches_after_a_kill() {
     let logs: Vec<_> = (0..3).map(|p| dir.lead_log(&id("t", p), small_segments()).unwrap()).collect();
     let append = |number: usize| logs[number % 3].append(batch(number as u64, 1, 300), info()).unwrap().pending;
     let appends: Vec<_> = (0..300).map(append).collect();
-    appends.into_iter().for_each(|pending| pending.wait().unwrap());
+    for pending in appends {
+        pending.wait().unwrap();
+    }
     let before: Vec<_> = logs.iter().map(|log| read_all(log, 0)).collect();
     disk.kill();
     drop((dir, logs));
@@ -248,7 +251,8 @@ fn deleted_and_truncated_records_do_not_return() {
 
 #[sim::test]
 fn a_log_that_was_truncated_in_the_journal_is_complete_after_a_crash() {
-    // Each append can be a separate write of the journal. All of them fit without a checkpoint, so that no batch is in the segments.
+    // Each append can be a separate write of the journal.
+    // All of them fit without a checkpoint, so that no batch is in the segments.
     let open = |disk, seed| {
         let options = LogDirOptions { journal_bytes_min: 8 << 20, ..journal_options() };
         LogDir::open(host(disk, seed), Path::new(DIR), options)
@@ -441,7 +445,9 @@ fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
             (0..count).map(|number| dir.lead_log(&id("t", number), Default::default()).unwrap()).collect();
         let sizes = std::iter::once(20_000).chain(std::iter::repeat(10));
         let appends = logs.iter().zip(sizes).map(|(log, size)| log.append(batch(0, 1, size), info()).unwrap());
-        appends.collect::<Vec<_>>().into_iter().for_each(|appended| appended.pending.wait().unwrap());
+        for appended in appends.collect::<Vec<_>>() {
+            appended.pending.wait().unwrap();
+        }
         dir.checkpoint().unwrap();
         assert!(!logs[0].is_cold(0));
         assert!(logs[1..].iter().all(|log| log.is_cold(0) == evicts && read_all(log, 0).len() == 1));

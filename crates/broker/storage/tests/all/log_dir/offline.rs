@@ -172,7 +172,9 @@ fn the_records_below_a_truncation_are_written_again_if_its_flush_fails() {
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     log.append(batch(1, 1, 100), info()).unwrap().pending.wait().unwrap();
     dir.checkpoint().unwrap();
-    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap());
+    for number in 2..4 {
+        log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap();
+    }
     // This checkpoint writes the records to the segment, and fails before it flushes them.
     disk.fail_writes("index", io::ErrorKind::StorageFull);
     dir.checkpoint().unwrap_err();
@@ -192,7 +194,9 @@ fn a_truncation_of_an_older_segment_can_be_repeated_after_a_failed_flush() {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..5).for_each(|number| log.append(batch(number, 1, 2_500), info()).unwrap().pending.wait().unwrap());
+        for number in 0..5 {
+            log.append(batch(number, 1, 2_500), info()).unwrap().pending.wait().unwrap();
+        }
         dir.checkpoint().unwrap();
         disk.fail_next_flush(path_part, io::ErrorKind::StorageFull);
         truncate(&log, 2).unwrap_err();
@@ -211,7 +215,9 @@ fn a_start_does_not_trust_the_pages_of_a_flush_whose_failure_the_broker_never_sa
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     log.append(batch(1, 1, 100), info()).unwrap().pending.wait().unwrap();
     dir.checkpoint().unwrap();
-    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap());
+    for number in 2..4 {
+        log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap();
+    }
     // This checkpoint writes the records to the segment, and fails before it flushes them.
     disk.fail_writes("index", io::ErrorKind::StorageFull);
     dir.checkpoint().unwrap_err();

@@ -1,5 +1,5 @@
-//! Many producers append faster than a slow disk writes. All of them get an answer, none waits much longer than the others, and the memory
-//! is bounded.
+//! Many producers append faster than a slow disk writes. All of them get an answer, none waits much longer than the
+//! others, and the memory is bounded.
 //!
 //! The threads and the time are simulated, so the results do not depend on the load of the machine.
 #![allow(clippy::unwrap_used, reason = "a test may stop here")]
@@ -84,11 +84,13 @@ impl Running {
 
     /// Appends a batch, and sends what happened until the answer.
     fn append(&self, log: &Arc<Log>, waits: &Sender<Wait>) {
-        let (answers_before, flushes_before) = (self.answers.load(SeqCst), self.disk.write_counts().flushes);
+        let answers_before = self.answers.load(SeqCst);
+        let flushes_before = self.disk.write_counts().flushes;
         let appended = self.append_in_turn(log);
         self.tail_bytes_max.fetch_max(self.dir.usage().tail_used, SeqCst);
         let (sender, answered) = channel();
-        let (answers, disk) = (self.answers.clone(), self.disk.clone());
+        let answers = self.answers.clone();
+        let disk = self.disk.clone();
         let answer = move |result: Result<(), _>| {
             let other_answers = answers.fetch_add(1, SeqCst) - answers_before;
             let flushes = disk.write_counts().flushes - flushes_before;
@@ -132,12 +134,20 @@ fn produce_now(speed: DiskSpeed, load: &Load) -> Outcome {
     disk.set_speed(speed);
     let (sender, waits) = channel();
     let start = |producer: usize| {
-        let (running, sender, batches) = (running.clone(), sender.clone(), load.batches_each);
-        let work = move || (0..batches).for_each(|_| running.append(&running.logs[producer % PARTITIONS], &sender));
+        let running = running.clone();
+        let sender = sender.clone();
+        let batches = load.batches_each;
+        let work = move || {
+            for _ in 0..batches {
+                running.append(&running.logs[producer % PARTITIONS], &sender);
+            }
+        };
         threads::spawn(&format!("producer {producer}"), work).unwrap()
     };
     let producers: Vec<JoinHandle<()>> = (0..load.producers).map(start).collect();
-    producers.into_iter().for_each(|producer| producer.join().unwrap());
+    for producer in producers {
+        producer.join().unwrap();
+    }
     drop(sender);
     let ends: i64 = running.logs.iter().map(|log| log.durable_end_offset()).sum();
     assert_eq!(ends as usize, load.producers * load.batches_each, "every batch is on disk");
@@ -158,7 +168,8 @@ fn large_batches_need_little_memory_and_are_written_once_unless_flushes_are_slow
         let outcome = produce(speed, &load);
         let bytes_max = JOURNAL_BYTES_MAX + QUEUE_BYTES_MAX + load.producers * load.batch_bytes;
         assert!(outcome.tail_bytes_max <= bytes_max, "{speed:?}: {} bytes", outcome.tail_bytes_max);
-        // Batches go to the journal first if a flush costs more than their second write. The journal also writes zeroes when it grows.
+        // Batches go to the journal first if a flush costs more than their second write.
+        // The journal also writes zeroes when it grows.
         let expected = if speed == SLOW_WRITES { 1.5 } else { 2.7 };
         assert!(outcome.write_amplification <= expected, "{speed:?}: {}", outcome.write_amplification);
     }
@@ -200,7 +211,9 @@ fn appends_do_not_wait_for_the_checkpoint_of_many_logs() {
         let records = batch(1, 1, 7 * KIB);
         for _ in 0..2 {
             let appended: Vec<_> = logs.iter().map(|log| log.append(records.clone(), info()).unwrap()).collect();
-            appended.iter().for_each(|appended| appended.pending.wait().unwrap());
+            for appended in appended.iter() {
+                appended.pending.wait().unwrap();
+            }
         }
         assert!(logs.iter().filter(|log| log.recovery_point() > 0).count() < logs.len() / 4);
         dir.checkpoint().unwrap();

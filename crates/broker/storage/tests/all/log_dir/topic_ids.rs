@@ -68,7 +68,8 @@ fn the_broker_never_stores_an_unknown_topic_id() {
 fn a_deleted_log_without_a_topic_id_stays_deleted_despite_its_log_start_offset_or_its_records() {
     let start = ("log-start-offset-checkpoint", b"0\n1\nt 0 4\n".to_vec());
     for (name, content) in [start, ("t-0/00000000000000000000.log", batch(0, 1, 10).to_vec())] {
-        let (disk, partition) = (SimDisk::new(), id("t", 0).topic_partition());
+        let disk = SimDisk::new();
+        let partition = id("t", 0).topic_partition();
         let (dir, _) = open(&disk, 1).unwrap();
         dir.lead_log(&id("t", 0), small_segments()).unwrap();
         dir.delete_log(&partition).unwrap();

@@ -55,16 +55,18 @@ impl Partition {
         assert!(is_right, "{}: the batch at {} has wrong records", self.id, found.base_offset);
     }
 
-    /// Fetches as a `read_committed` consumer, which must receive exactly the committed records. Returns the next offset, or `None` after
-    /// an error or at the end.
+    /// Fetches as a `read_committed` consumer, which must receive exactly the committed records. Returns the next
+    /// offset, or `None` after an error or at the end.
     pub fn consume(&self, log: &Log, offset: i64) -> Option<i64> {
         let (batches, aborted) = fetch(log, offset, ReadLimit::LastStable).ok()?;
-        let (hidden, outcomes) = (aborted::hidden_by(aborted, &batches), self.model.outcomes());
+        let hidden = aborted::hidden_by(aborted, &batches);
+        let outcomes = self.model.outcomes();
         for batch in &batches {
             self.check_batch(batch);
             let header = header(batch);
             if header.is_transactional() && !header.is_control() && header.records_count > 0 {
-                let (offset, is_delivered) = (header.base_offset, !hidden.contains(&header.base_offset));
+                let offset = header.base_offset;
+                let is_delivered = !hidden.contains(&header.base_offset);
                 let committed = outcomes.get(&offset).copied();
                 assert_eq!(Some(is_delivered), committed, "{}: is the batch at {offset} delivered, committed", self.id);
             }
@@ -87,14 +89,16 @@ impl Partition {
 
 /// Checks that need a working disk, and a log that does not change.
 impl Partition {
-    /// Checks that a start has kept all acknowledged batches, and continues with the batches that it has kept. `is_saved` says whether
-    /// the start has saved a batch for the operator.
+    /// Checks that a start has kept all acknowledged batches, and continues with the batches that it has kept.
+    /// `is_saved` says whether the start has saved a batch for the operator.
     pub fn check_start(&mut self, log: &Log, is_saved: impl Fn(&Batch) -> bool) {
-        let (model, end) = (&mut self.model, log.log_end_offset());
+        let model = &mut self.model;
+        let end = log.log_end_offset();
         let acknowledged_end = if self.config.ack_from_memory { model.flushed_end } else { model.acknowledged_end() };
         let end_min = acknowledged_end.min(model.truncating_to.take().unwrap_or(i64::MAX));
         for lost in model.batches.iter().filter(|batch| (end..end_min).contains(&batch.header.base_offset)) {
-            // A damaged batch at the end looks like a torn write. Recovery cannot always tell which of two batches is misplaced.
+            // A damaged batch at the end looks like a torn write.
+            // Recovery cannot always tell which of two batches is misplaced.
             let offset = lost.header.base_offset;
             let is_cause = |damaged: &Damaged| (end..=lost.header.next_offset()).contains(&damaged.base_offset);
             let is_excused = model.is_damaged(offset) || (model.damaged.iter().any(is_cause) && is_saved(lost));
@@ -102,8 +106,11 @@ impl Partition {
         }
         model.truncate(end);
         assert_eq!(end, model.end(), "{}: the log end offset", self.id);
-        model.batches.iter_mut().for_each(|batch| batch.outcome = std::sync::Arc::new(true.into()));
-        (model.flushed_end, model.committed_end) = (end, model.committed_end.min(end));
+        for batch in &mut model.batches {
+            batch.outcome = std::sync::Arc::new(true.into());
+        }
+        model.flushed_end = end;
+        model.committed_end = model.committed_end.min(end);
         model.start_min = model.start_min.min(end);
     }
 
@@ -114,7 +121,9 @@ impl Partition {
         let start_max = self.model.start_max.max(committed_end);
         assert!((self.model.start_min..=start_max).contains(&start), "{}: the log starts at {start}", self.id);
         let found = self.read_all(log, segment_bases);
-        found.batches.iter().for_each(|batch| self.check_batch(batch));
+        for batch in &found.batches {
+            self.check_batch(batch);
+        }
         self.check_complete(&found, start);
         // The start has repaired the damaged batches that are readable.
         let is_readable = |offset| found.batches.iter().any(|batch| header(batch).base_offset == offset);
@@ -130,7 +139,8 @@ impl Partition {
     }
 
     fn read_all(&self, log: &Log, segment_bases: &[i64]) -> Found {
-        let (mut found, mut offset) = (Found::default(), log.local_log_start_offset());
+        let mut found = Found::default();
+        let mut offset = log.local_log_start_offset();
         while offset < self.model.end() {
             match fetch(log, offset, ReadLimit::LogEnd) {
                 Ok((batches, _)) => {
@@ -169,7 +179,8 @@ impl Partition {
     /// Checks that only deletions and compaction have removed records, and only those that they may remove.
     fn check_complete(&self, found: &Found, start: i64) {
         let present: BTreeSet<i64> = found.batches.iter().flat_map(records_of).map(|record| record.offset).collect();
-        // After a start, compaction can rely on a marker above the high watermark, because snapshots omit ended transactions, as in Kafka.
+        // After a start, compaction can rely on a marker above the high watermark, because snapshots omit ended
+        // transactions, as in Kafka.
         let mut outcomes = self.model.decided.clone();
         outcomes.extend(self.model.outcomes());
         // For each key, whether the log still has its last committed record.
@@ -201,12 +212,14 @@ impl Partition {
         // A start verifies only the newest entries of the file.
         let checked = if self.model.has_damaged_epochs { 1 } else { usize::MAX };
         for header in found.batches.iter().rev().take(checked).map(|batch| header(batch)) {
-            let (offset, epoch) = (header.last_offset(), header.partition_leader_epoch);
+            let offset = header.last_offset();
+            let epoch = header.partition_leader_epoch;
             assert_eq!(epochs.epoch_at(offset), Some(epoch), "{}: the leader epoch at {offset} in {epochs:?}", self.id);
         }
     }
 
-    /// Checks that a `read_committed` consumer, which stopped at `consumed`, has received all batches before the first open transaction.
+    /// Checks that a `read_committed` consumer, which stopped at `consumed`, has received all batches before the first
+    /// open transaction.
     fn check_stable_offset(&self, log: &Log, found: &Found, consumed: i64) {
         let end = log.high_watermark();
         let committed = || self.model.batches.iter().filter(|batch| batch.header.last_offset() < end);
@@ -225,7 +238,8 @@ impl Partition {
         let kept = headers.filter(|header| header.base_offset >= log.local_log_start_offset());
         let sent = kept.filter(|header| header.has_producer_id() && !header.is_control());
         let last_batches: BTreeMap<_, _> = sent.map(|header| (header.producer_id, header)).collect();
-        // As in Kafka, compaction protects only the newest batch of a producer, which a truncation can remove afterwards.
+        // As in Kafka, compaction protects only the newest batch of a producer, which a truncation can remove
+        // afterwards.
         let is_forgotten = |last: &BatchHeader| {
             self.model.truncated_producers.contains(&last.producer_id)
                 && found

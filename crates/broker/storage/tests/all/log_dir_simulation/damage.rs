@@ -16,7 +16,8 @@ use crate::support::DIR;
 /// The bytes of a batch with its offset and with its leader epoch. No checksum covers them.
 const OFFSET: Range<u64> = 0..8;
 const LEADER_EPOCH: Range<u64> = 12..16;
-/// The bytes that determine the place of a batch: offset and length, format, the delta of its last offset, and the record count.
+/// The bytes that determine the place of a batch: offset and length, format, the delta of its last offset, and the
+/// record count.
 const PLACE: [Range<u64>; 4] = [0..12, 16..17, 23..27, 57..61];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,8 @@ impl Damage {
         damages
     }
 
-    /// Damages a file of the directory or of this partition. Returns the file if the directory cannot rebuild it, unless it is a segment.
+    /// Damages a file of the directory or of this partition.
+    /// Returns the file if the directory cannot rebuild it, unless it is a segment.
     pub fn apply(self, disk: &SimDisk, partition: &mut Partition, random: &SeededRandom) -> Option<PathBuf> {
         let dir = partition.id.dir_name();
         let flip = |path_part: &str| disk.flip_flushed_bit(path_part, random).map(|(path, _)| path);

@@ -21,7 +21,8 @@ pub enum Fault {
     FullAtFlush,
     /// Writes and flushes wait.
     Stall,
-    /// The journal waits, and the writes of the segments find a full disk. So the disk becomes full while appends are queued.
+    /// The journal waits, and the writes of the segments find a full disk.
+    /// So the disk becomes full while appends are queued.
     FullDuringStall,
     Random(DiskFault),
 }
@@ -51,7 +52,8 @@ impl Fault {
 
     /// Starts the fault. A stall lasts until its hold is dropped, and the other faults until [`heal`].
     pub fn start(self, disk: &SimDisk, random: &SeededRandom) -> Option<Hold> {
-        let (path_part, one_in) = (random.one_of(&PATH_PARTS), random.one_of(&[1, 3, 20]));
+        let path_part = random.one_of(&PATH_PARTS);
+        let one_in = random.one_of(&[1, 3, 20]);
         tracing::info!(fault = ?self, path_part, one_in, "a fault starts");
         match self {
             Fault::Stall => return Some(disk.hold_writes(path_part)),
@@ -59,7 +61,11 @@ impl Fault {
                 disk.fail_at_random(DiskFault::ShortWrite, names::LOG, 1, random.next_u64());
                 return Some(disk.hold_writes(names::JOURNAL_DIR));
             }
-            Fault::FullAtFlush => (0..one_in).for_each(|_| disk.fail_next_flush(path_part, ErrorKind::StorageFull)),
+            Fault::FullAtFlush => {
+                for _ in 0..one_in {
+                    disk.fail_next_flush(path_part, ErrorKind::StorageFull);
+                }
+            }
             Fault::FullDisk => disk.set_free_bytes(Some(random.below(random.one_of(&[1, 300, 20_000])))),
             Fault::Random(fault) => disk.fail_at_random(fault, path_part, one_in, random.next_u64()),
         }

@@ -1,5 +1,5 @@
-//! Simulates one log directory with transactions, compaction, retention and truncations. The seed chooses the settings, the faults of the
-//! disk, the crashes, and the damage of stored files. `docs/simulation.md` lists the checks.
+//! Simulates one log directory with transactions, compaction, retention and truncations. The seed chooses the settings,
+//! the faults of the disk, the crashes, and the damage of stored files. `docs/simulation.md` lists the checks.
 //!
 //! `LOG_DIRS` is the number of seeds, and `SEED` the first one. `RUST_LOG` prints the log.
 
@@ -37,5 +37,7 @@ fn a_log_directory_keeps_its_promises_with_any_settings_and_faults() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    (1..4).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
+    for seed in 1..4 {
+        assert_eq!(run(seed), run(seed), "seed {seed}");
+    }
 }

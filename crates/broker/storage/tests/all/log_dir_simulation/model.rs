@@ -36,7 +36,8 @@ pub fn records_of(batch: &Bytes) -> Vec<Record> {
 #[derive(Clone, Copy, Debug)]
 pub struct Damaged {
     pub base_offset: i64,
-    /// The bit determines the place of the batch: its offsets, its length or its format. A search for other batches can then fail too.
+    /// The bit determines the place of the batch: its offsets, its length or its format.
+    /// A search for other batches can then fail too.
     pub is_misplaced: bool,
 }
 
@@ -59,8 +60,8 @@ pub struct Model {
     /// The damaged batches that were neither repaired nor truncated.
     pub damaged: Vec<Damaged>,
     pub has_damaged_epochs: bool,
-    /// The outcomes of batches whose markers a truncation may have removed. A coordinator stores its decision before it writes a marker,
-    /// and repeats the marker until all in-sync replicas have it.
+    /// The outcomes of batches whose markers a truncation may have removed. A coordinator stores its decision before it
+    /// writes a marker, and repeats the marker until all in-sync replicas have it.
     pub decided: BTreeMap<i64, bool>,
     /// The producers that have lost batches in a truncation.
     pub truncated_producers: BTreeSet<i64>,

@@ -54,10 +54,11 @@ impl Partition {
         log.raise_high_watermark(self.model.committed_end);
     }
 
-    /// On a full disk, retention deletes segments without storing the log start offset. With followers, the broker's repair raises it.
-    /// `check_content` then verifies that these records have expired.
+    /// On a full disk, retention deletes segments without storing the log start offset. With followers, the broker's
+    /// repair raises it. `check_content` then verifies that these records have expired.
     pub fn repair_start(&self, log: &Arc<Log>, segment_bases: &[i64]) {
-        let (start, first) = (log.local_log_start_offset(), segment_bases.first().copied().unwrap_or(0));
+        let start = log.local_log_start_offset();
+        let first = segment_bases.first().copied().unwrap_or(0);
         if self.has_followers && self.config.retention.delete && first > start {
             assert!(start >= self.model.start_min, "{}: the log starts at {start}", self.id);
             assert!(first <= self.model.committed_end, "{}: uncommitted records below {first} have expired", self.id);
@@ -84,13 +85,18 @@ impl Partition {
             }
             8 if self.config.retention.delete => self.delete_records(dir, log, random),
             9..14 => self.wait_for_outcomes(),
-            _ => (0..random.one_of(&[1, 1, 1, 8])).for_each(|_| _ = self.append(log, random)),
+            _ => {
+                for _ in 0..random.one_of(&[1, 1, 1, 8]) {
+                    _ = self.append(log, random);
+                }
+            }
         }
     }
 
     /// Returns the end of an acknowledged batch that is not committed, or else the end of the committed ones.
     fn uncommitted_offset(&self, random: &SeededRandom) -> i64 {
-        let (from, to) = (self.model.committed_end, self.model.acknowledged_end());
+        let from = self.model.committed_end;
+        let to = self.model.acknowledged_end();
         let offset = from + random.below((to - from + 1) as u64) as i64;
         self.model.batch_from(offset).map_or(to, |batch| batch.header.base_offset)
     }
@@ -136,7 +142,8 @@ impl Partition {
         for _ in 0..=random.below(3) {
             let mut value = vec![0; 8 + random.below(self.value_bytes_max) as usize];
             random.fill(&mut value[..8]);
-            let (key, value) = (random.below(self.keys).to_string(), (!random.one_in(8)).then_some(&value[..]));
+            let key = random.below(self.keys).to_string();
+            let value = (!random.one_in(8)).then_some(&value[..]);
             builder.push(now_ms - random.below(50) as i64, Some(key.as_bytes()), value, &[]);
         }
         (builder.build(), Origin::Client)

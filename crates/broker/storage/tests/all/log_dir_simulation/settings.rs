@@ -50,7 +50,8 @@ pub fn log_config(random: &SeededRandom) -> LogConfig {
         min_cleanable_dirty_ratio: random.one_of(&[0.0, 0.5]),
         ..CompactionRules::default()
     };
-    let (ms, bytes) = (random.one_of(&[None, Some(500)]), random.one_of(&[None, Some(0), Some(10_000)]));
+    let ms = random.one_of(&[None, Some(500)]);
+    let bytes = random.one_of(&[None, Some(0), Some(10_000)]);
     LogConfig {
         segment_bytes: random.one_of(&[500, 4_000, 30_000, 1 << 30]),
         segment_ms: random.one_of(&[20, 1_000, 604_800_000, 604_800_000]),

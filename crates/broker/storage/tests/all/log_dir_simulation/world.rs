@@ -44,12 +44,14 @@ type Background = (Sender<()>, JoinHandle<()>);
 
 impl World {
     pub fn new(seed: u64) -> World {
-        let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+        let disk = SimDisk::new();
+        let random = SeededRandom::new(seed);
         disk.set_speed(settings::disk_speed(&random));
         if random.one_in(8) {
             disk.refuse_direct();
         }
-        let (faults, damages) = (Fault::choose(&random), Damage::choose(&random));
+        let faults = Fault::choose(&random);
+        let damages = Damage::choose(&random);
         let options = settings::log_dir_options(&random);
         tracing::info!(?faults, ?damages, ?options, "a log directory");
         let partitions = (0..=random.below(3) as i32).map(|number| Partition::new(number, &random)).collect();
@@ -72,7 +74,9 @@ impl World {
             self.serve(&mut process);
             self.stop(process);
             self.damage_files();
-            (0..self.random.below(3)).for_each(|_| self.interrupt_start());
+            for _ in 0..self.random.below(3) {
+                self.interrupt_start();
+            }
         }
         drop(self.start());
         self.disk.trace()
@@ -122,7 +126,8 @@ impl World {
         }
     }
 
-    /// Changes and reads the logs during faults. Afterwards, a directory that is still online must accept appends again.
+    /// Changes and reads the logs during faults. Afterwards, a directory that is still online must accept appends
+    /// again.
     fn serve(&mut self, process: &mut Process) {
         if self.random.one_in(3) {
             self.cut_power_within(600);
@@ -132,7 +137,8 @@ impl World {
             let disk = self.disk.clone();
             threads.push(self.in_background("faults", move |random, stop| fault.repeat(&disk, random, stop)));
         }
-        let (dir, mut has_all_logs) = (process.dir.clone(), true);
+        let dir = process.dir.clone();
+        let mut has_all_logs = true;
         let is_online = |disk: &SimDisk| !disk.is_off() && dir.failure().is_none();
         for _ in 0..self.random.one_of(&[10, 60, 120]) {
             if has_all_logs && is_online(&self.disk) {
@@ -146,7 +152,9 @@ impl World {
         }
         let (senders, threads): (Vec<_>, Vec<_>) = threads.into_iter().unzip();
         drop(senders);
-        threads.into_iter().for_each(|thread| thread.join().expect("no thread panics"));
+        for thread in threads {
+            thread.join().expect("no thread panics");
+        }
         for (partition, log) in self.partitions.iter_mut().zip(&process.logs).filter(|_| !is_sudden) {
             wait_until("an append succeeds", || {
                 self.disk.set_now_ms(now_ms());
@@ -159,8 +167,10 @@ impl World {
     }
 
     fn step(&mut self, process: &Process) {
-        let (random, number) = (&self.random, self.random.below(self.partitions.len() as u64) as usize);
-        let (partition, log) = (&mut self.partitions[number], &process.logs[number]);
+        let random = &self.random;
+        let number = self.random.below(self.partitions.len() as u64) as usize;
+        let partition = &mut self.partitions[number];
+        let log = &process.logs[number];
         // Retention uses the modification time of a segment with a damaged batch.
         self.disk.set_now_ms(now_ms());
         match random.below(10) {
@@ -173,7 +183,8 @@ impl World {
         }
     }
 
-    /// Deletes a log, as if its replica had left the broker. Returns whether the replica has returned with an empty log.
+    /// Deletes a log, as if its replica had left the broker.
+    /// Returns whether the replica has returned with an empty log.
     fn replace_log(&mut self, process: &mut Process) -> bool {
         let number = self.random.below(self.partitions.len() as u64) as usize;
         let partition = &mut self.partitions[number];
@@ -191,7 +202,8 @@ impl World {
 
     /// Starts a thread for checkpoints, wipes, retention and compaction. Their errors show in later checks.
     fn maintain(&self, process: &Process) -> Background {
-        let (dir, settings) = (process.dir.clone(), settings::cleaner(&self.random));
+        let dir = process.dir.clone();
+        let settings = settings::cleaner(&self.random);
         let cleaner = Cleaner::new(process.host.clone(), vec![dir.clone()], move || settings.clone());
         let pause_ms_max = self.random.one_of(&[20, 200, 5_000]);
         self.in_background("maintenance", move |random, stop| {
@@ -212,7 +224,8 @@ impl World {
         name: &str,
         work: impl FnOnce(&SeededRandom, &Receiver<()>) + Send + 'static,
     ) -> Background {
-        let ((sender, stop), random) = (channel(), SeededRandom::new(self.random.next_u64()));
+        let (sender, stop) = channel();
+        let random = SeededRandom::new(self.random.next_u64());
         (sender, spawn(name, move || work(&random, &stop)).expect("a thread"))
     }
 
@@ -221,7 +234,9 @@ impl World {
         if self.random.one_in(3) && process.dir.close().is_ok() {
             tracing::info!("the directory is closed");
             self.damaged_files.retain(|path| self.disk.exists(path));
-            self.partitions.iter_mut().for_each(|it| it.model.flushed_end = it.model.acknowledged_end());
+            for it in &mut self.partitions {
+                it.model.flushed_end = it.model.acknowledged_end();
+            }
         }
         self.crash();
     }
@@ -230,7 +245,9 @@ impl World {
     fn interrupt_start(&mut self) {
         self.cut_power_within(60);
         let faults = self.faults.iter().filter(|fault| !fault.stalls() && self.random.one_in(3));
-        faults.for_each(|fault| drop(fault.start(&self.disk, &self.random)));
+        for fault in faults {
+            drop(fault.start(&self.disk, &self.random));
+        }
         match self.open() {
             Ok(process) => {
                 sleep(Duration::from_millis(self.random.below(30)));
@@ -246,7 +263,8 @@ impl World {
         }
     }
 
-    /// Stops the disk at a random one of the next changes. [`crash`](World::crash) decides whether that was `kill -9` or a power failure.
+    /// Stops the disk at a random one of the next changes.
+    /// [`crash`](World::crash) decides whether that was `kill -9` or a power failure.
     fn cut_power_within(&self, changes: u64) {
         self.disk.cut_power_after(self.random.below(changes), self.random.below(9_000) as usize);
     }
@@ -269,7 +287,9 @@ impl World {
         }
         // The broker corrects only one flipped bit. `docs/durability.md` says that deleted records then return.
         if offset_checkpoint::load(&self.disk, &Path::new(DIR).join(offset_checkpoint::LOG_START)).is_err() {
-            self.partitions.iter_mut().for_each(|partition| partition.model.start_min = 0);
+            for partition in &mut self.partitions {
+                partition.model.start_min = 0;
+            }
         }
     }
 }

@@ -63,7 +63,9 @@ impl TestSegment {
                 let base_offset = self.segment.next_offset() + gap;
                 let mut builder = BatchBuilder::new(base_offset, Compression::ALL[compression]);
                 let value = vec![timestamp as u8; value_bytes];
-                (0..records).for_each(|r| builder.push(timestamp + r, None, Some(&value), &[]));
+                for r in 0..records {
+                    builder.push(timestamp + r, None, Some(&value), &[]);
+                }
                 self.append(builder.build());
             }
             Step::Flush => self.segment.flush_indexes(false).expect("the disk works"),

@@ -127,7 +127,8 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
     let point = progress.recovery_point;
     let (segment, _) =
         Segment::recover(partition_dir.clone(), 0, 0, point, INTERVAL, &mut on_batch).expect("a segment");
-    let (end, size) = (segment.next_offset(), segment.size());
+    let end = segment.next_offset();
+    let size = segment.size();
     assert!(end >= progress.flushed, "{end} is below {}", progress.flushed);
     assert_eq!(
         verified,
@@ -142,7 +143,9 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
         let found = segment.find_timestamp(1_000 + offset - offset % 2, 0, size, 1 << 20).expect("the disk works");
         assert_eq!(found.map(|found| found.offset), Some(offset - offset % 2));
     }
-    (point..end).step_by(2).for_each(|offset| segment.append_aborted(aborted(offset + 1)));
+    for offset in (point..end).step_by(2) {
+        segment.append_aborted(aborted(offset + 1));
+    }
     let all: Vec<_> = (0..end).step_by(2).map(|offset| aborted(offset + 1)).collect();
     // The power failure can have removed the index checksum, but no flushed entry.
     assert!(segment.aborted().expect("the disk works").is_none_or(|verified| verified == all));

@@ -10,7 +10,8 @@ use super::{header, read_all};
 
 /// Returns whether each transactional batch with a marker was committed, by base offset. Omits batches without records.
 pub fn outcomes<'a>(batches: impl DoubleEndedIterator<Item = &'a Bytes>) -> BTreeMap<i64, bool> {
-    let (mut next_markers, mut outcomes) = (BTreeMap::new(), BTreeMap::new());
+    let mut next_markers = BTreeMap::new();
+    let mut outcomes = BTreeMap::new();
     for batch in batches.rev() {
         let header = header(batch);
         if let Some(marker) = read_end_txn(batch).expect("the marker is valid") {
@@ -22,9 +23,11 @@ pub fn outcomes<'a>(batches: impl DoubleEndedIterator<Item = &'a Bytes>) -> BTre
     outcomes
 }
 
-/// Returns the base offsets of the batches with records that a consumer skips, if a fetch lists these aborted transactions.
+/// Returns the base offsets of the batches with records that a consumer skips, if a fetch lists these aborted
+/// transactions.
 pub fn hidden_by(mut aborted: Vec<AbortedTransaction>, batches: &[Bytes]) -> BTreeSet<i64> {
-    let (mut aborting, mut hidden) = (BTreeSet::new(), BTreeSet::new());
+    let mut aborting = BTreeSet::new();
+    let mut hidden = BTreeSet::new();
     for batch in batches {
         let header = header(batch);
         let begun = aborted.extract_if(.., |entry| entry.first_offset <= header.last_offset());
@@ -38,12 +41,14 @@ pub fn hidden_by(mut aborted: Vec<AbortedTransaction>, batches: &[Bytes]) -> BTr
     hidden
 }
 
-/// Checks that `aborted_transactions` hides exactly the aborted records: in the whole log, and in fetches of a few batches.
+/// Checks that `aborted_transactions` hides exactly the aborted records: in the whole log, and in fetches of a few
+/// batches.
 pub fn check_hidden_records(log: &Log, context: &str) {
     let batches: Vec<Bytes> = read_all(log, log.local_log_start_offset()).into_iter().map(|(_, batch)| batch).collect();
     let outcomes = outcomes(batches.iter());
     for fetched in batches.chunks(batches.len().max(1)).chain(batches.chunks(4)) {
-        let (from, to) = (header(&fetched[0]).base_offset, header(&fetched[fetched.len() - 1]).next_offset());
+        let from = header(&fetched[0]).base_offset;
+        let to = header(&fetched[fetched.len() - 1]).next_offset();
         let aborted = outcomes.range(from..to).filter(|(_, committed)| !**committed).map(|(offset, _)| *offset);
         let listed = log.aborted_transactions(from.max(log.local_log_start_offset()), to).expect(context);
         assert_eq!(hidden_by(listed, fetched), aborted.collect(), "{context}: the hidden batches from {from} to {to}");

@@ -48,7 +48,8 @@ pub fn scheduled_host(disk: &SimDisk, seed: u64) -> Host {
     Host { disk: Arc::new(disk.process()), clock, random: Arc::new(SeededRandom::new(seed)) }
 }
 
-/// Returns the random seeds of a test. The environment variable `variable` can change their number, and `SEED` the first one.
+/// Returns the random seeds of a test. The environment variable `variable` can change their number, and `SEED` the
+/// first one.
 pub fn seeds(variable: &str, count: u64) -> Range<u64> {
     let value = |name| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let first = value("SEED").unwrap_or(1);

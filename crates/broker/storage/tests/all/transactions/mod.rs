@@ -1,5 +1,5 @@
-//! Checks aborted transactions and the last stable offset against the batches of the log, on a simulated disk. The results must not depend
-//! on power failures, failed flushes, clean shutdowns or kills.
+//! Checks aborted transactions and the last stable offset against the batches of the log, on a simulated disk. The
+//! results must not depend on power failures, failed flushes, clean shutdowns or kills.
 
 mod next_message;
 mod read_committed;
@@ -30,7 +30,8 @@ struct Transactions {
 }
 
 fn by_scanning(batches: &[(i64, Bytes)]) -> Transactions {
-    let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut aborted = Vec::new();
     for (_, bytes) in batches {
         let header = BatchHeader::parse(bytes).expect("every batch has a header");
         match read_end_txn(bytes).expect("a marker can be read") {
@@ -104,7 +105,9 @@ impl Writers {
         let records = 1 + i32::try_from(random.below(3)).expect("a small number");
         let mut builder = BatchBuilder::new(0, Compression::None);
         builder = builder.producer(id, 0, self.sequences[place]).transactional();
-        (0..records).for_each(|_| builder.push(NOW_MS, None, Some(&[b'.'; 150]), &[]));
+        for _ in 0..records {
+            builder.push(NOW_MS, None, Some(&[b'.'; 150]), &[]);
+        }
         self.sequences[place] += records;
         (builder.build(), Origin::Client)
     }
@@ -129,7 +132,8 @@ fn append_many(dir: &LogDir, random: &SeededRandom, appends: usize) {
 
 /// Opens the log several times, and ends each run with a power failure, a clean shutdown or a kill.
 fn run_and_crash(seed: u64, cut: u64) {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(seed));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(seed);
     for run in 0..4 {
         let context = format!("seed {seed}, cut {cut}, run {run}");
         disk.cut_power_after(cut + random.below(60), random.below(9_000) as usize);
@@ -152,12 +156,15 @@ fn run_and_crash(seed: u64, cut: u64) {
 
 #[test]
 fn aborted_transactions_are_known_after_a_power_failure_at_any_change_of_the_disk() {
-    seeds("CRASHES", 160).for_each(|seed| sim::Schedule::run(seed, 8, || run_and_crash(seed, (seed - 1) % 160)));
+    for seed in seeds("CRASHES", 160) {
+        sim::Schedule::run(seed, 8, || run_and_crash(seed, (seed - 1) % 160));
+    }
 }
 
 #[sim::test]
 fn aborted_transactions_are_known_while_they_move_from_memory_to_the_index() {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(7));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(7);
     let (dir, _) = open(&disk, 1).expect("the disk works");
     let log = open_log(&dir);
     let mut writers = Writers::of(&log);
@@ -180,7 +187,8 @@ fn aborted_transactions_are_known_while_they_move_from_memory_to_the_index() {
 
 #[sim::test]
 fn aborted_transactions_are_known_after_a_crash_with_a_damaged_offset_index() {
-    let (disk, random) = (SimDisk::new(), SeededRandom::new(11));
+    let disk = SimDisk::new();
+    let random = SeededRandom::new(11);
     let (dir, _) = open(&disk, 1).expect("the disk works");
     let log = dir.lead_log(&id("t", 0), LogConfig::default()).expect("the disk works");
     let mut writers = Writers::of(&log);
@@ -227,7 +235,9 @@ fn a_concurrent_reader_never_passes_an_open_transaction() {
         }
         writer.join().expect("the append succeeds");
     };
-    (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
+    for seed in 0..60 {
+        sim::Schedule::run(seed, 2, || run(seed));
+    }
 }
 
 #[sim::test]

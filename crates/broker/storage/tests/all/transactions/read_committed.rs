@@ -1,4 +1,5 @@
-//! A consumer with `isolation.level=read_committed` reads while the log changes. Each key says whether its transaction commits.
+//! A consumer with `isolation.level=read_committed` reads while the log changes.
+//! Each key says whether its transaction commits.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -86,15 +87,20 @@ fn restarted(host: &Host, high_watermark: i64) -> (Arc<LogDir>, Arc<Log>) {
     (dir, log)
 }
 
-/// Fetches the first records while `change` runs, in many schedules. Afterwards the log must deliver `expected` records.
+/// Fetches the first records while `change` runs, in many schedules.
+/// Afterwards the log must deliver `expected` records.
 fn race(high_watermark: i64, expected: usize, change: fn(&Host, &Arc<LogDir>, &Arc<Log>)) {
     let run = |seed| {
         let host = scheduled_host(&SimDisk::new(), seed);
         let (dir, log) = restarted(&host, high_watermark);
-        let (same, is_done) = (log.clone(), Arc::new(AtomicBool::new(false)));
+        let same = log.clone();
+        let is_done = Arc::new(AtomicBool::new(false));
         let has_changed = is_done.clone();
-        let read =
-            move || (0..2_000).take_while(|_| !has_changed.load(Ordering::Relaxed)).for_each(|_| _ = fetch(&same, 0));
+        let read = move || {
+            for _ in (0..2_000).take_while(|_| !has_changed.load(Ordering::Relaxed)) {
+                _ = fetch(&same, 0);
+            }
+        };
         let reader = host::threads::spawn("reader", read).expect("a thread");
         change(&host, &dir, &log);
         is_done.store(true, Ordering::Relaxed);
@@ -102,7 +108,9 @@ fn race(high_watermark: i64, expected: usize, change: fn(&Host, &Arc<LogDir>, &A
         assert_eq!(consume(&log), expected, "seed {seed}");
         aborted::check_hidden_records(&log, &format!("seed {seed}"));
     };
-    seeds("RACES", 40).for_each(|seed| sim::Schedule::run(seed, 4 << (seed % 8), || run(seed)));
+    for seed in seeds("RACES", 40) {
+        sim::Schedule::run(seed, 4 << (seed % 8), || run(seed));
+    }
 }
 
 #[test]

@@ -88,7 +88,8 @@ fn a_table_is_incomplete_if_the_histories_can_diverge_before_the_oldest_fingerpr
 #[test]
 fn a_batch_that_has_lost_records_matches_by_its_offsets_and_timestamps() {
     let read = batch(0, &[7, 5, 9], 0);
-    let (header, cursor) = (BatchHeader::parse(&read).unwrap(), after(read));
+    let header = BatchHeader::parse(&read).unwrap();
+    let cursor = after(read);
     for (last_offset_delta, max_timestamp, is_same) in [(2, 5, true), (2, 9, true), (2, 4, false), (3, 9, false)] {
         let found = BatchHeader { records_count: 1, crc: 0, last_offset_delta, max_timestamp, ..header };
         assert_eq!(cursor.fingerprints.matches(0, &found), Some(is_same));

@@ -61,7 +61,8 @@ fn warnings(table: &Files) -> String {
 
 #[test]
 fn each_name_in_a_chain_of_aliases_has_all_values() {
-    let (first, second) = (avro(1, &[("a", "'int'")]), avro(2, &[("b", "'long','aliases':['a']")]));
+    let first = avro(1, &[("a", "'int'")]);
+    let second = avro(2, &[("b", "'long','aliases':['a']")]);
     let third = avro(3, &[("c", "'long','aliases':['b'],'default':0")]);
     let table = table_of(&[(&first, "{'a':1}"), (&second, "{'b':2}"), (&third, "{'c':3}"), (&first, "{'a':4}")]);
     assert_eq!(table.rows(), ["a=1 b=1 c=1", "a=2 b=2 c=2", "a=3 b=3 c=3", "a=4 b=4 c=4"]);
@@ -84,7 +85,8 @@ fn a_table_of_debezium_keeps_the_first_default_and_copies_no_dropped_column() {
         values.iter().fold(table, |table, (version, json)| table.add_rows(vec![version.row(json)]).rewrite())
     };
     let event = |id, fields: &[(&str, &str)]| avro(id, &[("op", "'string'"), ("after", &record("Value", fields))]);
-    let (key, insert) = (("a", "'int'"), "{'op':'c','after':{'a':1}}");
+    let key = ("a", "'int'");
+    let insert = "{'op':'c','after':{'a':1}}";
     let added = event(2, &[key, ("b", "'int','default':2"), ("c", "['null','int'],'default':null")]);
     let changed = event(3, &[key, ("b", "'int','default':3"), ("c", "['int','null'],'default':3")]);
     let table = table_of(&[(event(1, &[key]), insert), (added, insert), (changed, insert)]);
@@ -131,7 +133,8 @@ fn field_numbers_and_defaults_apply_in_lists_and_maps() {
 
 #[test]
 fn shifted_numbers_are_no_rename() {
-    let (old, new) = (proto(1, "message M { int32 a = 1; int32 b = 2; }"), proto(2, "message M { int32 b = 1; }"));
+    let old = proto(1, "message M { int32 a = 1; int32 b = 2; }");
+    let new = proto(2, "message M { int32 b = 1; }");
     assert_eq!(table_of(&[(&old, "{'a':1,'b':2}"), (&new, "{'b':3}")]).rows(), ["a=1 b=2", "b=3"]);
 }
 
@@ -139,7 +142,8 @@ fn shifted_numbers_are_no_rename() {
 fn a_branch_has_its_name_and_only_its_own_defaults() {
     let with =
         |id, fields: &[(&str, &str)]| avro(id, &[("e", &format!("[{},{}]", record("A", &[]), record("B", fields)))]);
-    let (old, new) = (with(1, &[("n", "'int'")]), with(2, &[("n", "'int'"), ("m", "'int','default':7")]));
+    let old = with(1, &[("n", "'int'")]);
+    let new = with(2, &[("n", "'int'"), ("m", "'int','default':7")]);
     let table = table_of(&[(&old, "{'e':{}}"), (&old, "{'e':{'n':1}}"), (&new, "{'e':{}}")]);
     assert_eq!(
         table.rows()[..2],

@@ -58,7 +58,8 @@ fn normal(document: &Document, index: usize) -> serde_json::Value {
         }
         Kind::Integer | Kind::Decimal => {
             let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-            let (all, scale) = (mantissa.replace(['.', '-'], ""), mantissa.split_once('.').map_or(0, |it| it.1.len()));
+            let all = mantissa.replace(['.', '-'], "");
+            let scale = mantissa.split_once('.').map_or(0, |it| it.1.len());
             let exponent = exponent.parse::<isize>().unwrap() + (all.len() - all.trim_end_matches('0').len()) as isize;
             let digits = all.trim_matches('0');
             if digits.is_empty() { json!(0) } else { json!([text.starts_with('-'), digits, exponent - scale as isize]) }

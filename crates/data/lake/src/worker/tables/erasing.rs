@@ -40,7 +40,8 @@ impl Tables {
 
     /// Removes the rows that the lake read before the broker hid them.
     pub(super) fn filter(&self, rows: &mut Vec<Row>, topic_id: &str) {
-        let (erasures, mut starts) = (self.shared.erasures_of(&self.topic), BTreeMap::new());
+        let erasures = self.shared.erasures_of(&self.topic);
+        let mut starts = BTreeMap::new();
         for row in rows.iter().take_while(|_| !erasures.is_empty()) {
             let start = starts.entry(row.partition).or_insert(i64::MAX);
             *start = row.record.offset.min(*start);
@@ -55,19 +56,23 @@ impl Tables {
         self.apply_erasures(None).await
     }
 
-    /// Like [`erase`](Self::erase), if no reader has asked the leaders for lost records. Their rows can have any offset.
+    /// Like [`erase`](Self::erase), if no reader has asked the leaders for lost records.
+    /// Their rows can have any offset.
     pub async fn erase_without_reader(&mut self) -> Result<()> {
         let idle_ms = self.records.writer.table.metadata.snapshot().map_or(0, |snapshot| snapshot.timestamp_ms);
         self.apply_erasures(Some(idle_ms)).await
     }
 
     async fn apply_erasures(&mut self, idle_ms: Option<i64>) -> Result<()> {
-        let (all, progress) = (self.shared.erasures_of(&self.topic), self.progress());
+        let all = self.shared.erasures_of(&self.topic);
+        let progress = self.progress();
         let new = Vec::from_iter(all.iter().filter(|erasure| !self.has_applied(erasure)).map(|it| &it.request));
         let ids = Vec::from_iter(new.iter().map(|request| request.erasure_id.to_string()));
         let rows_in = |table: &Maintained| {
             let mut erased = ErasedRows::default();
-            new.iter().for_each(|request| erased.add(request, &progress, &table.columns.profile, idle_ms));
+            for request in new.iter() {
+                erased.add(request, &progress, &table.columns.profile, idle_ms);
+            }
             erased
         };
         let listed: HashSet<String> = all.iter().map(|erasure| erasure.request.erasure_id.to_string()).collect();
@@ -94,7 +99,8 @@ impl Maintained {
         if ids.iter().all(|id| self.marks.contains_key(id)) {
             return Ok(());
         }
-        let ((affected, mut damage), mut rewritten) = (self.affected_files(erased, shared).await?, Vec::new());
+        let (affected, mut damage) = self.affected_files(erased, shared).await?;
+        let mut rewritten = Vec::new();
         // The intact files lose their rows at once.
         if let Some(error) = damage.take_if(|_| affected.is_empty()) {
             return Err(error);
@@ -136,7 +142,9 @@ impl Maintained {
         erased: &ErasedRows,
         shared: &Shared,
     ) -> Result<(Vec<Arc<DataFile>>, Option<LakeError>)> {
-        let (files, mut affected, mut damage) = (Vec::from_iter(self.writer.table.files().cloned()), Vec::new(), None);
+        let files = Vec::from_iter(self.writer.table.files().cloned());
+        let mut affected = Vec::new();
+        let mut damage = None;
         for file in files.iter().filter(|file| erased.can_be_in(file)) {
             let _permit = shared.small_merges.acquire().await;
             match self.read_as_owner(file, shared).await {
@@ -161,11 +169,13 @@ impl Maintained {
         read_data_file(&shared.store, &file.path).await
     }
 
-    /// The marks need a second commit: they allow the deletion of earlier versions, and a commit fails without its predecessor.
+    /// The marks need a second commit: they allow the deletion of earlier versions, and a commit fails without its
+    /// predecessor.
     async fn commit_erasure(&mut self, ids: &[String], shared: &Shared) -> Result<()> {
         let mut stored = shared.store.all_files(self.writer.table.names.location()).await?;
         self.commit_columns(now_ms()).await?;
-        let (version, data_files) = (self.writer.version().number, stored.keys().filter(|it| it.ends_with(".parquet")));
+        let version = self.writer.version().number;
+        let data_files = stored.keys().filter(|it| it.ends_with(".parquet"));
         let used = self.writer.table.files().chain(self.writer.table.delete_files()).count();
         let mark = Mark { version, time_ms: now_ms(), needs_grace: data_files.count() > used };
         // Only the writer of a dropped table can have left files for a later version.

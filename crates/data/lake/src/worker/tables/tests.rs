@@ -16,7 +16,8 @@ fn row(offset: i64, value: &'static str) -> Row {
 async fn staged_rows_share_a_file_until_the_schema_grows_and_only_a_commit_stores_them() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::open(folder.path().to_str().unwrap()).unwrap();
-    let (shared, settings) = (Arc::new(Shared::new(store, Duration::MAX, 1)), Settings::default());
+    let shared = Arc::new(Shared::new(store, Duration::MAX, 1));
+    let settings = Settings::default();
     let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
     let rows_of = |table: &Maintained| Vec::from_iter(table.writer.table.files().map(|file| file.rows));
     // The first round ends like a crash, so the second round receives the same records.
@@ -40,7 +41,8 @@ async fn a_declaration_finds_an_omitted_field_in_committed_and_staged_rows() {
     let store = Store::open(folder.path().to_str().unwrap()).unwrap();
     let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
     let mut tables = Tables::open(Arc::new(Shared::new(store, Duration::MAX, 1)), &topic).await.unwrap();
-    let (name, mut settings) = ("x".repeat(256), Settings::default());
+    let name = "x".repeat(256);
+    let mut settings = Settings::default();
     for (offset, member) in [(0, "a"), (1, "b")] {
         tables.commit(&Progress::default(), &settings).await.unwrap();
         let value = format!(r#"{{"{name}":{{"{member}":1}}}}"#).leak();

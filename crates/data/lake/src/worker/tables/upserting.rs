@@ -59,10 +59,12 @@ struct Saved {
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
-    /// The records that the last audit has missed where the broker can have lost them, or although no tombstone can have vanished.
+    /// The records that the last audit has missed where the broker can have lost them, or although no tombstone can
+    /// have vanished.
     #[serde(default)]
     vanished: Losses,
-    /// Their partitions and offsets, because the bounds include intact records. If they were too many to store, an audit finds them again.
+    /// Their partitions and offsets, because the bounds include intact records.
+    /// If they were too many to store, an audit finds them again.
     #[serde(default, skip_serializing_if = "are_too_many")]
     vanished_offsets: BTreeSet<(i32, i64)>,
     /// The columns that have had Debezium's placeholder.
@@ -124,7 +126,8 @@ impl Upserts {
         let saved = writer.table.metadata.properties.get(STATE).and_then(|text| serde_json::from_str(text).ok());
         let saved = saved.ok_or_else(|| LakeError::Unreadable(writer.version().path()))?;
         let mut it = Upserts { saved, ..Upserts::default() };
-        (it.keys.truncation, it.keys.has_tie) = (it.saved.truncation, it.saved.has_tie);
+        it.keys.truncation = it.saved.truncation;
+        it.keys.has_tie = it.saved.has_tie;
         it.unread = writer.table.files().map(|file| it.deletes.track(&file.path, file.rows as usize)).collect();
         for file in writer.table.delete_files() {
             let slots = positions::read_deletes(writer.read_file(&file.path).await?, &it.deletes)?;
@@ -140,15 +143,20 @@ impl Upserts {
         may_be_debezium: bool,
         writer: &mut Writer,
     ) -> Result<Option<DataFile>> {
-        let (Converted { schema, mut group, effects, .. }, path) = (new, writer.table.names.data_file());
+        let Converted { schema, mut group, effects, .. } = new;
+        let path = writer.table.names.data_file();
         let applied = self.keys.apply(&effects, &path, &mut self.deletes);
         let mut incomplete = if may_be_debezium { Incomplete::take(&schema, &mut group, &applied) } else { Vec::new() };
         for file in BTreeSet::from_iter(incomplete.iter().flat_map(Incomplete::files)).range(..applied.file) {
             let content = writer.read_file(self.deletes.path(*file)).await?;
-            incomplete.iter_mut().try_for_each(|column| column.read(*file, &content))?;
+            for column in incomplete.iter_mut() {
+                column.read(*file, &content)?;
+            }
             self.has_copied = true;
         }
-        incomplete.into_iter().for_each(|column| column.finish(&mut group, &applied));
+        for column in incomplete {
+            column.finish(&mut group, &applied);
+        }
         group.retain_rows(&schema.fields, &applied.kept);
         if may_be_debezium {
             self.saved.incomplete_columns.extend(incomplete_columns(&schema, &group).into_iter().map(str::to_owned));
@@ -167,7 +175,8 @@ impl Upserts {
             std::mem::take(&mut self.has_copied) && self.saved.audited_gaps != progress.gaps;
     }
 
-    /// Deletes the rows whose records only a tombstone can have removed. `is_late` says whether the lake can have missed one.
+    /// Deletes the rows whose records only a tombstone can have removed.
+    /// `is_late` says whether the lake can have missed one.
     fn apply_audit(&mut self, audit: &Audit, progress: &Progress, is_late: bool) {
         let Upserts { keys, deletes, saved, .. } = self;
         // A commit before the first read of a recreated topic stores no losses. If a restore then brings the earlier
@@ -227,7 +236,8 @@ impl Maintained {
     pub(super) fn apply_mode(&mut self, settings: &Settings) {
         let stores_after = settings.is_upsert && settings.is_debezium && settings.format != Format::Raw;
         if !self.columns.has_rows {
-            (self.columns.is_upsert, self.columns.profile.stores_after) = (settings.is_upsert, stores_after);
+            self.columns.is_upsert = settings.is_upsert;
+            self.columns.profile.stores_after = stores_after;
             self.upserts = settings.is_upsert.then(|| self.upserts.take().unwrap_or_default());
         }
         let differs = (settings.is_upsert, stores_after) != (self.columns.is_upsert, self.columns.profile.stores_after);
@@ -236,7 +246,8 @@ impl Maintained {
         self.has_new_properties |= self.save_mode();
     }
 
-    /// Adds the snapshot with the staged rows and deletes. It precedes the merges, which can have dropped the rows that it replaces.
+    /// Adds the snapshot with the staged rows and deletes.
+    /// It precedes the merges, which can have dropped the rows that it replaces.
     pub(super) fn upsert(&mut self, progress: &Progress, now_ms: i64) -> Result<()> {
         let Some(upserts) = &mut self.upserts else { return Ok(()) };
         upserts.check_copies(progress);
@@ -252,20 +263,20 @@ impl Maintained {
     /// Updates the properties, and logs new warnings. Returns whether a property has changed.
     pub(super) fn save_mode(&mut self) -> bool {
         if let Some(Upserts { saved, keys, .. }) = &mut self.upserts {
-            (saved.truncation, saved.has_tie) = (keys.truncation, keys.has_tie);
+            saved.truncation = keys.truncation;
+            saved.has_tie = keys.has_tie;
         }
-        let (saved, progress) = (self.upserts.as_ref().map(|upserts| &upserts.saved), self.writer.table.progress());
+        let saved = self.upserts.as_ref().map(|upserts| &upserts.saved);
+        let progress = self.writer.table.progress();
         let mut warnings = saved.map(|saved| saved.warnings(&progress)).unwrap_or_default();
         warnings.extend(self.ignores_mode.then(|| format!("{FROZEN_MODE}. {REFILL}")));
         warnings.extend(self.has_whole_events().then(|| WHOLE_EVENTS.to_owned()));
         let missed = saved.filter(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0);
         let missed = progress.has_missed_history.then_some(REUSED).or(missed.map(|_| MISSED));
         let missed = missed.map(|cause| format!("{cause}. {REFILL}"));
-        warnings
-            .iter()
-            .chain(&missed)
-            .filter(|it| self.columns.warned.insert(it.to_string()))
-            .for_each(|it| warn!("{it}"));
+        for it in warnings.iter().chain(&missed).filter(|it| self.columns.warned.insert(it.to_string())) {
+            warn!("{it}");
+        }
         let vanished = saved.filter(|saved| !saved.vanished.is_empty()).map(|_| VANISHED.to_owned());
         let values = [
             (MODE, saved.map(|_| "upsert".to_owned())),
@@ -273,7 +284,8 @@ impl Maintained {
             (WARNINGS, (!warnings.is_empty()).then(|| json!(warnings).to_string())),
             (INCOMPLETE_REASON, missed.or(vanished)),
         ];
-        let (properties, mut has_changed) = (&mut self.writer.table.metadata.properties, false);
+        let properties = &mut self.writer.table.metadata.properties;
+        let mut has_changed = false;
         for (key, value) in values {
             has_changed |= properties.remove(key) != value;
             properties.extend(value.map(|value| (key.to_owned(), value)));

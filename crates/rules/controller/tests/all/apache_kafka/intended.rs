@@ -3,13 +3,17 @@
 //! The history omits these differences:
 //! - After a change of `min.insync.replicas`, Yeoul restores the ELR of a partition without an ISR.
 //! - A new partition has fewer active replicas than `min.insync.replicas`. Yeoul makes its other replicas eligible.
-//! - A broker registers without a log directory. Yeoul removes its replicas there from the ELR, if another replica is in sync.
-//! - Apache Kafka's controller resigns after a registration with an unknown security protocol. Yeoul answers INVALID_REGISTRATION.
-//! - Apache Kafka forgets the offset of a heartbeat that unfences its broker. A controlled shutdown then waits for one more heartbeat.
+//! - A broker registers without a log directory. Yeoul removes its replicas there from the ELR, if another replica is
+//!   in sync.
+//! - Apache Kafka's controller resigns after a registration with an unknown security protocol.
+//!   Yeoul answers INVALID_REGISTRATION.
+//! - Apache Kafka forgets the offset of a heartbeat that unfences its broker.
+//!   A controlled shutdown then waits for one more heartbeat.
 
 /// The titles of the steps in which Yeoul decides differently, in the order of the history.
 pub const DIFFERENCES: &[&str] = &[
-    // The last unfenced broker stays. A running broker asks for the fence only while its disk hangs, and it can still serve reads.
+    // The last unfenced broker stays. A running broker asks for the fence only while its disk hangs, and it can still
+    // serve reads.
     "fenced on request",
     // A granted shutdown ends the session. With Apache Kafka, the next process waits for the session timeout.
     "a new incarnation directly after a shutdown",
@@ -29,7 +33,8 @@ pub const DIFFERENCES: &[&str] = &[
     "the ISR [1, 4] on the way to [2, 3, 4]",
     // Yeoul marks the leader as recovering, as after any unclean election.
     "an unclean cancellation",
-    // Apache Kafka keeps the lists of the replaced reassignment. It then removes a replica of the target, or never completes.
+    // Apache Kafka keeps the lists of the replaced reassignment.
+    // It then removes a replica of the target, or never completes.
     "a target keeps the replica to remove",
     "a target omits the replica to add",
     // A partition with one replica keeps its leader and its epoch.

@@ -1,6 +1,8 @@
-//! Replays a history that `record.py` recorded from Apache Kafka 4.4.0, and requires the same responses and metadata records.
+//! Replays a history that `record.py` recorded from Apache Kafka 4.4.0, and requires the same responses and metadata
+//! records.
 //!
-//! Each step starts from Apache Kafka's metadata, so that a difference does not spread. `KAFKA_HISTORY=FILE` replays another recording.
+//! Each step starts from Apache Kafka's metadata, so that a difference does not spread.
+//! `KAFKA_HISTORY=FILE` replays another recording.
 
 mod intended;
 
@@ -38,7 +40,9 @@ impl Replay {
             let theirs = (decision.reply.1, without_repetitions(&self.image, ordered(records.clone())));
             (ours != theirs).then(|| format!("  Yeoul: {ours:?}\n  Kafka: {theirs:?}"))
         });
-        records.iter().try_for_each(|record| self.image.apply(record, &mut Delta::default()))?;
+        for record in records.iter() {
+            self.image.apply(record, &mut Delta::default())?;
+        }
         Ok(difference)
     }
 
@@ -114,11 +118,14 @@ fn ordered(mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
         MetadataRecord::PartitionChange(change) => Some((change.topic_id, change.partition_id)),
         _ => None,
     };
-    records.chunk_by_mut(|a, b| partition(a).and(partition(b)).is_some()).for_each(|run| run.sort_by_key(partition));
+    for run in records.chunk_by_mut(|a, b| partition(a).and(partition(b)).is_some()) {
+        run.sort_by_key(partition);
+    }
     records
 }
 
-/// Apache Kafka also fences a fenced broker. After a ClearElrRecord, it can write the same partition change several times.
+/// Apache Kafka also fences a fenced broker. After a ClearElrRecord, it can write the same partition change several
+/// times.
 fn without_repetitions(image: &Image, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     records.dedup();
     records.retain(|record| {
@@ -130,7 +137,9 @@ fn without_repetitions(image: &Image, mut records: Vec<MetadataRecord>) -> Vec<M
 
 fn config(settings: &[&str]) -> Parsed<BrokerConfig> {
     let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
-    settings.iter().filter_map(|setting| setting.split_once('=')).for_each(|(key, value)| properties.set(key, value));
+    for (key, value) in settings.iter().filter_map(|setting| setting.split_once('=')) {
+        properties.set(key, value);
+    }
     Ok(BrokerConfig::new(&properties).map_err(|errors| format!("{errors:?}"))?.0)
 }
 

@@ -126,8 +126,12 @@ pub fn elect_uncleanly(shell: &mut Shell) -> i32 {
 /// The replicas on brokers 1 and 2 are down, and broker 1 has returned with a new disk.
 fn half_lost() -> Shell {
     let mut shell = cluster(&[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
-    [1, 2].into_iter().for_each(|id| shell.assign(id));
-    [2, 1].into_iter().for_each(|id| assert!(fence(&mut shell, id)));
+    for id in [1, 2] {
+        shell.assign(id);
+    }
+    for id in [2, 1] {
+        assert!(fence(&mut shell, id));
+    }
     replace(&mut shell, 1);
     shell
 }
@@ -137,7 +141,9 @@ fn only_an_operator_brings_a_partition_back_without_records() {
     let mut shell = half_lost();
     replace(&mut shell, 2);
     shell.now_ms = 600_000;
-    (1..=3).for_each(|id| _ = shell.heartbeat(&alive(&shell, id)));
+    for id in 1..=3 {
+        _ = shell.heartbeat(&alive(&shell, id));
+    }
     fenced_at(&mut shell, 600_000);
     assert_eq!(state(&shell).0, -1);
     elect_uncleanly(&mut shell);

@@ -20,7 +20,9 @@ impl Nodes {
     /// Node 1 is the controller.
     fn new(brokers: i32, replicas: &[i32]) -> Nodes {
         let mut shell = cluster(&[replicas], &[]);
-        (4..=brokers).for_each(|id| start(&mut shell, id, false));
+        for id in 4..=brokers {
+            start(&mut shell, id, false);
+        }
         let mut nodes =
             Nodes { shell, detectors: (1..=brokers).map(|id| (id, FailureDetector::new(id))).collect(), controller: 1 };
         nodes.elect(1);
@@ -29,7 +31,9 @@ impl Nodes {
 
     fn elect(&mut self, id: i32) {
         self.controller = id;
-        self.detectors.values_mut().for_each(|detector| detector.follow(self.shell.image(), id));
+        for detector in self.detectors.values_mut() {
+            detector.follow(self.shell.image(), id);
+        }
     }
 
     fn node(&mut self, id: i32) -> &mut FailureDetector {
@@ -38,9 +42,12 @@ impl Nodes {
 
     /// Returns the silent brokers after the last round. `is_cut` receives the lower id of a link first.
     fn run(&mut self, rounds: usize, is_cut: impl Fn([i32; 2]) -> bool) -> Vec<i32> {
-        let (controller, works) = (self.controller, |a: i32, b: i32| a != b && !is_cut([a.min(b), a.max(b)]));
+        let controller = self.controller;
+        let works = |a: i32, b: i32| a != b && !is_cut([a.min(b), a.max(b)]);
         for _ in 0..rounds {
-            self.detectors.values_mut().for_each(|detector| detector.next_round(self.shell.image()));
+            for detector in self.detectors.values_mut() {
+                detector.next_round(self.shell.image());
+            }
             for id in 1..=self.detectors.len() as i32 {
                 if works(id, controller) {
                     let missed = self.node(id).missed();
@@ -49,7 +56,9 @@ impl Nodes {
                     self.node(id).probe(&suspects);
                 }
                 let node = self.node(id);
-                node.probed().into_iter().filter(|other| works(id, *other)).for_each(|other| node.reached(other));
+                for other in node.probed().into_iter().filter(|other| works(id, *other)) {
+                    node.reached(other);
+                }
             }
         }
         self.detectors[&controller].silent_brokers(self.shell.image())
@@ -62,7 +71,9 @@ fn without(id: i32) -> impl Fn([i32; 2]) -> bool {
 
 fn config(setting: Option<&str>) -> BrokerConfig {
     let mut properties = BrokerConfig::standalone("/data".as_ref());
-    setting.into_iter().for_each(|name| properties.set(name, "9000"));
+    if let Some(name) = setting {
+        properties.set(name, "9000");
+    }
     BrokerConfig::new(&properties).expect("the settings are valid").0
 }
 

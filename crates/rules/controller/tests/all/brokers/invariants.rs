@@ -16,9 +16,11 @@ pub const OFFLINE_MEMBER: &str = "an offline replica is in sync";
 
 /// The truth about a partition, which the controller cannot see.
 pub struct Truth {
-    /// The brokers with all committed records. A loss counts from the next registration, which is the first chance to report it.
+    /// The brokers with all committed records. A loss counts from the next registration, which is the first chance to
+    /// report it.
     pub complete: BTreeSet<i32>,
-    /// The least size of ISR and ELR together: `min.insync.replicas`, minus the unclean shutdowns since the ISR had that size.
+    /// The least size of ISR and ELR together: `min.insync.replicas`, minus the unclean shutdowns since the ISR had
+    /// that size.
     pub candidates_min: usize,
     pub min_isr: usize,
     pub allows_unclean: bool,
@@ -110,7 +112,8 @@ impl Truth {
             let is_last_resort = self.candidates_min == 0 && partition.leader == self.last_leader;
             require(self.allows_unclean || is_last_resort, "an unclean election was not allowed")?;
             require(partition.leader_recovery == LeaderRecovery::Recovering, "an unclean leader does not recover")?;
-            (self.complete, self.candidates_min) = ([partition.leader].into(), 1);
+            self.complete = [partition.leader].into();
+            self.candidates_min = 1;
         }
         self.last_leader = partition.leading_broker().unwrap_or(self.last_leader);
         require(

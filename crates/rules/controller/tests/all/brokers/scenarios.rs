@@ -10,7 +10,9 @@ use crate::brokers::shell::{Shell, directory, registration};
 /// Three unfenced brokers at time 0, and a topic with `min.insync.replicas=2`.
 pub fn cluster(replicas: &[&[i32]], settings: &[(&str, &str)]) -> Shell {
     let mut shell = Shell::new(&[settings, &[("min.insync.replicas", "2")]].concat());
-    (1..=3).for_each(|id| start(&mut shell, id, false));
+    for id in 1..=3 {
+        start(&mut shell, id, false);
+    }
     shell.create(replicas);
     shell
 }
@@ -26,7 +28,8 @@ pub fn start(shell: &mut Shell, id: i32, is_clean: bool) {
 }
 
 pub fn alive(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
-    let (broker_epoch, current_metadata_offset) = (shell.epoch(broker_id), shell.next_offset - 1);
+    let broker_epoch = shell.epoch(broker_id);
+    let current_metadata_offset = shell.next_offset - 1;
     BrokerHeartbeatRequest { broker_id, broker_epoch, current_metadata_offset, ..Default::default() }
 }
 
@@ -86,7 +89,8 @@ fn a_process_with_the_same_listeners_and_directories_replaces_a_disconnected_bro
         shell.active.detect_restart(shell.cluster.image(), &request);
         shell.register(&request).error_code == 0
     };
-    let (mut shell, same) = (three_replicas(), || registration(1, 99, -1));
+    let mut shell = three_replicas();
+    let same = || registration(1, 99, -1);
     assert!(!is_accepted(&mut shell, same()));
     shell.change_controller();
     assert!(!is_accepted(&mut shell, BrokerRegistrationRequest { log_dirs: vec![directory(9, 0)], ..same() }));
@@ -170,7 +174,9 @@ fn after_a_power_failure_of_all_brokers_the_election_is_clean_only_with_previous
         let mut shell = three_replicas();
         shell.change_controller();
         assert_eq!(fenced_at(&mut shell, 9000), [1, 2, 3]);
-        (1..=3).for_each(|id| start(&mut shell, id, is_clean));
+        for id in 1..=3 {
+            start(&mut shell, id, is_clean);
+        }
         assert_eq!((shell.partition(0).leader, shell.partition(0).leader_recovery), expected);
     }
 }
@@ -235,8 +241,8 @@ fn a_replica_that_is_created_again_after_its_directory_failed_is_not_eligible() 
     let mut shell = cluster(&[&[1, 2]], &[]);
     shell.assign(1);
     shell.heartbeat(&BrokerHeartbeatRequest { offline_log_dirs: vec![directory(1, 0)], ..alive(&shell, 1) });
-    let (epoch, assignment) =
-        (shell.epoch(1), Assignment { topic_id: shell.topic().id, partition: 0, directory: directory(1, 1) });
+    let epoch = shell.epoch(1);
+    let assignment = Assignment { topic_id: shell.topic().id, partition: 0, directory: directory(1, 1) };
     shell.run(|_, context, _| assign_replicas_to_dirs(context, &assignment_request(1, epoch, vec![assignment])));
     shell.heartbeat(&leaving(&shell, 2));
     assert_eq!((shell.partition(0).leader, &shell.partition(0).elr[..]), (-1, &[2][..]));
@@ -289,7 +295,9 @@ fn periodic_elections_move_a_thousand_leaders_at_a_time_if_they_are_enabled() {
         let mut shell = cluster(&[&[1, 2][..]; 1001], &settings);
         shell.active.broker_died(1);
         start(&mut shell, 1, true);
-        (0..1001).for_each(|number| shell.alter(&shell.proposal(number, &[1, 2])));
+        for number in 0..1001 {
+            shell.alter(&shell.proposal(number, &[1, 2]));
+        }
         let moved = [999, 1000, 1100].map(|now_ms| {
             fenced_at(&mut shell, now_ms);
             shell.topic().partitions().filter(|(_, partition)| partition.leader == 1).count()
@@ -408,7 +416,9 @@ fn the_election_of_the_only_target_completes_a_reassignment() {
 fn the_fenced_replicas_of_a_new_partition_are_eligible_only_if_it_cannot_commit() {
     for (min_insync_replicas, elr, leader) in [("2", &[2, 3][..], 2), ("1", &[], -1)] {
         let mut shell = Shell::new(&[("min.insync.replicas", min_insync_replicas)]);
-        (1..=3).for_each(|id| start(&mut shell, id, false));
+        for id in 1..=3 {
+            start(&mut shell, id, false);
+        }
         assert_eq!(fenced_at(&mut shell, 9000), [1, 2, 3]);
         start(&mut shell, 1, true);
         shell.create(&[&[1, 2, 3]]);

@@ -1,5 +1,5 @@
-//! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, reassignments, new settings and new
-//! controllers. Odd seeds also have a witness.
+//! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, reassignments, new
+//! settings and new controllers. Odd seeds also have a witness.
 //!
 //! `SEED` is the first seed, and `CONTROLLER_SCHEDULES` is the number of schedules.
 
@@ -63,7 +63,9 @@ impl World {
         };
         let processes = REPLICAS.into_iter().chain((seed % 2 == 1).then_some(WITNESS)).map(start).collect();
         shell.create(&[&REPLICAS]);
-        REPLICAS.into_iter().for_each(|id| shell.assign(id));
+        for id in REPLICAS {
+            shell.assign(id);
+        }
         shell.loses = match mistake {
             Some(Mistake::KeepElrAfterNewSetting) => |record| matches!(record, MetadataRecord::ClearElr(_)),
             Some(Mistake::KeepLeaders) => {
@@ -103,7 +105,8 @@ impl World {
 
     fn step(&mut self) {
         let nodes = self.nodes();
-        let (id, choice) = (nodes[self.below(nodes.len() as i64) as usize], self.below(6));
+        let id = nodes[self.below(nodes.len() as i64) as usize];
+        let choice = self.below(6);
         match self.below(206) {
             0..90 => self.exchange(id, i64::from(choice == 0), choice == 1),
             90..115 => self.shell.now_ms += self.below(1000),
@@ -131,7 +134,8 @@ impl World {
     }
 
     fn exchange(&mut self, id: i32, metadata_lag: i64, loses_response: bool) {
-        let (epoch, mut lifecycle) = (self.shell.epoch(id), self.process(id).lifecycle.clone());
+        let epoch = self.shell.epoch(id);
+        let mut lifecycle = self.process(id).lifecycle.clone();
         exchange(&mut self.shell, &mut lifecycle, metadata_lag);
         let stored_epoch = self.process(id).stored_epoch;
         if self.shell.epoch(id) != epoch && stored_epoch != epoch {
@@ -186,7 +190,8 @@ impl World {
 
     fn set_min_isr(&mut self, min_isr: usize) {
         self.shell.configure("min.insync.replicas", min_isr);
-        (self.truth.min_isr, self.truth.candidates_min) = (min_isr, 0);
+        self.truth.min_isr = min_isr;
+        self.truth.candidates_min = 0;
     }
 
     fn allow_unclean(&mut self, is_allowed: bool) {
@@ -209,7 +214,9 @@ impl World {
         self.truth.complete.extend(&isr);
         let request = self.proposal.insert(self.shell.proposal(0, &isr));
         if self.mistake == Some(Mistake::OmitBrokerEpochs) {
-            request.topics[0].partitions[0].new_isr_with_epochs.iter_mut().for_each(|member| member.broker_epoch = -1);
+            for member in request.topics[0].partitions[0].new_isr_with_epochs.iter_mut() {
+                member.broker_epoch = -1;
+            }
         }
     }
 
@@ -237,7 +244,9 @@ impl World {
     fn heal(&mut self) -> Checked {
         self.allow_unclean(false);
         self.shell.reassign(&[Some(&REPLICAS)]);
-        self.nodes().into_iter().for_each(|id| self.restart(id, false, false));
+        for id in self.nodes() {
+            self.restart(id, false, false);
+        }
         for id in self.nodes().repeat(30) {
             self.shell.now_ms += 200;
             self.exchange(id, 0, false);

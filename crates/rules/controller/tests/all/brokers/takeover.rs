@@ -10,7 +10,9 @@ use crate::brokers::shell::Shell;
 
 fn taken_over() -> Shell {
     let mut shell = Shell::new(&[("min.insync.replicas", "2")]);
-    (1..=2).for_each(|id| start(&mut shell, id, false));
+    for id in 1..=2 {
+        start(&mut shell, id, false);
+    }
     let mark = FeatureLevelRecord { name: TAKEOVER_VERSION.to_owned(), feature_level: 1 };
     shell.run(|_, _, _| Decision { records: vec![mark.into()], reply: () });
     shell

@@ -23,7 +23,9 @@ fn witnessing(fenced: &[i32]) -> Shell {
     propose(&mut shell, &[1]);
     propose(&mut shell, &[1, W]);
     expect(&shell, 1, &[1, W], &[]);
-    fenced.iter().for_each(|id| assert!(fence(&mut shell, *id)));
+    for id in fenced.iter() {
+        assert!(fence(&mut shell, *id));
+    }
     shell
 }
 
@@ -89,7 +91,9 @@ fn an_eligible_witness_leads_only_without_an_eligible_broker() {
     let mut shell = idle();
     shell.reassign(&[Some(&[1, 2, 3])]);
     shell.configure("min.insync.replicas", 3);
-    [&[1, W][..], &[1]].into_iter().for_each(|isr| _ = propose(&mut shell, isr));
+    for isr in [&[1, W][..], &[1]] {
+        _ = propose(&mut shell, isr);
+    }
     fence(&mut shell, 1);
     expect(&shell, 2, &[2], &[1, W]);
 }
@@ -205,7 +209,9 @@ fn a_new_controller_fences_a_silent_witness() {
     let mut shell = witnessing(&[]);
     shell.change_controller();
     assert_eq!(fenced_at(&mut shell, 8_999), []);
-    (1..=3).for_each(|id| _ = shell.heartbeat(&alive(&shell, id)));
+    for id in 1..=3 {
+        _ = shell.heartbeat(&alive(&shell, id));
+    }
     assert_eq!(fenced_at(&mut shell, 9_000), [W]);
 }
 
@@ -240,7 +246,8 @@ fn a_witness_outside_the_static_voters_is_refused() {
 
 #[test]
 fn a_witness_and_apache_kafka_exclude_each_other() {
-    let (mut shell, mut kafka) = (idle(), like(1, 5));
+    let mut shell = idle();
+    let mut kafka = like(1, 5);
     kafka.features.retain(|feature| !feature.name.starts_with("yeoul."));
     assert!(refusal(&mut shell, &kafka).contains("This cluster has a witness"));
     let controller = controller_registration(shell.image(), &ControllerRegistrationRequest::default());
@@ -273,10 +280,12 @@ fn the_witness_can_become_a_broker_only_when_no_partition_needs_it() {
     assert_eq!((shell.image().cluster.witness(), shell.image().features.level(WITNESS_VERSION)), (None, 0));
 }
 
-/// Apache Kafka's controller has moved the partition from broker 3 to the brokers 1 and 2, and has left broker 3 in the ELR.
+/// Apache Kafka's controller has moved the partition from broker 3 to the brokers 1 and 2, and has left broker 3 in the
+/// ELR.
 fn moved_by_kafka() -> Shell {
     let mut shell = cluster(&[&[1, 2]], &[]);
-    let (topic_id, eligible_leader_replicas) = (shell.topic().id, Some(vec![3]));
+    let topic_id = shell.topic().id;
+    let eligible_leader_replicas = Some(vec![3]);
     let change = PartitionChangeRecord {
         topic_id,
         partition_id: 0,

@@ -20,11 +20,15 @@ impl TestCluster {
     /// Creates a cluster with active brokers 1 to n, and settings that override the defaults.
     pub fn new(brokers: i32, settings: &[(&str, &str)]) -> TestCluster {
         let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
-        settings.iter().for_each(|(key, value)| properties.set(*key, *value));
+        for (key, value) in settings.iter() {
+            properties.set(*key, *value);
+        }
         let (config, _) = BrokerConfig::new(&properties).expect("the settings are valid");
         let mut cluster = TestCluster { loader: Loader::default(), config, draws: 0 };
         cluster.apply(&metadata::bootstrap_features(metadata::MetadataVersion::LATEST));
-        (1..=brokers).for_each(|id| cluster.apply(&[broker(id, None, false)]));
+        for id in 1..=brokers {
+            cluster.apply(&[broker(id, None, false)]);
+        }
         cluster
     }
 

@@ -36,10 +36,15 @@ impl Spec<'_> {
 
     /// Returns the number of members that subscribe to each topic.
     fn subscriber_counts(&self) -> Vec<usize> {
-        let (mut sizes, mut counts) = (vec![0; self.subscriptions.len()], vec![0; self.topics.len()]);
-        self.members.iter().for_each(|member| sizes[member.subscription] += 1);
+        let mut sizes = vec![0; self.subscriptions.len()];
+        let mut counts = vec![0; self.topics.len()];
+        for member in &self.members {
+            sizes[member.subscription] += 1;
+        }
         for (topics, size) in self.subscriptions.iter().zip(sizes) {
-            topics.iter().for_each(|topic| counts[*topic] += size);
+            for topic in topics.iter() {
+                counts[*topic] += size;
+            }
         }
         counts
     }

@@ -2,7 +2,8 @@
 //!
 //! 1. Members keep the partitions to which they still subscribe.
 //! 2. Each free partition goes to the subscriber with the fewest partitions.
-//! 3. The member with the most partitions gives one to the subscriber with the fewest, until they differ by at most one.
+//! 3. The member with the most partitions gives one to the subscriber with the fewest, until they differ by at most
+//!    one.
 //!
 //! With equal subscriptions, no member both gives and receives, so the number of moves is minimal.
 
@@ -13,16 +14,20 @@ use super::{Partitions, Spec};
 
 /// With different subscriptions, a move can enable a move for an earlier member. Each round visits all members again.
 const ROUNDS_MAX: usize = 16;
-/// Limits the time of step 3 to a fraction of a second. Only different subscriptions can reach it; the result is then valid, but less even.
+/// Limits the time of step 3 to a fraction of a second.
+/// Only different subscriptions can reach it; the result is then valid, but less even.
 const FAILED_PROBES_MAX: usize = 10_000_000;
 
 pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     let mut plan = Plan::new(spec);
     let free = plan.keep_previous();
     // Topics with few subscribers come first, while those members have room.
-    let (mut topics, subscriber_counts): (Vec<usize>, _) = ((0..free.len()).collect(), spec.subscriber_counts());
+    let mut topics: Vec<usize> = (0..free.len()).collect();
+    let subscriber_counts = spec.subscriber_counts();
     topics.sort_by_key(|topic| subscriber_counts[*topic]);
-    topics.into_iter().for_each(|topic| plan.distribute(topic, &free[topic]));
+    for topic in topics {
+        plan.distribute(topic, &free[topic]);
+    }
     for _ in 0..ROUNDS_MAX {
         if !plan.balance() {
             break;
@@ -66,7 +71,8 @@ struct Plan<'a> {
     assignments: Vec<MemberAssignment>,
     /// The load and the position of each member.
     by_load: BTreeSet<(usize, usize)>,
-    /// For each member, the topic after the last one that it received. A member thus receives partitions of many topics.
+    /// For each member, the topic after the last one that it received.
+    /// A member thus receives partitions of many topics.
     next_topics: Vec<usize>,
     failed_probes: usize,
 }
@@ -111,7 +117,8 @@ impl<'a> Plan<'a> {
 
     /// Visits the members from the heaviest to the lightest. Returns whether a partition has moved.
     fn balance(&mut self) -> bool {
-        let (mut donors, mut has_moved) = (self.by_load.clone(), false);
+        let mut donors = self.by_load.clone();
+        let mut has_moved = false;
         while let Some((load, donor)) = donors.pop_last() {
             let Some((recipient, topic)) = self.find_move(donor) else { continue };
             let Some(number) = self.change(donor, |assignment| assignment.pop(topic)) else { continue };
@@ -124,7 +131,8 @@ impl<'a> Plan<'a> {
         has_moved
     }
 
-    /// Finds the lightest member that can take a partition from the donor and evens the loads, and the topic of that partition.
+    /// Finds the lightest member that can take a partition from the donor and evens the loads, and the topic of that
+    /// partition.
     fn find_move(&mut self, donor: usize) -> Option<(usize, usize)> {
         let MemberAssignment { topics, load } = &self.assignments[donor];
         let mut unfit_subscriptions = BTreeSet::new();

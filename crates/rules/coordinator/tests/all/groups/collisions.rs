@@ -1,4 +1,5 @@
-//! The situations in which the coordinator must find a second application, those in which it must not, and reservations.
+//! The situations in which the coordinator must find a second application, those in which it must not, and
+//! reservations.
 
 use std::collections::BTreeMap;
 
@@ -114,7 +115,9 @@ impl Scene {
 
     fn of(apps: impl IntoIterator<Item = App>) -> Scene {
         let mut scene = Scene::new(Settings::default());
-        apps.into_iter().for_each(|app| assert_eq!(scene.start(app), 0));
+        for app in apps {
+            assert_eq!(scene.start(app), 0);
+        }
         scene
     }
 
@@ -143,7 +146,9 @@ impl Scene {
 
     fn rejoin(&mut self) {
         let tokens: Vec<_> = self.classic.clone().iter().map(|(id, app)| self.send_join(app, id)).collect();
-        tokens.into_iter().for_each(|token| self.generation = self.group.joined(token).generation_id);
+        for token in tokens {
+            self.generation = self.group.joined(token).generation_id;
+        }
     }
 
     fn sync(&mut self) {
@@ -205,7 +210,9 @@ impl Scene {
     }
 
     fn set(&mut self, name: &str, value: &str) {
-        let (resource_name, name, value) = (GROUP.to_owned(), name.to_owned(), Some(value.to_owned()));
+        let resource_name = GROUP.to_owned();
+        let name = name.to_owned();
+        let value = Some(value.to_owned());
         self.group.change_metadata(ConfigRecord { resource_type: 32, resource_name, name, value });
     }
 
@@ -592,7 +599,8 @@ fn reserved() -> Scene {
 
 #[test]
 fn a_reservation_rejects_each_kind_of_join_and_commit_without_a_record() {
-    let (mut scene, audit) = (reserved(), app("audit", 1));
+    let mut scene = reserved();
+    let audit = app("audit", 1);
     assert_eq!(
         [scene.start(audit.clone()), scene.beat("a", audit.clone()), scene.commit(audit.caller(), 0)],
         [DENIED; 3]
@@ -601,7 +609,8 @@ fn a_reservation_rejects_each_kind_of_join_and_commit_without_a_record() {
     let request = Box::new(streams_groups::requests::joining("a", "a", streams_groups::requests::word_count()));
     let reply = scene.group.call(Request::StreamsGroupHeartbeat { version: 1, caller: audit.caller(), request });
     assert!(matches!(reply, Reply::StreamsGroupHeartbeat(it, _) if it.error_code == DENIED));
-    let (producer, request) = (Producer::new(1, 0), scene.group.commit_request("", -1, 0, 7));
+    let producer = Producer::new(1, 0);
+    let request = scene.group.commit_request("", -1, 0, 7);
     let token = scene.group.send(Request::TxnOffsetCommit { version: 3, caller: audit.caller(), producer, request });
     assert_eq!(scene.group.committed(token), DENIED);
     assert!(scene.group.log.is_empty());
@@ -617,7 +626,8 @@ fn a_reservation_admits_its_owner_with_its_producer_and_the_reset_of_a_tool() {
     assert_eq!([scene.start(app("billing-1", 1)), scene.start(app("audit", 1))], [0, DENIED]);
     assert_eq!(scene.group.heartbeat(&scene.classic[0].0, scene.generation), 0, "the stranger caused no rebalance");
     let request = scene.group.commit_request(&scene.classic[0].0, scene.generation, 0, 7);
-    let (caller, producer) = (app("producer-1", 1).caller(), Producer::new(1, 0));
+    let caller = app("producer-1", 1).caller();
+    let producer = Producer::new(1, 0);
     let token = scene.group.send(Request::TxnOffsetCommit { version: 3, caller, producer, request });
     assert_eq!(scene.group.committed(token), 0);
 }
@@ -629,7 +639,8 @@ fn without_automatic_creation_only_existing_reserved_and_listed_groups_admit_cli
         let names = config::GroupNames { creates_groups: false, created_groups, ..Default::default() };
         Scene::new(Settings { names, ..Settings::default() })
     };
-    let (mut unknown, billing) = (scene(&["console-*"]), || app("billing", 1));
+    let mut unknown = scene(&["console-*"]);
+    let billing = || app("billing", 1);
     assert_eq!([unknown.start(billing()), unknown.commit(billing().caller(), 0)], [DENIED; 2]);
     assert_eq!(unknown.commit(Caller { is_admin: true, ..billing().caller() }, 0), 0);
     assert_eq!(unknown.start(billing()), 0);

@@ -62,7 +62,8 @@ impl Leader {
     fn rebalance(&mut self, group: &mut TestCoordinator, partitions: &[i32]) -> Vec<i32> {
         let token = group.send_join(self.request.clone());
         let joined = group.joined(token);
-        (self.request.member_id, self.generation) = (joined.member_id.clone(), joined.generation_id);
+        self.request.member_id = joined.member_id.clone();
+        self.generation = joined.generation_id;
         let assigned_partitions = vec![TopicPartition { topic: "t".to_owned(), partitions: partitions.to_vec() }];
         let assignment = embed(&ConsumerProtocolAssignment { assigned_partitions, user_data: Some("mine".into()) });
         let request = SyncGroupRequest {
@@ -176,7 +177,8 @@ fn a_static_member_that_restarts_in_a_failing_record_does_not_get_its_partition(
 /// Starts a skip that an open transaction delays, and lets the member give up the partition.
 fn withheld_by_transaction() -> (TestCoordinator, Leader, Producer) {
     let (mut group, mut leader) = classic();
-    let (producer, request) = (Producer::new(7, 0), group.commit_request("", -1, 0, 70));
+    let producer = Producer::new(7, 0);
+    let request = group.commit_request("", -1, 0, 70);
     group.call(Request::TxnOffsetCommit { version: 4, caller: Default::default(), producer, request });
     skip(&mut group, 0, 50);
     assert_eq!(leader.rebalance(&mut group, &[0, 1]), [1]);
@@ -216,7 +218,8 @@ fn kafka_streams_and_unknown_groups_cannot_skip() {
     assert_eq!(skip(&mut group, 0, -1), ErrorCode::InconsistentGroupProtocol);
 }
 
-/// Sends heartbeats of the member `a`, which reports `owned`, until it receives an assignment. Returns its epoch and partitions.
+/// Sends heartbeats of the member `a`, which reports `owned`, until it receives an assignment.
+/// Returns its epoch and partitions.
 fn next_assignment(group: &mut TestCoordinator, mut epoch: i32, owned: &Partitions) -> (i32, Partitions) {
     for _ in 0..3 {
         group.advance(1_000);
@@ -232,7 +235,8 @@ fn next_assignment(group: &mut TestCoordinator, mut epoch: i32, owned: &Partitio
 /// A consumer group whose member must give up the first of two partitions. Returns its epoch and the other partition.
 fn revoking() -> (TestCoordinator, i32, Partitions) {
     let mut group = with_topic(2);
-    let (epoch, all) = (group.beat(joining("a", &["t"])).member_epoch, group.partitions_of("t"));
+    let epoch = group.beat(joining("a", &["t"])).member_epoch;
+    let all = group.partitions_of("t");
     assert_eq!(skip(&mut group, 0, 50), WAITS);
     let (epoch, rest) = next_assignment(&mut group, epoch, &all);
     assert!(rest.iter().eq(all.last()));
@@ -317,7 +321,8 @@ fn double_in_order(group: &mut TestCoordinator, ends: &str) {
     let topic = group.image.topics.by_name("t").unwrap().clone();
     let steps = format!("{}:{}:{}:0:1000", topic.id, topic.partition_count(), 2 * topic.partition_count());
     for (name, value) in [("yeoul.growth.steps", steps), ("yeoul.growth.ends", ends.to_owned())] {
-        let (resource_name, name) = ("t".to_owned(), name.to_owned());
+        let resource_name = "t".to_owned();
+        let name = name.to_owned();
         group.change_metadata(ConfigRecord { resource_type: 2, resource_name, name, value: Some(value) });
     }
     group.grow("t", topic.partition_count());
@@ -326,7 +331,8 @@ fn double_in_order(group: &mut TestCoordinator, ends: &str) {
 #[test]
 fn the_uniform_assignor_spreads_the_old_partitions_while_the_new_ones_are_withheld() {
     let mut group = with_topic(2);
-    let (epoch, old) = (group.beat(joining("a", &["t"])).member_epoch, group.partitions_of("t"));
+    let epoch = group.beat(joining("a", &["t"])).member_epoch;
+    let old = group.partitions_of("t");
     double_in_order(&mut group, "");
     group.beat(joining("b", &["t"]));
     assert_eq!(next_assignment(&mut group, epoch, &old).1.len(), 1);

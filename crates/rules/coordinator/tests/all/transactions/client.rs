@@ -94,7 +94,9 @@ impl Client {
     }
 
     fn call_for(&self, step: Step) -> Call {
-        let (sender, value, newer) = (&self.sender, self.attempt as i64, i16::from(self.is_v2));
+        let sender = &self.sender;
+        let value = self.attempt as i64;
+        let newer = i16::from(self.is_v2);
         match step {
             Step::Init => sender
                 .call(5, Action::Init { timeout_ms: TIMEOUT_MS, enable_two_phase_commit: false, keep_prepared: false }),
@@ -125,7 +127,8 @@ impl Client {
         if let Answer::Coordinator(Reply::Producer(producer)) = answer
             && *producer != self.sender.producer
         {
-            (self.sender.producer, self.sequences) = (*producer, Default::default());
+            self.sender.producer = *producer;
+            self.sequences = Default::default();
         }
     }
 }

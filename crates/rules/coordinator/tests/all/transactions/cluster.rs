@@ -177,7 +177,8 @@ impl Cluster {
     }
 
     fn verify(&mut self, client: &Caller, write: Write) -> Result<(), ProducerError> {
-        let (Producer { id, epoch }, is_v2) = (write.sender.producer, write.api.is_v2());
+        let Producer { id, epoch } = write.sender.producer;
+        let is_v2 = write.api.is_v2();
         let log = &mut self.logs[write.log];
         let unverified = TransactionalWrite { producer_id: id, epoch, sequence: write.sequence, is_v2 };
         let Some(guard) = log.producers.begin_verification(unverified, self.now.wall_ms)? else {
@@ -199,7 +200,8 @@ impl Cluster {
     }
 
     fn write(&mut self, client: &Caller, write: Write, guard: Option<VerificationGuard>) -> Result<(), ProducerError> {
-        let (Producer { id, epoch }, log) = (write.sender.producer, &mut self.logs[write.log]);
+        let Producer { id, epoch } = write.sender.producer;
+        let log = &mut self.logs[write.log];
         match write.content {
             Content::Offset(request) => {
                 log.producers.check_guard(id, epoch, guard)?;

@@ -74,7 +74,9 @@ impl Log {
         let mut log =
             Log { high_watermark: self.high_watermark, leader_epoch: self.leader_epoch + 1, ..Log::default() };
         let count = self.below(self.high_watermark).len() + uncommitted_count;
-        self.batches.iter().take(count).for_each(|batch| log.push(batch.clone()));
+        for batch in self.batches.iter().take(count) {
+            log.push(batch.clone());
+        }
         log.producers.high_watermark_moved(log.high_watermark);
         log
     }

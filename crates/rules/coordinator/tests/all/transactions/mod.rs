@@ -1,4 +1,5 @@
-//! Tests transactions in a toy cluster. It connects the real coordinators and the real producer state with logs and a network in memory.
+//! Tests transactions in a toy cluster. It connects the real coordinators and the real producer state with logs and a
+//! network in memory.
 
 mod client;
 mod cluster;

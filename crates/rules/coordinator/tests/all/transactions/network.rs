@@ -47,7 +47,8 @@ impl Sender {
     }
 
     pub fn produce(&self, version: i16, log: usize, sequence: i32, value: i64) -> Call {
-        let (sender, api) = (self.clone(), TransactionalApi::Produce(version));
+        let sender = self.clone();
+        let api = TransactionalApi::Produce(version);
         Call::Write(Write { sender, api, log, sequence, content: Content::Record(value) })
     }
 

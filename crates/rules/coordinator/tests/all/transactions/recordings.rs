@@ -38,21 +38,24 @@ impl Entry {
         }
     }
 
-    /// Describes the record without its times, its topic id, and the order of its partitions. Keeps the version and the size.
+    /// Describes the record without its times, its topic id, and the order of its partitions.
+    /// Keeps the version and the size.
     fn comparable(&self) -> String {
         let Entry { log, producer, attributes, key, value } = self;
         let content = match (*log, key) {
             (STATE, Some(key)) => {
                 let mut record = transactions::Record::decode(key, value.as_ref()).unwrap().unwrap();
                 if let Some(transaction) = record.value.as_mut().map(Arc::make_mut) {
-                    (transaction.start_ms, transaction.update_ms) = (transaction.start_ms.min(1), 0);
+                    transaction.start_ms = transaction.start_ms.min(1);
+                    transaction.update_ms = 0;
                 }
                 format!("{record:?}")
             }
             (OFFSETS, Some(key)) if attributes & CONTROL == 0 => {
                 let mut record = coordinator::Record::decode(key, value.as_ref()).unwrap().unwrap();
                 if let coordinator::Record::Offset { value: Some(offset), .. } = &mut record {
-                    (offset.commit_timestamp_ms, offset.topic_id) = (0, TOPIC_ID);
+                    offset.commit_timestamp_ms = 0;
+                    offset.topic_id = TOPIC_ID;
                 }
                 format!("{record:?}")
             }

@@ -154,7 +154,9 @@ fn an_offset_is_unstable_until_its_marker_is_acknowledged() {
 fn an_offset_stays_unstable_while_the_followers_lack_its_marker() {
     let mut cluster = ongoing();
     cluster.play("send_offset 5 a 0 0 0 2 -1 => NONE");
-    cluster.intercept("end 5 a 0 0 commit", is_marker).into_iter().for_each(|marker| cluster.deliver(marker));
+    for marker in cluster.intercept("end 5 a 0 0 commit", is_marker) {
+        cluster.deliver(marker);
+    }
     assert!(cluster.uncommitted_logs().contains(&OFFSETS));
     cluster.time_out_commits();
     cluster.play("fetch_offset 0 stable => UNSTABLE_OFFSET_COMMIT -1");

@@ -104,7 +104,8 @@ impl Schedule {
     fn begin(&mut self) {
         let mut logs = vec![self.below(2)];
         logs.extend((0..self.below(3)).map(|_| [0, 1, OFFSETS, OFFSETS][self.below(4)]));
-        let (client, committed) = (if self.below(40) == 0 { 2 } else { self.below(2) }, self.below(3) > 0);
+        let client = if self.below(40) == 0 { 2 } else { self.below(2) };
+        let committed = self.below(3) > 0;
         self.clients[client].begin(logs, committed, &mut self.history);
     }
 
@@ -149,21 +150,25 @@ impl Schedule {
         }
     }
 
-    /// A reloaded transaction coordinator repeats its markers in the same epoch, so the first ones become late requests.
+    /// A reloaded transaction coordinator repeats its markers in the same epoch, so the first ones become late
+    /// requests.
     fn fail_append(&mut self) {
         let log = if self.has_late_requests { OFFSETS + self.below(2) } else { OFFSETS };
         self.cluster.logs[log].is_failing = true;
     }
 
     fn run_clients(&mut self) {
-        self.clients.iter_mut().for_each(|client| client.run(&mut self.cluster, &mut self.history));
+        for client in self.clients.iter_mut() {
+            client.run(&mut self.cluster, &mut self.history);
+        }
     }
 
     /// Each schedule has its own mix, because many faults of few kinds find more bugs than a few of each.
     fn disturb(&mut self) {
         let disturbances =
             DISTURBANCES.map(|(name, weight, action)| (name, weight * [0, 0, 1, 4][self.below(4)], action));
-        let (mut events, mut total) = ([&PROGRESS[..], &RECOVERY, &disturbances].concat(), 0);
+        let mut events = [&PROGRESS[..], &RECOVERY, &disturbances].concat();
+        let mut total = 0;
         for (_, weight, _) in &mut events {
             total += *weight;
             *weight = total;
@@ -181,8 +186,12 @@ impl Schedule {
 
     /// The producers die, so the coordinator must end their transactions.
     fn heal(&mut self) {
-        self.clients.iter_mut().for_each(Client::crash);
-        self.cluster.logs.iter_mut().for_each(|log| log.is_failing = false);
+        for client in self.clients.iter_mut() {
+            client.crash();
+        }
+        for log in self.cluster.logs.iter_mut() {
+            log.is_failing = false;
+        }
         self.cluster.network.append(&mut self.delayed);
         self.cluster.stop_deposed();
         for _ in 0..3 {

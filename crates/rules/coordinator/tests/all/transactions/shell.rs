@@ -60,7 +60,9 @@ impl State for TransactionCoordinatorState {
 
 pub fn replay<'a, S: State>(runtime: &mut Runtime<S>, batches: impl IntoIterator<Item = &'a Batch>) {
     let mut loader = Loader::new();
-    batches.into_iter().for_each(|batch| loader.feed(runtime, &batch.bytes).unwrap());
+    for batch in batches {
+        loader.feed(runtime, &batch.bytes).unwrap();
+    }
     assert_eq!(loader.broken_records(), 0);
 }
 

@@ -1,4 +1,5 @@
-//! Steps as text, for recordings and scenarios. `-` is an empty string. The arguments of each step are its parameters in record.py.
+//! Steps as text, for recordings and scenarios. `-` is an empty string.
+//! The arguments of each step are its parameters in record.py.
 //!
 //! A producer's step starts with `KIND VERSION TRANSACTIONAL_ID PRODUCER_ID EPOCH`. Its response follows `=>`.
 
@@ -59,7 +60,8 @@ pub fn parse_call(step: &str) -> Call {
 fn parse_producer_call(kind: &str, version: i16, sender: Sender, mut words: Words) -> Call {
     let action = match kind {
         "init" => {
-            let (timeout_ms, flag) = (words.number(), words.text());
+            let timeout_ms = words.number();
+            let flag = words.text();
             Action::Init {
                 timeout_ms,
                 enable_two_phase_commit: flag == "enable2_pc",
@@ -78,7 +80,8 @@ fn parse_producer_call(kind: &str, version: i16, sender: Sender, mut words: Word
             return sender.send_offset(version, offset_commit(words.number(), words.number(), words.number()));
         }
         "marker" => {
-            let (Sender { transactional_id, producer }, log) = (sender, words.number());
+            let Sender { transactional_id, producer } = sender;
+            let log = words.number();
             let marker =
                 Marker { transactional_id, producer, committed: words.text() == "commit", is_v2: version >= 2 };
             return Call::Marker(log, marker.to_request(&[partition_of(log)].into(), words.number()));

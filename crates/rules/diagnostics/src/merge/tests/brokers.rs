@@ -101,9 +101,14 @@ fn failures_come_before_forecasts_and_critical_problems_before_warnings() {
     cluster.broker(1).disks[1] = DiskReading { path: "/failed".to_owned(), state, ..DiskReading::default() };
     cluster.down.insert(2);
     cluster.partition("c", 0).in_sync = vec![1];
-    cluster.topic("b").partitions.iter_mut().for_each(|offline| (offline.leader, offline.in_sync) = (None, vec![1, 3]));
+    for offline in cluster.topic("b").partitions.iter_mut() {
+        offline.leader = None;
+        offline.in_sync = vec![1, 3];
+    }
     let problems = cluster.sample().problems.clone();
-    let (path, error, since_ms) = ("/failed".to_owned(), "I/O error".to_owned(), Some(cluster.now_ms));
+    let path = "/failed".to_owned();
+    let error = "I/O error".to_owned();
+    let since_ms = Some(cluster.now_ms);
     let failures = [
         Problem::NoLeader { partitions: 2, topic: "b".into(), more_topics: 0, brokers: vec![2] },
         Problem::ProducersFail { partitions: 1, topic: "c".into(), in_sync: 1, in_sync_min: 2, brokers: vec![2, 3] },

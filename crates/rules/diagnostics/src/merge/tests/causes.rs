@@ -105,7 +105,8 @@ fn a_withheld_partition_is_the_cause_only_if_no_other_partition_is_behind() {
 #[test]
 fn the_broker_is_blamed_if_it_delays_a_member_for_half_of_the_time() {
     let sample = |throttled_ms, disk_ms| {
-        let (mut cluster, client) = (behind(5), Client { client_id: "app".to_owned(), host: String::new() });
+        let mut cluster = behind(5);
+        let client = Client { client_id: "app".to_owned(), host: String::new() };
         let quota = Some(Quota::default());
         cluster.broker(1).delays = vec![FetchDelay { client, period_ms: 60_000, throttled_ms, disk_ms, quota }];
         cluster.partition("a", 0).log.memory_offset = i64::MAX;
@@ -138,7 +139,8 @@ fn a_member_that_commits_after_batches_of_four_minutes_is_slow_and_not_stalled()
         cluster.pass(5);
         if second % 240 == 0 {
             let commit = &mut cluster.groups[0].commits[0].1[0];
-            (commit.offset, commit.at_ms) = (commit.offset + 480, cluster.now_ms);
+            commit.offset += 480;
+            commit.at_ms = cluster.now_ms;
         }
         let found = diagnosis(&cluster.sample());
         assert!(
@@ -162,7 +164,8 @@ fn a_skip_is_not_consumption() {
     let mut cluster = behind(0);
     cluster.after_minutes(2);
     let commit = &mut cluster.groups[0].commits[0].1[0];
-    (commit.offset, commit.at_ms) = (commit.offset + 1, cluster.now_ms);
+    commit.offset += 1;
+    commit.at_ms = cluster.now_ms;
     let skip = Skip { topic: "a".to_owned(), to_offset: commit.offset, ..Skip::default() };
     obstacles(&mut cluster).skips = vec![skip];
     assert_eq!(diagnosis(&cluster.after(5)), Some(Diagnosis::Measuring));
@@ -261,7 +264,9 @@ fn more_members_do_not_help_an_ordered_share_group_if_a_key_exceeds_a_member() {
 fn withheld_partitions_that_leave_members_idle_have_a_remedy() {
     let partitions = [("app", 0, 20), ("app", 0, 20), ("app", 600, 0), ("idle", 600, 0)];
     let mut cluster = Cluster::new().with_topic("a", &[20; 4]).with_group("g", "a", &partitions);
-    cluster.groups[0].members.iter_mut().for_each(|member| member.assignment[0].1.retain(|number| *number < 2));
+    for member in cluster.groups[0].members.iter_mut() {
+        member.assignment[0].1.retain(|number| *number < 2);
+    }
     let withheld =
         |partition| WithheldPartition { topic: "a".into(), partition, parent: Some((partition - 2, START_MS)) };
     obstacles(&mut cluster).withheld = vec![withheld(2), withheld(3)];

@@ -38,12 +38,15 @@ fn a_second_application_without_commits_makes_the_group_lose_messages() {
     let mut cluster = Cluster::new().with_topic("a", &[20; 3]).with_group("g", "a", &partitions);
     cluster.groups[0].collision = Some(collision("invoice-export", "report-job"));
     let sample = cluster.after_minutes(110);
-    let (progress, diagnosis, problems) =
-        (progress(&sample), sample.diagnosis(&sample.groups[0]), sample.problems.clone());
-    let (lag, in_ms) = (Lag::Exact { ms: 20 * HOUR_MS + 50 * MINUTE_MS }, 3 * HOUR_MS + 10 * MINUTE_MS);
+    let progress = progress(&sample);
+    let diagnosis = sample.diagnosis(&sample.groups[0]);
+    let problems = sample.problems.clone();
+    let lag = Lag::Exact { ms: 20 * HOUR_MS + 50 * MINUTE_MS };
+    let in_ms = 3 * HOUR_MS + 10 * MINUTE_MS;
     assert_eq!((progress.lag, progress.forecast), (lag, Forecast::LosesMessages { in_ms }));
     assert!(progress.last_hour_ms.unwrap().abs_diff(HOUR_MS) < 10);
-    let (group, topic) = ("g".into(), "a".into());
+    let group = "g".into();
+    let topic = "a".into();
     assert_eq!(
         problems,
         [Problem::LosesMessages {
@@ -187,7 +190,8 @@ fn rare_commits_give_a_steady_rate_until_a_commit_is_overdue() {
         cluster.pass(5);
         if second % 30 == 0 && second <= 90 {
             let commit = &mut cluster.groups[0].commits[0].1[0];
-            (commit.offset, commit.at_ms) = (commit.offset + 600, cluster.now_ms);
+            commit.offset += 600;
+            commit.at_ms = cluster.now_ms;
         }
         rates.push(progress(&cluster.sample()).consumed_per_second);
     }
@@ -201,7 +205,9 @@ fn messages_below_the_log_start_are_lost() {
     cluster.partition("a", 0).log.extent.first_offset = cluster.groups[0].commits[0].1[0].offset + 1_200;
     cluster.after(60);
     let sample = cluster.after(60);
-    let (group, topic, since_ms) = ("g".into(), "a".into(), Some(START_MS));
+    let group = "g".into();
+    let topic = "a".into();
+    let since_ms = Some(START_MS);
     assert_eq!(
         sample.problems,
         [Problem::LostMessages { group, topic, messages: 1_200, since_ms, is_abandoned: false }]
@@ -238,8 +244,12 @@ fn a_stalled_group_loses_messages_when_they_fill_the_retention_size() {
     cluster.pass(60);
     let extent = &mut cluster.partition("a", 0).log.extent;
     extent.size_bytes = extent.messages() * MESSAGE_BYTES;
-    let (in_ms, lag) = (50 * MINUTE_MS, Lag::Exact { ms: 70 * MINUTE_MS });
-    let (group, topic, retention_ms, retention_bytes) = ("g".into(), "a".into(), None, Some(bytes));
+    let in_ms = 50 * MINUTE_MS;
+    let lag = Lag::Exact { ms: 70 * MINUTE_MS };
+    let group = "g".into();
+    let topic = "a".into();
+    let retention_ms = None;
+    let retention_bytes = Some(bytes);
     assert_eq!(
         cluster.sample().problems,
         [Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned: false }]
@@ -329,7 +339,8 @@ fn the_worst_partition_of_each_group_is_read_from_disk_first() {
     cluster =
         cluster.with_group("g", "a", &[("", 10, 0), ("", 40, 0)]).with_group("h", "a", &[("", 30, 0), ("", 20, 0)]);
     for partition in &mut cluster.topic("a").partitions {
-        (partition.leader, partition.log.memory_offset) = (Some(1), i64::MAX);
+        partition.leader = Some(1);
+        partition.log.memory_offset = i64::MAX;
     }
     assert_eq!(cluster.sample().groups[0].topics[0].reads_from_disk(), Some(true));
     assert_eq!(
@@ -384,7 +395,8 @@ fn share_group(start_offset: impl Fn(i64) -> Option<i64>, complete_count: i32) -
     let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app-1", 0, 0)]);
     let group = &mut cluster.groups[0];
     let offset = ShareOffset { partition: 0, start_offset: start_offset(group.commits[0].1[0].offset), complete_count };
-    (group.group_type, group.share_offsets) = (GroupType::Share, vec![("a".to_owned(), vec![offset])]);
+    group.group_type = GroupType::Share;
+    group.share_offsets = vec![("a".to_owned(), vec![offset])];
     group.commits.clear();
     group.members.push(group.members[0].clone());
     cluster

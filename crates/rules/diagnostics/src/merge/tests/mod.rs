@@ -91,15 +91,17 @@ impl Cluster {
             let log = LogReading { partition: number, extent, ..LogReading::default() };
             ModelPartition { leader: Some(number % 3 + 1), in_sync: vec![1, 2, 3], rate: *rate, log }
         };
-        let (id, partitions) =
-            (Uuid([self.topics.len() as u8 + 1; 16]), rates.iter().zip(0..).map(partition).collect());
+        let id = Uuid([self.topics.len() as u8 + 1; 16]);
+        let partitions = rates.iter().zip(0..).map(partition).collect();
         self.topics.insert(name, ModelTopic { id, retention_ms: Some(DAY_MS), retention_bytes: None, partitions });
         self
     }
 
-    /// Adds a group. Each partition has the client id of its member or "", the seconds of its lag, and its consumed messages a second.
+    /// Adds a group. Each partition has the client id of its member or "", the seconds of its lag, and its consumed
+    /// messages a second.
     fn with_group(mut self, id: &str, topic: &'static str, partitions: &[(&str, i64, i64)]) -> Cluster {
-        let (mut members, mut commits) = (Vec::<MemberReading>::new(), Vec::new());
+        let mut members = Vec::<MemberReading>::new();
+        let mut commits = Vec::new();
         for (&(client_id, lag_seconds, _), number) in partitions.iter().zip(0..) {
             let ModelPartition { rate, log, .. } = self.partition(topic, number);
             let offset = log.extent.next_offset - lag_seconds * *rate;
@@ -109,7 +111,9 @@ impl Cluster {
                 let member = Member { client_id: client_id.to_owned(), joined_ms, ..Member::default() };
                 members.push(MemberReading { member, assignment: vec![(topic.to_owned(), Vec::new())] });
             }
-            members.last_mut().into_iter().for_each(|last| last.assignment[0].1.push(number));
+            if let Some(last) = members.last_mut() {
+                last.assignment[0].1.push(number);
+            }
         }
         let commits = vec![(topic.to_owned(), commits)];
         self.groups.push(GroupReading {
@@ -144,7 +148,8 @@ impl Cluster {
             for (commit, read_rate) in
                 group.commits[0].1.iter_mut().zip(read_rates).filter(|(_, read_rate)| **read_rate > 0)
             {
-                (commit.offset, commit.at_ms) = (commit.offset + read_rate * seconds, self.now_ms);
+                commit.offset += read_rate * seconds;
+                commit.at_ms = self.now_ms;
             }
         }
     }
@@ -194,7 +199,8 @@ impl Cluster {
                 ..TopicLayout::default()
             };
             for (ModelPartition { leader, in_sync, .. }, partition) in topic.partitions.iter().zip(0..) {
-                let (brokers, is_loose) = (if self.has_witness { 1..=2 } else { 1..=3 }, *name == "loose");
+                let brokers = if self.has_witness { 1..=2 } else { 1..=3 };
+                let is_loose = *name == "loose";
                 let role = match (leader, in_sync.contains(&3)) {
                     (_, false) => WitnessRole::Standby,
                     (Some(_), true) => WitnessRole::InSync,

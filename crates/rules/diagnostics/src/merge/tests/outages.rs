@@ -55,7 +55,9 @@ fn three_brokers_advise_a_third_replica_for_a_topic_that_needs_both_of_two() {
 fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_first() {
     let mut cluster = healthy();
     cluster.down.insert(2);
-    cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.in_sync = vec![1, 3]);
+    for it in cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+        it.in_sync = vec![1, 3];
+    }
     cluster.partition("a", 1).leader = Some(3);
     assert!(text(&cluster.sample()).contains("Producers and consumers work."));
     cluster.silent.insert(3);

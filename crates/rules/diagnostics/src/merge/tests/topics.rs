@@ -39,7 +39,8 @@ fn the_counters_of_a_new_leader_cause_no_jump() {
         let mut cluster = Cluster::new().with_topic("a", &[10]);
         cluster.after_minutes(2);
         let moved = cluster.partition("a", 0);
-        (moved.leader, moved.log.counters.messages) = (Some(2), messages);
+        moved.leader = Some(2);
+        moved.log.counters.messages = messages;
         assert_eq!([rate(&cluster.after(5), "a"), rate(&cluster.after(5), "a")], [Some(10.0); 2]);
     }
 }
@@ -104,7 +105,8 @@ fn the_history_has_a_line_after_two_samples_and_reveals_no_hidden_topic() {
 #[test]
 fn consecutive_samples_share_quiet_topics() {
     let mut cluster = Cluster::new().with_topic("busy", &[10]).with_topic("quiet", &[0]);
-    let (before, after) = (cluster.after_minutes(2), cluster.after(5));
+    let before = cluster.after_minutes(2);
+    let after = cluster.after(5);
     assert_eq!([0, 1].map(|index| Arc::ptr_eq(&before.topics[index], &after.topics[index])), [false, true]);
     cluster.topic("quiet").retention_ms = None;
     assert!(cluster.after(5).topics[1].retention.unwrap().is_forever());

@@ -10,7 +10,8 @@ fn pair(in_sync: &[i32], partitions: u64, room_bytes: u64) -> Cluster {
     cluster.broker(3).witness = Some(WitnessDisk { partitions, stored_bytes: partitions * GB, room_bytes });
     cluster.down.extend((!in_sync.contains(&2)).then_some(2));
     for partition in &mut cluster.topic("a").partitions {
-        (partition.leader, partition.in_sync) = (in_sync.contains(&1).then_some(1), in_sync.to_vec());
+        partition.leader = in_sync.contains(&1).then_some(1);
+        partition.in_sync = in_sync.to_vec();
     }
     cluster
 }
@@ -81,7 +82,7 @@ fn one_of_two_voters_can_take_over_and_then_awaits_the_replacement() {
     let mut cluster = Cluster::new();
     cluster.contact = Contact { quorum: Quorum::Absent(vec![(1, true), (2, false)]), unreachable: vec![2] };
     assert!(text(&cluster.sample()).contains("--take-over"));
-    (cluster.contact, cluster.is_taken_over) =
-        (Contact { quorum: active(&[(1, true)]), unreachable: Vec::new() }, true);
+    cluster.contact = Contact { quorum: active(&[(1, true)]), unreachable: Vec::new() };
+    cluster.is_taken_over = true;
     assert!(text(&cluster.sample()).contains("--replace") && !cluster.sample().can_stop_node());
 }

@@ -28,7 +28,8 @@ impl Controller {
         Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }
 
-    /// Registers a new process of a broker and returns its broker epoch. `clean`: it has all records that the previous process had flushed.
+    /// Registers a new process of a broker and returns its broker epoch.
+    /// `clean`: it has all records that the previous process had flushed.
     pub fn register(&mut self, id: i32, clean: bool) -> i64 {
         self.last_broker_epoch += 1;
         self.fence(id);
@@ -132,7 +133,8 @@ impl Controller {
         self.partition.isr.iter().all(|id| !self.is_broker(*id)) && self.partition.elr.is_empty()
     }
 
-    /// Elects a live replica that may lack committed records, if no other can lead. Returns whether the controller did it.
+    /// Elects a live replica that may lack committed records, if no other can lead.
+    /// Returns whether the controller did it.
     pub fn elect_uncleanly(&mut self, id: i32) -> bool {
         let valid = self.leading_broker().is_none() && self.is_live(id) && self.is_broker(id);
         if valid {

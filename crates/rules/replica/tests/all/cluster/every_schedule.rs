@@ -1,4 +1,5 @@
-//! All schedules of a tiny cluster: every order of a few records, crashes, fences and elections, with every order of the messages.
+//! All schedules of a tiny cluster: every order of a few records, crashes, fences and elections, with every order of
+//! the messages.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -73,7 +74,9 @@ fn print_path(reached: &HashMap<u64, (u64, Event)>, mut state: u64) {
         path.push(event);
         state = *previous;
     }
-    path.iter().rev().for_each(|event| println!("{event:?}"));
+    for event in path.iter().rev() {
+        println!("{event:?}");
+    }
 }
 
 /// Visits all states and returns their number.

@@ -143,7 +143,8 @@ impl Node {
 
     fn answer_producers(&mut self, outside: &mut Outside) {
         let Some(process) = &mut self.process else { return };
-        let (log, replica) = (&self.log, &process.replica);
+        let log = &self.log;
+        let replica = &process.replica;
         process.waiting.retain(|waiting| {
             let answer = match outside.fault {
                 Some(Fault::EarlyAcknowledgement) => Ok(log.offsets().flushed > waiting.offset),
@@ -219,7 +220,8 @@ impl Node {
         }
     }
 
-    /// Discards the log and ends the role of a witness, if the rules say so. Returns whether it replicates the partition.
+    /// Discards the log and ends the role of a witness, if the rules say so.
+    /// Returns whether it replicates the partition.
     fn prepare_witness(&mut self, partition: &PartitionState) -> bool {
         let Some(process) = &mut self.process else { return false };
         let witnessed = Witnessed {
@@ -245,9 +247,13 @@ impl Node {
         }
         let offset = fetch.position.offset;
         let epoch_end = fetch.position.last_fetched_epoch.and_then(|epoch| self.log.end_offset_for(epoch));
-        let (mut result, mut from) = (None, offset);
+        let mut result = None;
+        let mut from = offset;
         self.input(outside, &[], |replica, now| match replica.witness_start(now, &fetch) {
-            Some(start) => (result, from) = (Some(Ok(None)), start),
+            Some(start) => {
+                result = Some(Ok(None));
+                from = start;
+            }
             None => result = Some(replica.follower_fetched(now, &fetch, epoch_end)),
         });
         let mut log = self.now(outside).log;

@@ -56,7 +56,8 @@ impl Mix {
     }
 }
 
-/// Returns an event that can change something. An idle fetch request is answered rarely, as a real leader holds it back.
+/// Returns an event that can change something. An idle fetch request is answered rarely, as a real leader holds it
+/// back.
 fn event(random: &SeededRandom, world: &World, mix: &Mix) -> Event {
     for _ in 0..20 {
         let event = any_event(random, world, mix);
@@ -98,9 +99,11 @@ pub fn run(seed: u64, fault: Option<Fault>, print: bool) {
 /// The witness needs many steps to join or to hand over, so periods without one node alternate with random events.
 pub fn run_with_witness(seed: u64, fault: Option<Fault>, print: bool) {
     let random = &SeededRandom::new(seed);
-    let (mix, mut world) = (Mix::new(random), World::with_witness(fault));
+    let mix = Mix::new(random);
+    let mut world = World::with_witness(fault);
     for _ in 0..6 {
-        let (absent, seconds) = (below(random, 4), below(random, 12));
+        let absent = below(random, 4);
+        let seconds = below(random, 12);
         if absent < world.nodes.len() && chance(random, 70) {
             world.apply(Event::Fence(absent));
         }
@@ -148,7 +151,8 @@ fn two_brokers_and_a_witness_keep_their_invariants_in_random_schedules() {
 
 /// A schedule of `run` counts as `cost` schedules.
 fn run_seeds(run: fn(u64, Option<Fault>, bool), cost: u64) {
-    let (first, schedules) = (variable("SEED", 1), variable("REPLICA_SCHEDULES", 10_000));
+    let first = variable("SEED", 1);
+    let schedules = variable("REPLICA_SCHEDULES", 10_000);
     for seed in first..first + schedules.div_ceil(cost) {
         if catch_unwind(|| run(seed, None, false)).is_err() {
             println!("SEED={seed} REPLICA_SCHEDULES=1 fails:");

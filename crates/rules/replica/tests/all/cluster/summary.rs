@@ -10,13 +10,16 @@ impl fmt::Display for World {
         let partition = &self.controller.partition;
         let fenced = partition.replicas.iter().filter(|broker| broker.fenced).map(|broker| broker.id);
         let fenced: Vec<i32> = fenced.collect();
-        let (leader, epochs) = (partition.leader, (partition.leader_epoch, partition.partition_epoch));
+        let leader = partition.leader;
+        let epochs = (partition.leader_epoch, partition.partition_epoch);
         writeln!(
             f,
             "  controller: leader {leader:?} {epochs:?}, ISR {:?}, ELR {:?}, fenced {fenced:?}",
             partition.isr, partition.elr
         )?;
-        self.nodes.iter().try_for_each(|node| write!(f, "{node}"))?;
+        for node in self.nodes.iter() {
+            write!(f, "{node}")?;
+        }
         self.messages.iter().try_for_each(|message| writeln!(f, "  {message:?}"))
     }
 }

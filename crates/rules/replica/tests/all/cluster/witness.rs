@@ -1,4 +1,5 @@
-//! Two brokers and a witness: the invariants of `docs/decisions/witness.md`, and the schedules that break them if a rule is missing.
+//! Two brokers and a witness: the invariants of `docs/decisions/witness.md`, and the schedules that break them if a
+//! rule is missing.
 
 use crate::cluster::faults::Fault;
 use crate::cluster::message::Message;
@@ -57,7 +58,9 @@ impl World {
 
     fn settle_without(&mut self, absent: &[usize]) {
         self.reconnect();
-        (0..9).for_each(|_| self.heal_step(absent));
+        for _ in 0..9 {
+            self.heal_step(absent);
+        }
     }
 
     fn kill(&mut self, broker: usize, disk_lost: bool) {
@@ -121,7 +124,9 @@ fn a_broker_deletes_the_history_if_the_witness_reports_its_first_offset() {
 #[test]
 #[should_panic(expected = "is missing")]
 fn random_schedules_find_a_witness_that_reports_its_first_offset() {
-    (0..1_000).for_each(|seed| run_with_witness(seed, Some(Fault::FirstBatchAsLogStart), false));
+    for seed in 0..1_000 {
+        run_with_witness(seed, Some(Fault::FirstBatchAsLogStart), false);
+    }
 }
 
 /// Rule 1
@@ -169,7 +174,9 @@ fn a_broker_with_a_new_disk_waits_for_the_other_broker() {
     for seconds in [0, 3] {
         let mut world = witnessing(None);
         world.kill(B, true);
-        (0..seconds).for_each(|_| world.heal_step(&[]));
+        for _ in 0..seconds {
+            world.heal_step(&[]);
+        }
         world.kill(A, false);
         world.settle_without(&[A]);
         assert_eq!((world.isr(), world.nodes[B].log.end()), (vec![W], seconds));
@@ -181,10 +188,14 @@ fn a_broker_with_a_new_disk_waits_for_the_other_broker() {
 #[test]
 fn a_broker_that_has_diverged_before_the_first_batch_waits_for_the_other_broker() {
     let mut world = with_history(None);
-    (0..9).for_each(|_| world.apply(Event::Produce(A)));
+    for _ in 0..9 {
+        world.apply(Event::Produce(A));
+    }
     world.apply(Event::Flush(A));
     world.kill(A, false);
-    (0..2).for_each(|_| world.commit_without(A));
+    for _ in 0..2 {
+        world.commit_without(A);
+    }
     world.kill(W, true);
     world.settle_without(&[A]);
     world.kill(B, false);
@@ -219,7 +230,9 @@ fn a_broker_does_not_copy_the_records_again_that_it_alone_has_deleted() {
         world.apply(Event::DeleteRecords(A));
         world.kill(A, false);
         world.commit_without(A);
-        (0..seconds).for_each(|_| world.heal_step(&[]));
+        for _ in 0..seconds {
+            world.heal_step(&[]);
+        }
         world.kill(B, true);
         world.commit_without(B);
         world.heal();

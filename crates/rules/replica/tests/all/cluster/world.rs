@@ -11,7 +11,8 @@ use crate::cluster::node::{LAG_TIME_MAX_MS, Node, Outside};
 /// After this time, the network has delivered or lost a message.
 const MESSAGE_LIFETIME_MS: i64 = 30_000;
 
-/// An event with all random choices. Brokers and messages are indexes; events that make no sense at the moment do nothing.
+/// An event with all random choices. Brokers and messages are indexes; events that make no sense at the moment do
+/// nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     Deliver(usize),
@@ -57,7 +58,8 @@ impl World {
     pub fn with(replicas: i32, witness: Option<i32>, min_insync_replicas: usize, fault: Option<Fault>) -> World {
         let controller = Controller::new(replicas, witness, min_insync_replicas);
         let min_insync_replicas = if fault == Some(Fault::IgnoredMinIsr) { 1 } else { min_insync_replicas };
-        // The high watermark also waits for followers that caught up within the lag time. This would hide the fault in most schedules.
+        // The high watermark also waits for followers that caught up within the lag time.
+        // This would hide the fault in most schedules.
         let replica_lag_time_max_ms = if fault == Some(Fault::ProposalNotCounted) { -1 } else { LAG_TIME_MAX_MS };
         let settings = Settings { min_insync_replicas, replica_lag_time_max_ms, slow_ms: 500 };
         let mut nodes: Vec<Node> = (0..replicas).chain(witness).map(|id| Node::new(id, witness == Some(id))).collect();
@@ -233,10 +235,13 @@ impl World {
         process.is_some_and(|process| process.broker_epoch == receiver.broker_epoch)
     }
 
-    /// Ends all faults. Then all brokers must get the same log, a full ISR and a high watermark at the log end, and accept new records.
+    /// Ends all faults. Then all brokers must get the same log, a full ISR and a high watermark at the log end, and
+    /// accept new records.
     pub fn heal(&mut self) {
         self.recover();
-        self.brokers().for_each(|node| self.history.check_contents(&node.log));
+        for node in self.brokers() {
+            self.history.check_contents(&node.log);
+        }
         let leader = self.controller.partition.leader.expect("a recovered partition has a leader");
         self.apply(Event::Produce(leader as usize));
         self.recover();
@@ -261,10 +266,13 @@ impl World {
     /// All requests on their way are lost, and the brokers send them again.
     pub fn reconnect(&mut self) {
         self.messages.clear();
-        (0..self.nodes.len()).for_each(|broker| self.apply(Event::TimeOut(broker)));
+        for broker in 0..self.nodes.len() {
+            self.apply(Event::TimeOut(broker));
+        }
     }
 
-    /// A cluster with a witness must survive one lost disk. After more, the witness still gets time to pass its records on.
+    /// A cluster with a witness must survive one lost disk.
+    /// After more, the witness still gets time to pass its records on.
     fn needs_unclean_election(&self, round: usize) -> bool {
         let is_beyond_witness = || (self.disks_lost > 1 || self.history.lost_records()) && round > 20;
         self.controller.has_no_candidate() && (self.controller.partition.witness.is_none() || is_beyond_witness())

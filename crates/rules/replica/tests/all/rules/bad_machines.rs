@@ -117,7 +117,9 @@ impl Load {
             }
             self.leader.disk_measured(self.at(999), write_ms);
             self.leader.tick(self.at(999));
-            effects(&mut self.leader).into_iter().for_each(|effect| self.execute(effect));
+            for effect in effects(&mut self.leader) {
+                self.execute(effect);
+            }
         }
         self
     }
@@ -179,7 +181,9 @@ fn the_high_watermark_does_not_wait_for_a_removed_slow_follower() {
 fn a_slow_follower_returns_at_once_if_the_minimum_needs_it() {
     let mut load = Load::new(&[1, 2, 3]);
     load.run(30, 1, SLOW);
-    (load.state.isr, load.state.partition_epoch, load.state.replicas[1].fenced) = (vec![1], 99, true);
+    load.state.isr = vec![1];
+    load.state.partition_epoch = 99;
+    load.state.replicas[1].fenced = true;
     load.leader.role_changed(load.at(999), &load.state);
     assert_eq!(load.run(1, 1, &[(3, 900)]).state.isr, [1, 3]);
 }
@@ -190,7 +194,9 @@ fn distance_overload_and_changing_speed_remove_no_follower() {
     assert_eq!(Load::new(&[1, 2, 3]).run(100, 900, &[(2, 850), (3, 900)]).changes, []);
     assert_eq!(Load { acks_all: false, ..Load::new(&[1, 2, 3]) }.run(100, 1, SLOW).changes, []);
     let mut load = Load::new(&[1, 2, 3]);
-    (0..20).for_each(|_| _ = load.run(4, 1, SLOW).run(4, 1, QUICK));
+    for _ in 0..20 {
+        _ = load.run(4, 1, SLOW).run(4, 1, QUICK);
+    }
     assert_eq!(load.changes, []);
 }
 

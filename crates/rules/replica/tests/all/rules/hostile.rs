@@ -41,7 +41,8 @@ fn any_number(random: &SeededRandom) -> i64 {
 }
 
 fn any_answer(random: &SeededRandom) -> FetchAnswer {
-    let (log_start, offset) = (any_number(random), any_number(random));
+    let log_start = any_number(random);
+    let offset = any_number(random);
     match random.below(3) {
         0 => FetchAnswer::Records { empty: true, high_watermark: offset, log_start },
         1 => FetchAnswer::OutOfRange { log_start, log_end: offset },
@@ -57,7 +58,8 @@ fn no_message_stops_a_replica_or_moves_its_high_watermark_out_of_the_log() {
     for seed in 0..2_000 {
         let random = SeededRandom::new(seed);
         let number = || any_number(&random);
-        let (mut leader, mut follower) = (leader(&[1, 2]), follower());
+        let mut leader = leader(&[1, 2]);
+        let mut follower = follower();
         let sent = position(&effects(&mut follower));
         for now in (0..30).map(|second| now(second * 1_000, 10)) {
             let position = FetchPosition { offset: number(), log_start: number(), ..sent };

@@ -10,7 +10,9 @@ const MB: usize = 1_000_000;
 
 /// Returns the bytes that readers with these round trips copy in 100 seconds.
 fn copied<const N: usize>(rate: usize, batch_bytes: usize, round_trips_ms: [u64; N]) -> [usize; N] {
-    let (mut quota, mut due, mut copied) = (Quota::default(), [Duration::ZERO; N], [0; N]);
+    let mut quota = Quota::default();
+    let mut due = [Duration::ZERO; N];
+    let mut copied = [0; N];
     while let Some((now, reader)) = due.into_iter().zip(0..).min().filter(|(now, _)| now.as_secs() < 100) {
         due[reader] += Duration::from_millis(round_trips_ms[reader]);
         match quota.allowance(reader, now, rate as u64) {
@@ -46,7 +48,8 @@ fn the_lowest_rates_copy_a_batch_every_eleven_seconds() {
 
 #[test]
 fn idle_time_allows_no_burst_and_a_new_rate_applies_at_once() {
-    let (mut quota, now) = (Quota::default(), Duration::from_secs(3_600));
+    let mut quota = Quota::default();
+    let now = Duration::from_secs(3_600);
     quota.record((), now, 1_000, 5_200);
     assert_eq!(quota.allowance((), now, 1_000), Allowance::After(Duration::from_secs(5)));
     assert_eq!(quota.allowance((), now, 5_000), Allowance::After(Duration::from_secs(1)));

@@ -54,7 +54,8 @@ fn an_answer_with_the_same_partition_epoch_ends_the_proposal() {
 /// KAFKA-13141: the leader recorded the offset of a diverging follower.
 #[test]
 fn a_diverging_fetch_does_not_raise_the_high_watermark() {
-    let (mut leader, mut fetch) = (leader(&[1, 2]), fetch(2, 10));
+    let mut leader = leader(&[1, 2]);
+    let mut fetch = fetch(2, 10);
     fetch.position.last_fetched_epoch = Some(4);
     let end = Some(EpochEnd { epoch: 4, end_offset: 7 });
     assert_eq!(leader.follower_fetched(now(1, 10), &fetch, end), Ok(end));
@@ -79,7 +80,8 @@ fn a_follower_that_only_reaches_a_stopped_high_watermark_does_not_join_the_isr()
     assert_eq!(proposal(&mut leader).1, [1, 2]);
 }
 
-/// KAFKA-15021: the controller shrinks the ISR within a leader epoch. If only a log directory failed, the broker is not fenced.
+/// KAFKA-15021: the controller shrinks the ISR within a leader epoch.
+/// If only a log directory failed, the broker is not fenced.
 #[test]
 fn a_follower_that_the_controller_removed_must_fetch_before_it_joins_the_isr() {
     let mut leader = leader(&[1, 2, 3]);

@@ -7,7 +7,8 @@ use super::*;
 const MOVED: Result<Option<EpochEnd>, ErrorCode> = Err(ErrorCode::OffsetMovedToTieredStorage);
 
 fn tiered(start: i64, end: i64) -> Now {
-    let (tier, latest_epoch) = (Some(TierRange { start: 2, end: 8, last_epoch: Some(3) }), (start < end).then_some(5));
+    let tier = Some(TierRange { start: 2, end: 8, last_epoch: Some(3) });
+    let latest_epoch = (start < end).then_some(5);
     Now { uptime_ms: 0, log: LogOffsets { tier, latest_epoch, ..log(start, end, end) } }
 }
 
@@ -19,7 +20,8 @@ fn replica_with(broker_id: i32, now: Now, witness: Option<i32>) -> Replica {
 
 /// Broker 3 is the witness. The leader's own epochs find no difference.
 fn answer(local_start: i64, follower: i32, offset: i64, epoch: Option<i32>) -> Result<Option<EpochEnd>, ErrorCode> {
-    let (now, mut fetch) = (tiered(local_start, 10), fetch(follower, offset));
+    let now = tiered(local_start, 10);
+    let mut fetch = fetch(follower, offset);
     fetch.position.last_fetched_epoch = epoch;
     replica_with(1, now, Some(3)).follower_fetched(now, &fetch, epoch.map(|epoch| EpochEnd { epoch, end_offset: 8 }))
 }
@@ -40,9 +42,11 @@ fn a_follower_behind_the_tier_copies_the_records_that_its_leader_can_still_compa
 #[test]
 fn a_follower_with_more_local_records_than_its_leader_joins() {
     for witness in [None, Some(1)] {
-        let (mut now, mut fetch) = (tiered(8, 8), fetch(2, 8));
+        let mut now = tiered(8, 8);
+        let mut fetch = fetch(2, 8);
         now.log.tier = now.log.tier.map(|tier| witness.map_or(tier, |_| tier.for_witness()));
-        (fetch.position.log_start, fetch.position.last_fetched_epoch) = (2, Some(3));
+        fetch.position.log_start = 2;
+        fetch.position.last_fetched_epoch = Some(3);
         let mut leader = replica_with(1, now, witness);
         assert_eq!(fetched(&mut leader, now, fetch), Ok(None));
         assert_eq!(proposal(&mut leader).1, [1, 2]);

@@ -88,7 +88,8 @@ impl SaveTopic {
         })
     }
 
-    /// Creates the topic if necessary, copies the ranges, and counts their records. Returns when all in-sync replicas have them.
+    /// Creates the topic if necessary, copies the ranges, and counts their records.
+    /// Returns when all in-sync replicas have them.
     pub async fn fill(&self, cluster: &mut Cluster, ranges: &mut [Range]) -> Result<(), Failure> {
         if let Some(topic) = &self.missing {
             cluster.create_topic(topic).await?;
@@ -102,7 +103,8 @@ impl SaveTopic {
         let total = ranges.iter().map(|range| range.records).sum::<u64>();
         let mut work = Work::of("saving records", usize::try_from(total).unwrap_or(usize::MAX));
         let mut receipts = VecDeque::<Receipt>::new();
-        // After a growth, the older records of a key are in a partition with a lower number. So the copy finishes each range first.
+        // After a growth, the older records of a key are in a partition with a lower number.
+        // So the copy finishes each range first.
         for range in ranges {
             let mut reader = RangeReader::new(cluster, &range.partition, range.start..range.end).await?;
             range.records = 0;
@@ -142,7 +144,8 @@ impl SaveTopic {
     fn copy_of(&self, record: ConsumerRecord) -> Result<ProducerRecord, Failure> {
         let ConsumerRecord { key, value, headers, timestamp, .. } = record;
         if self.timestamp_min_ms.is_some_and(|min_ms| (0..min_ms).contains(&timestamp)) {
-            let (name, alter) = (&self.name, &self.alter);
+            let name = &self.name;
+            let alter = &self.alter;
             return Err(Failure::Failed(format!(
                 "The records are older than retention.ms of {name}, which would delete them. Run:\n  {alter} retention.ms=-1"
             )));
@@ -161,7 +164,8 @@ impl SaveTopic {
     }
 }
 
-/// Whether a member has a partition of the topic, or a regular expression that matches it. A classic member does not send its expression.
+/// Whether a member has a partition of the topic, or a regular expression that matches it.
+/// A classic member does not send its expression.
 fn reads(group: &DescribedGroup, topic: &str) -> bool {
     group.members.iter().any(|member| {
         let regex = member.regex.as_deref().and_then(|regex| TopicRegex::new(regex).ok());
@@ -191,11 +195,13 @@ fn raised(message_bytes_max: usize) -> usize {
     message_bytes_max.max(MESSAGE_BYTES_MIN).saturating_mul(MESSAGE_BYTES_FACTOR).min(i32::MAX as usize)
 }
 
-/// A new topic accepts each record of the sources, has as many replicas, and keeps the record until somebody deletes it. The copies keep
-/// their old timestamps, so any retention time could delete them soon.
+/// A new topic accepts each record of the sources, has as many replicas, and keeps the record until somebody deletes
+/// it. The copies keep their old timestamps, so any retention time could delete them soon.
 async fn like_sources(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Result<NewTopic, Failure> {
     let names: Vec<_> = sources.into_iter().map(str::to_owned).collect();
-    let (mut message_bytes_max, mut replicas, mut in_sync_min) = (0, None, None);
+    let mut message_bytes_max = 0;
+    let mut replicas = None;
+    let mut in_sync_min = None;
     for source in cluster.describe_topics(&names).await? {
         // A partition has additional replicas while it moves.
         replicas = replicas.max(source.partitions.iter().map(|partition| partition.replicas.len()).min());
@@ -204,7 +210,8 @@ async fn like_sources(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Result<
             in_sync_min = in_sync_min.max(settings.text("min.insync.replicas").parse::<usize>().ok());
         }
     }
-    let (bytes, unlimited) = (raised(message_bytes_max).to_string(), i64::MAX.to_string());
+    let bytes = raised(message_bytes_max).to_string();
+    let unlimited = i64::MAX.to_string();
     let settings = [
         ("cleanup.policy", "delete"),
         ("retention.ms", "-1"),

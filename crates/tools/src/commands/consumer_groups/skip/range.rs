@@ -38,8 +38,8 @@ pub struct Range {
 }
 
 impl Range {
-    /// Returns `None` if the group would not move forward. `log` goes from the log start offset to the last stable offset. With
-    /// [`Extent::Records`], the range reaches the end of the log, and the caller shortens it.
+    /// Returns `None` if the group would not move forward. `log` goes from the log start offset to the last stable
+    /// offset. With [`Extent::Records`], the range reaches the end of the log, and the caller shortens it.
     pub fn new(
         partition: TopicPartition,
         committed: Option<i64>,
@@ -58,13 +58,15 @@ impl Range {
             )));
         }
         // An offset before the log's start would make the members apply auto.offset.reset.
-        let (start, end) = (committed.unwrap_or(log.start).max(log.start), end.max(log.start));
+        let start = committed.unwrap_or(log.start).max(log.start);
+        let end = end.max(log.start);
         Ok(Some(Range { partition, committed, start, end, records: end.abs_diff(start) }))
     }
 
     /// Says why the range does not start at the committed offset.
     pub fn warning(&self) -> Option<String> {
-        let (name, start) = (name(&self.partition), self.start);
+        let name = name(&self.partition);
+        let start = self.start;
         match self.committed {
             None => Some(format!(
                 "The group has no offset in {name}, so the skip starts at the oldest record. A member that is beyond the new offset returns to it."
@@ -82,10 +84,11 @@ impl Range {
         skips.iter().find(|skip| (&skip.topic, skip.partition) == (&self.partition.0, self.partition.1))
     }
 
-    /// Says which saved records the members have processed too. `committed` is the offset after the copy, and `skips` has the
-    /// coordinator's skips after the move.
+    /// Says which saved records the members have processed too. `committed` is the offset after the copy, and `skips`
+    /// has the coordinator's skips after the move.
     pub fn overlap(&self, committed: Option<i64>, skips: &[Skip]) -> Option<String> {
-        let (name, start) = (name(&self.partition), self.start);
+        let name = name(&self.partition);
+        let start = self.start;
         // If the members have passed the end by themselves, the coordinator knows only an earlier skip.
         let reached = match self.skip_among(skips).filter(|skip| skip.to_offset >= self.end) {
             Some(skip) => skip.from_offset?,
@@ -126,8 +129,8 @@ pub fn select(
     }
 }
 
-/// Returns the other partitions in which the rebalance of a skip makes a member apply `auto.offset.reset`. A classic member can give up all
-/// its partitions in a rebalance, and it forgets its position where it has no commit.
+/// Returns the other partitions in which the rebalance of a skip makes a member apply `auto.offset.reset`. A classic
+/// member can give up all its partitions in a rebalance, and it forgets its position where it has no commit.
 pub fn exposed(
     group: &DescribedGroup,
     committed: &BTreeMap<TopicPartition, i64>,
@@ -139,7 +142,8 @@ pub fn exposed(
     assigned.filter(|it| !committed.contains_key(*it) && !skipped.contains(it)).cloned().collect()
 }
 
-/// Returns an offset for each of the [`exposed`] partitions that is empty, because only there the member's position is known.
+/// Returns an offset for each of the [`exposed`] partitions that is empty, because only there the member's position is
+/// known.
 ///
 /// # Errors
 /// Another of them has records, unless the operator accepts that with `force`.

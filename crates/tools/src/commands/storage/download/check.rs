@@ -21,11 +21,13 @@ const EARLIEST_LOCAL: i64 = -4;
 const READ_ONLY: &str = "remote.log.copy.disable=true,local.retention.ms=-2,local.retention.bytes=-2";
 
 pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> Result<(), Failure> {
-    let (mut cluster, mut commands) = (connect(brokers).await?, String::new());
+    let mut cluster = connect(brokers).await?;
+    let mut commands = String::new();
     let topics = cluster.topics().await?;
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone().unwrap_or_default()).collect();
     let settings = cluster.topic_configs(&names).await?;
-    let (mut table, mut is_complete) = (Table::new(&["Topic", "Partition", "Broker", "OffsetsOnlyInTier"]), true);
+    let mut table = Table::new(&["Topic", "Partition", "Broker", "OffsetsOnlyInTier"]);
+    let mut is_complete = true;
     for ((topic, name), settings) in topics.iter().zip(&names).zip(settings) {
         let is_on = |key| settings.iter().any(|it| it.name == key && it.value.as_deref() == Some("true"));
         if !is_on(REMOTE_STORAGE_ENABLE.name) {

@@ -47,13 +47,15 @@ pub(super) async fn copy(
     generation: i64,
     partition: i32,
 ) -> Result<Copied, Fault> {
-    let (_permit, source) = (restore.copies.acquire().await, &restore.source);
+    let _permit = restore.copies.acquire().await;
+    let source = &restore.source;
     let to = restore.target.as_ref().map(|it| (&*it.store, it.folder(topic.id, partition)));
     let present = if let Some((store, folder)) = &to { list(*store, folder).await? } else { Listing::new() };
     let from = Folder::new(&source.cluster_id, topic.id, generation, partition);
     let erased = erased_records(&source.image, topic.id, partition);
     let mut copier = Copier { restore, from, to, erased, present, copied: BTreeMap::new(), damage: Vec::new() };
-    let (mut listing, mut attempts) = (list(&*source.store, &copier.from).await?, 1..ATTEMPTS_MAX);
+    let mut listing = list(&*source.store, &copier.from).await?;
+    let mut attempts = 1..ATTEMPTS_MAX;
     loop {
         let copied = copier.attempt(&listing, topic, partition).await?;
         if copied.damage.is_empty()
@@ -120,7 +122,8 @@ impl Copier<'_> {
 
     /// Leaves only the copied objects in the manifest.
     async fn copy_objects(&mut self, listing: &Listing, manifest: &mut TierManifest) -> Result<(), Fault> {
-        let (wanted, mut copies) = (tier::objects_from(manifest, manifest.log_start_offset), Vec::new());
+        let wanted = tier::objects_from(manifest, manifest.log_start_offset);
+        let mut copies = Vec::new();
         for object in wanted {
             let copy = unless_damaged(self.copy_object(listing, object).await, &mut self.damage)?;
             self.copied.extend(copy.clone().map(|it| (it.name.clone(), it)));
@@ -134,7 +137,8 @@ impl Copier<'_> {
 
     /// A copy keeps the name, so that a repeated command finds it.
     async fn copy_object(&self, listing: &Listing, object: &TierObject) -> Result<TierObject, Fault> {
-        let (store, key) = (&self.restore.source.store, self.from.log_key(object));
+        let store = &self.restore.source.store;
+        let key = self.from.log_key(object);
         let has_erasure = self.erased.overlaps(object.base_offset..object.end_offset);
         let is_present = !has_erasure && self.to.as_ref().is_some_and(|(_, to)| has_object(&self.present, to, object));
         if let Some(copy) = self.copied.get(&object.name).or(is_present.then_some(object)) {

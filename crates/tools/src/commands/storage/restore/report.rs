@@ -62,7 +62,9 @@ impl Report {
         let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
         missing.extend(brokers.map(|it| format!("the dynamic settings of broker {}", it.name)));
         missing.extend(backup.omitted.iter().cloned());
-        let (cluster_id, backup_id, acls) = (cluster_id.clone(), id.to_string(), image.security.acls().count());
+        let cluster_id = cluster_id.clone();
+        let backup_id = id.to_string();
+        let acls = image.security.acls().count();
         Report { cluster_id, backup_id, backup_time_ms: backup.time_ms, executed, acls, missing, ..Report::default() }
     }
 
@@ -87,8 +89,8 @@ impl Report {
         }
     }
 
-    /// Keeps a group's offsets in the restored topics, and limits them to the ends. Otherwise it would skip new records.
-    /// The partitions must be sorted.
+    /// Keeps a group's offsets in the restored topics, and limits them to the ends. Otherwise it would skip new
+    /// records. The partitions must be sorted.
     pub(super) fn limit(&mut self, mut group: TierGroup, image: &Image) -> TierGroup {
         group.offsets.retain_mut(|it| {
             let topic =
@@ -124,8 +126,10 @@ impl Report {
     fn text(&self) -> String {
         let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload", "HighestLostOffset"]);
         for it in &self.partitions {
-            let (bytes, uploaded) = (json!(size(it.bytes as u64)), json!(it.last_upload_ms.map(time)));
-            let (start, end) = (json!(it.start_offset), json!(it.end_offset));
+            let bytes = json!(size(it.bytes as u64));
+            let uploaded = json!(it.last_upload_ms.map(time));
+            let start = json!(it.start_offset);
+            let end = json!(it.end_offset);
             table.add([
                 json!(it.topic),
                 json!(it.partition),

@@ -15,7 +15,8 @@ use crate::terminal::failure::Failure;
 const BATCH_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
 
 impl Restore<'_> {
-    /// Returns the damage of newer backups. A conflict ends the whole restore, because readers would decode records with wrong schemas.
+    /// Returns the damage of newer backups. A conflict ends the whole restore, because readers would decode records
+    /// with wrong schemas.
     pub(super) async fn schemas(&self) -> Result<Vec<String>, Failure> {
         let (backup, damage) = self.source.schemas().await?;
         let Some(topic) = self.request(backup.as_ref()) else { return Ok(damage) };
@@ -66,7 +67,8 @@ async fn restore(
         topic.settings.push(setting(YEOUL_REGISTRY_HIGHEST_ID, highest_id));
         target.send(topic).await?;
     } else {
-        // A conflict must change nothing. The second comparison sees the schemas that clients register until the ids are reserved.
+        // A conflict must change nothing. The second comparison sees the schemas that clients register until the ids
+        // are reserved.
         missing(schemas, &read(&cluster).await?)?;
         reserve_ids(&mut cluster, highest_id).await?;
     }
@@ -80,7 +82,8 @@ async fn restore(
         cluster.duplicate().await?,
         ProducerOptions { request_bytes_max: BATCH_BYTES_MAX, ..Default::default() },
     );
-    let (mut receipts, timestamp) = (Vec::new(), chrono::Utc::now().timestamp_millis());
+    let mut receipts = Vec::new();
+    let timestamp = chrono::Utc::now().timestamp_millis();
     for Record { key, value } in records {
         let record = ProducerRecord {
             topic: TOPIC.into(),
@@ -103,8 +106,8 @@ async fn restore(
 }
 
 async fn reserve_ids(cluster: &mut Cluster, highest_id: i32) -> Result<(), Failure> {
-    let (resource, name) =
-        (ConfigResource { kind: ConfigResourceType::Topic, name: TOPIC.to_owned() }, YEOUL_REGISTRY_HIGHEST_ID.name);
+    let resource = ConfigResource { kind: ConfigResourceType::Topic, name: TOPIC.to_owned() };
+    let name = YEOUL_REGISTRY_HIGHEST_ID.name;
     let own = cluster.describe_configs(&resource).await?.into_iter().find(|it| it.name == name);
     let highest_id = own.and_then(|it| it.value?.parse().ok()).unwrap_or(0).max(highest_id);
     Ok(cluster.alter_configs(&resource, &[(name.to_owned(), Some(highest_id.to_string()))]).await?)
@@ -120,9 +123,12 @@ async fn read(cluster: &Cluster) -> Result<Compacted, Failure> {
         retry(cluster, list).await
     };
     let offsets = offset(OffsetSpec::Earliest).await?..offset(OffsetSpec::Latest).await?;
-    let (mut reader, mut own) = (RangeReader::new(cluster, &partition, offsets).await?, Compacted::default());
+    let mut reader = RangeReader::new(cluster, &partition, offsets).await?;
+    let mut own = Compacted::default();
     while let Some(records) = reader.next().await? {
-        records.into_iter().for_each(|it| own.apply(it.offset, it.key.unwrap_or_default(), it.value));
+        for it in records {
+            own.apply(it.offset, it.key.unwrap_or_default(), it.value);
+        }
     }
     Ok(own)
 }

@@ -71,7 +71,8 @@ impl Source {
         id: Uuid,
         accepts_loss: bool,
     ) -> Result<Option<Source>, Failure> {
-        let (prefix, mut damage) = (backup::prefix(cluster_id, id), Vec::new());
+        let prefix = backup::prefix(cluster_id, id);
+        let mut damage = Vec::new();
         for name in newest_first(&**store, &prefix).await?.iter().filter(|it| it.subject == Subject::Metadata) {
             let key = format!("{prefix}/{name}");
             if let Some(backup) = unless_damaged(load(&**store, &key).await, &mut damage)? {
@@ -96,7 +97,8 @@ impl Source {
     }
 
     fn choice(&self) -> String {
-        let (topics, time) = (counted(self.topics().count(), "topic"), time(self.backup.time_ms));
+        let topics = counted(self.topics().count(), "topic");
+        let time = time(self.backup.time_ms);
         format!("\n  --backup {}  cluster {}, {topics}, last written {time}", self.id, self.cluster_id)
     }
 
@@ -104,7 +106,8 @@ impl Source {
         self.image.topics.iter().map(AsRef::as_ref).filter(|topic| !is_internal(&topic.name))
     }
 
-    /// Returns the names of the backups, newest first. Fails without any, because a bare mount point must not pass for a loss.
+    /// Returns the names of the backups, newest first.
+    /// Fails without any, because a bare mount point must not pass for a loss.
     pub(super) async fn backups(&self) -> Result<Vec<BackupName>, Fault> {
         let names = newest_first(&*self.store, &backup::prefix(&self.cluster_id, self.id)).await?;
         let vanished =
@@ -115,7 +118,9 @@ impl Source {
     /// Returns the groups of the newest intact backups, and the damage.
     pub(super) async fn groups(&self) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
         let prefix = backup::prefix(&self.cluster_id, self.id);
-        let (mut groups, mut damage, mut done) = (Vec::new(), Vec::new(), Subject::Metadata);
+        let mut groups = Vec::new();
+        let mut damage = Vec::new();
+        let mut done = Subject::Metadata;
         for name in self.backups().await? {
             if matches!(name.subject, Subject::Groups(_))
                 && name.subject != done
@@ -131,7 +136,8 @@ impl Source {
 
     /// Returns the newest intact backup of the schemas, and the damage.
     pub(super) async fn schemas(&self) -> Result<(Option<TierSchemas>, Vec<String>), Fault> {
-        let (prefix, mut damage) = (backup::prefix(&self.cluster_id, self.id), Vec::new());
+        let prefix = backup::prefix(&self.cluster_id, self.id);
+        let mut damage = Vec::new();
         for name in self.backups().await?.iter().filter(|it| it.subject == Subject::Schemas) {
             if let Some(backup) = unless_damaged(load(&*self.store, &format!("{prefix}/{name}")).await, &mut damage)? {
                 return Ok((Some(backup), damage));
@@ -147,7 +153,8 @@ impl Source {
             && self.image.tiers.generation(topic.id).is_none()
     }
 
-    /// Returns the erasures of a tiered topic. An untiered topic starts again at offset 0, so its erasures name nothing.
+    /// Returns the erasures of a tiered topic. An untiered topic starts again at offset 0, so its erasures name
+    /// nothing.
     pub(super) fn erasures(&self, topic: &Topic) -> impl Iterator<Item = ErasureRecord> {
         let is_tiered = self.image.tiers.generation(topic.id).is_some();
         let erasures = self.image.erasures.iter().filter(move |it| is_tiered && it.request.topic_id == topic.id);
@@ -196,7 +203,8 @@ async fn newest_first(store: &dyn Store, prefix: &str) -> Result<Vec<BackupName>
     Ok(names)
 }
 
-/// Limits `yeoul.growth.ends` to the restored ends. Otherwise a group would wait for lost records before it reads the added partitions.
+/// Limits `yeoul.growth.ends` to the restored ends.
+/// Otherwise a group would wait for lost records before it reads the added partitions.
 pub(super) fn limit_growth(mut settings: Vec<RestoredSetting>, ends: &[PartitionEnd]) -> Vec<RestoredSetting> {
     let limit = |element: &str| {
         let (parent, end) = element.trim().rsplit_once(':')?;

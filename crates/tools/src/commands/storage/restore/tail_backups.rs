@@ -1,4 +1,5 @@
-//! Joins the tail backups of a partition into one more object, and ends the open transactions, whose coordinator is lost.
+//! Joins the tail backups of a partition into one more object, and ends the open transactions, whose coordinator is
+//! lost.
 
 use futures::{StreamExt, stream};
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierTailBackup};
@@ -15,13 +16,15 @@ use crate::commands::storage::objects::{Fault, READS_AHEAD, load, unless_damaged
 
 /// Returns the producers with an open transaction at the end of an object.
 ///
-/// A restore forgets all other producers. The new cluster can have given out their ids before, and would drop new batches as duplicates.
+/// A restore forgets all other producers. The new cluster can have given out their ids before, and would drop new
+/// batches as duplicates.
 pub(super) fn open_transactions(index: &TierIndex) -> Result<Vec<ProducerEntry>, Malformed> {
     let all = if index.producers.is_empty() { Vec::new() } else { producer_snapshot::decode(&index.producers)? };
     Ok(all.into_iter().filter(|it| it.current_txn_first_offset >= 0).collect())
 }
 
-/// The log after the last object (pure). It needs the producer state of `storage`, on which the crate `tier` must not depend.
+/// The log after the last object (pure). It needs the producer state of `storage`, on which the crate `tier` must not
+/// depend.
 struct Tail {
     end: i64,
     producers: Producers,
@@ -95,7 +98,8 @@ impl Copier<'_> {
 
     /// Adds the object to the plan's manifest. Returns the end of the restored records, without the new markers.
     pub(super) async fn join_tail_backups(&mut self, plan: &mut Plan) -> Result<i64, Fault> {
-        let (store, manifest) = (&*self.restore.source.store, &mut plan.manifest);
+        let store = &*self.restore.source.store;
+        let manifest = &mut plan.manifest;
         let start = end_of(manifest).max(manifest.log_start_offset);
         let (index, epochs) = match manifest.objects.last() {
             Some(last) => (load(store, &self.from.index_key(last)).await?, manifest.epochs.clone()),
@@ -109,7 +113,8 @@ impl Copier<'_> {
         );
         let mut tail = Tail::after(&index, start, epochs).map_err(|error| Fault::damage(self.from.as_str(), error))?;
         let mut new = NewObject { builder: ObjectBuilder::new(plan.name.object(start)), upload: None };
-        let (from, erased) = (&self.from, &self.erased);
+        let from = &self.from;
+        let erased = &self.erased;
         let read =
             |key: String| async move { without(erased, &key, load::<TierTailBackup>(store, &key).await?.batches) };
         let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
@@ -120,7 +125,8 @@ impl Copier<'_> {
                 Batches::new(&batches).flatten().filter(|(header, batch)| tail.add(header, batch)).map(|it| it.1);
             self.write(&mut new, added.collect::<Vec<_>>().concat().into()).await?;
         }
-        let (end, markers) = (tail.end, tail.close(plan.name.leader_epoch));
+        let end = tail.end;
+        let markers = tail.close(plan.name.leader_epoch);
         if tail.end > start {
             self.write(&mut new, markers.into()).await?;
             let index = TierIndex { aborted: tail.aborted, ..Default::default() };

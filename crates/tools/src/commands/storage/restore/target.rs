@@ -78,7 +78,8 @@ impl Target {
         source: &Source,
         mut options: Vec<(String, String)>,
     ) -> Result<Target, Failure> {
-        let (backup_id, next_producer_id) = (source.id, source.image.producer_ids.next_producer_id);
+        let backup_id = source.id;
+        let next_producer_id = source.image.producer_ids.next_producer_id;
         send(&cluster, &RestoreTierRequest { backup_id, next_producer_id, ..Default::default() }).await?;
         let described = describe(&cluster).await?;
         let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
@@ -121,12 +122,9 @@ impl Target {
     pub(super) async fn await_leaders(&self, topic: &Topic, ends: &[PartitionEnd]) -> Result<(), Failure> {
         let wanted = || topic.partitions().map(|(number, _)| ((topic.name.to_string(), number), OffsetSpec::Latest));
         let readable = retry(&self.cluster, async |cluster| {
-            cluster
-                .metadata(Some(&[topic.name.to_string()]), false)
-                .await?
-                .topics
-                .iter()
-                .try_for_each(|it| check(it.error_code, None))?;
+            for it in cluster.metadata(Some(&[topic.name.to_string()]), false).await?.topics.iter() {
+                check(it.error_code, None)?;
+            }
             for ((_, number), found) in cluster.list_offsets(wanted().collect(), true).await? {
                 if found?.offset < ends.get(number as usize).map_or(0, |it| it.end_offset) {
                     return check(ErrorCode::OffsetNotAvailable.code(), None);
@@ -137,7 +135,8 @@ impl Target {
         readable.await.map_err(|error| Failure::Failed(format!("it was created, but is not readable yet: {error}")))
     }
 
-    /// Commits only the offsets that the group lacks. They get no leader epoch, because the old one can name lost records.
+    /// Commits only the offsets that the group lacks.
+    /// They get no leader epoch, because the old one can name lost records.
     pub(super) async fn restore_group(&self, TierGroup { group_id, offsets }: &TierGroup) -> Result<(), ClientError> {
         let mut cluster = self.cluster.share_connections();
         let known = cluster.group_offsets(group_id).await?;
@@ -172,7 +171,8 @@ impl Target {
         check(code(&cluster.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?.1), None)
     }
 
-    /// Restores the quotas, and the settings that belong to no topic and no single broker. Returns those that the cluster rejects.
+    /// Restores the quotas, and the settings that belong to no topic and no single broker.
+    /// Returns those that the cluster rejects.
     pub(super) async fn restore_settings(&self, image: &Image) -> Result<Vec<String>, Failure> {
         let mut missing = Vec::new();
         for old in image.configs.resources() {
@@ -193,7 +193,8 @@ impl Target {
             let typed = entity
                 .iter()
                 .filter_map(|(kind, name)| Some((*kinds.iter().find(|it| it.name() == kind)?, name.clone())));
-            let (typed, changes) = (typed.collect(), [(key.to_owned(), Some(value))]);
+            let typed = typed.collect();
+            let changes = [(key.to_owned(), Some(value))];
             let altered =
                 retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes).await).await;
             missing.extend(
@@ -203,7 +204,8 @@ impl Target {
         Ok(missing)
     }
 
-    /// The ACLs of the cluster itself come in the last request, because they can forbid a further one. Returns what stays missing.
+    /// The ACLs of the cluster itself come in the last request, because they can forbid a further one.
+    /// Returns what stays missing.
     pub(super) async fn restore_acls(&self, image: &Image) -> Result<Vec<String>, Failure> {
         let creations = image.security.acls().map(|acl| AclCreation {
             resource_type: acl.resource_type,

@@ -52,7 +52,8 @@ impl Facts {
         self.files.iter().find(|file| file.node_id() == Some(id))
     }
 
-    /// Returns the settings with which a node will restart. They are empty if the node did not describe them and has no file.
+    /// Returns the settings with which a node will restart.
+    /// They are empty if the node did not describe them and has no file.
     pub fn layers_of(&self, id: i32) -> Layers {
         let described = self.nodes.get(&id).and_then(|node| node.settings.as_ref());
         let layers = described.map(|settings| settings.layers.clone()).unwrap_or_default();

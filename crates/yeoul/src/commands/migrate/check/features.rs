@@ -25,7 +25,9 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     }
     for (id, node) in &facts.nodes {
         let subject = format!("node {id}");
-        node.metadata_version_max.into_iter().for_each(|level| judge_release(&subject, level, findings));
+        if let Some(level) = node.metadata_version_max {
+            judge_release(&subject, level, findings);
+        }
         let migrates = facts.layers_of(*id).file.get("zookeeper.metadata.migration.enable").map(str::to_lowercase);
         if migrates.as_deref() == Some("true") {
             let remedy =
@@ -36,7 +38,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
 }
 
 fn unsupported_level(facts: &Facts, name: &str, level: i16, (min, max): (i16, i16)) -> (String, String) {
-    let (flags, feature) = (&facts.connection_flags, shell_word(name));
+    let flags = &facts.connection_flags;
+    let feature = shell_word(name);
     let problem = match max {
         0 => format!("Yeoul does not know the feature `{name}`, which has level {level}"),
         _ => format!("`{name}` has level {level}, but Yeoul supports the levels {min} to {max}"),

@@ -16,13 +16,20 @@ use config::shell_word;
 const VOTER_DELAY_MS_MAX: i64 = 5000;
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
-    facts.gaps.iter().for_each(|gap| judge_gap(facts, gap, findings));
-    facts.nodes.iter().for_each(|(id, node)| judge_node(facts, *id, node, findings));
-    facts.quorum.iter().for_each(|quorum| judge_quorum(quorum, findings));
+    for gap in facts.gaps.iter() {
+        judge_gap(facts, gap, findings);
+    }
+    for (id, node) in facts.nodes.iter() {
+        judge_node(facts, *id, node, findings);
+    }
+    for quorum in facts.quorum.iter() {
+        judge_quorum(quorum, findings);
+    }
     judge_topics(facts, findings);
 }
 
-/// An unread part is a blocker, because it can hide a blocker. The exceptions are parts that a typical client cannot read.
+/// An unread part is a blocker, because it can hide a blocker.
+/// The exceptions are parts that a typical client cannot read.
 fn judge_gap(facts: &Facts, Gap { part, subject, error }: &Gap, findings: &mut Findings) {
     let (unread, permission) = match part {
         Part::Broker => ("the broker", ""),
@@ -108,7 +115,9 @@ fn judge_topics(facts: &Facts, findings: &mut Findings) {
             }
         }
         let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
-        replicas.into_iter().for_each(|count| judge_redundancy(facts, name, count, min_isr.get(name), findings));
+        if let Some(count) = replicas {
+            judge_redundancy(facts, name, count, min_isr.get(name), findings);
+        }
     }
 }
 

@@ -33,7 +33,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     for (id, node) in &facts.nodes {
         let Some(settings) = &node.settings else { continue };
         if settings.program == Program::ApacheKafka && facts.file_of(*id).is_none() {
-            let (subject, startup) = (format!("node {id}"), Startup::of(&settings.layers.file, Secrets::Hidden));
+            let subject = format!("node {id}");
+            let startup = Startup::of(&settings.layers.file, Secrets::Hidden);
             judge_file(&subject, &settings.layers.file, &startup, findings);
             judge_hidden(&subject, settings, startup.config.as_ref(), findings);
         }
@@ -41,7 +42,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// A node can get further settings from `--override`, or from a script that rewrites its file. The next program would start without them.
+/// A node can get further settings from `--override`, or from a script that rewrites its file.
+/// The next program would start without them.
 pub fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings) {
     let Some(node) = file.node_id().and_then(|id| facts.nodes.get(&id)) else {
         let problem = "the cluster has no node with the `node.id` of the file";
@@ -86,7 +88,9 @@ fn judge_file(subject: &str, file: &Properties, startup: &Startup, findings: &mu
     for error in &startup.security_errors {
         findings.block(Area::Listeners, subject, &would_not_start(error), &setting_remedy(None, error));
     }
-    startup.config.iter().for_each(|config| judge_config(subject, config, findings));
+    for config in startup.config.iter() {
+        judge_config(subject, config, findings);
+    }
     let others = file.iter().filter(|(key, _)| !base_setting(key).is_some_and(|row| rejected.contains(row.name)));
     judge_ignored(subject, others, &|key| format!("remove `{key}` from the properties file"), findings);
 }
@@ -143,7 +147,8 @@ fn judge_ignored<'a>(
     removal: &dyn Fn(&str) -> String,
     findings: &mut Findings,
 ) {
-    let (mut harmless, mut unknown) = (Vec::new(), Vec::new());
+    let mut harmless = Vec::new();
+    let mut unknown = Vec::new();
     for (key, value) in settings {
         match base_setting(key).map(|row| effect(row, value)) {
             Some(Effect::Difference(severity, area, text)) => {

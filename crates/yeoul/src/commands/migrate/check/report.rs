@@ -35,8 +35,8 @@ pub fn text(facts: &Facts, findings: &Findings, target: Program) -> String {
 
 pub fn json(facts: &Facts, findings: &Findings, target: Program) -> Value {
     let node = |(id, node): (&i32, &Node)| {
-        let (program, address) =
-            (node.program().map(|it| it.to_string()), Some(&node.address).filter(|it| !it.is_empty()));
+        let program = node.program().map(|it| it.to_string());
+        let address = Some(&node.address).filter(|it| !it.is_empty());
         json!({"id": id, "roles": roles(node), "program": program, "address": address, "release": kafka_release(node)})
     };
     let finding = |(problem, finding): (&Problem, &Finding)| {
@@ -65,7 +65,8 @@ fn paragraph(problem: &Problem, finding: &Finding) -> String {
     let shown = &finding.subjects[..finding.subjects.len().min(SUBJECTS_MAX)];
     let omitted = finding.subject_count - shown.len();
     let more = if omitted > 0 { format!(", and {omitted} more") } else { String::new() };
-    let (severity, area) = (problem.severity.name().to_uppercase(), problem.area.name());
+    let severity = problem.severity.name().to_uppercase();
+    let area = problem.area.name();
     let [text, subjects, remedy] = [&problem.text, &shown.join(", "), &remedy(finding)].map(|line| printable(line));
     format!("{severity} ({area}): {text}\n  Affects: {subjects}{more}\n  Remedy: {remedy}\n")
 }

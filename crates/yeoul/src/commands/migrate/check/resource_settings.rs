@@ -14,7 +14,9 @@ const JOURNAL_MARGIN_BYTES: i64 = 2 << 20;
 pub fn judge(facts: &Facts, findings: &mut Findings) {
     let batch_bytes_max = batch_bytes_max(facts);
     for resource in &facts.resources {
-        resource.overrides.iter().for_each(|(key, value)| judge_setting(facts, resource, key, value, findings));
+        for (key, value) in resource.overrides.iter() {
+            judge_setting(facts, resource, key, value, findings);
+        }
         if resource.scope == Scope::ClientMetrics {
             judge_subscription(facts, resource, findings);
         }

@@ -1,4 +1,5 @@
-//! Fetches the oldest batch of partitions, and decodes it with the server's code. No key and no value leaves this module.
+//! Fetches the oldest batch of partitions, and decodes it with the server's code.
+//! No key and no value leaves this module.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,8 @@ async fn sample_leader(
         }
     }
     let connection = cluster.node(leader).await?;
-    // A leader exceeds the limit only for the first partition with records. The other large batches need further requests.
+    // A leader exceeds the limit only for the first partition with records.
+    // The other large batches need further requests.
     while let Some(first) = pending.keys().next().cloned() {
         let response = connection.call_up_to(&request(&pending), FETCH_VERSION_MAX).await?;
         succeeded(response.error_code)?;

@@ -1,4 +1,5 @@
-//! Collects the facts of a cluster. A failed request becomes a [`Gap`], so that the report still contains all other parts.
+//! Collects the facts of a cluster. A failed request becomes a [`Gap`], so that the report still contains all other
+//! parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +65,9 @@ impl Survey {
         let mut metadata = self.cluster.metadata(None, false).await?;
         metadata.topics.sort_by(|a, b| a.name.cmp(&b.name));
         self.facts.topics = metadata.topics;
-        metadata.brokers.iter().for_each(|broker| self.add_broker(broker.node_id, &broker.host, broker.port, false));
+        for broker in metadata.brokers.iter() {
+            self.add_broker(broker.node_id, &broker.host, broker.port, false);
+        }
         // Version 2 lists fenced brokers (KIP-1073).
         if self
             .cluster
@@ -74,9 +77,9 @@ impl Survey {
             .is_ok_and(|version| version >= 2)
         {
             let brokers = self.cluster.describe_nodes(true).await?.brokers;
-            brokers
-                .iter()
-                .for_each(|broker| self.add_broker(broker.broker_id, &broker.host, broker.port, broker.is_fenced));
+            for broker in brokers.iter() {
+                self.add_broker(broker.broker_id, &broker.host, broker.port, broker.is_fenced);
+            }
         }
         Ok(())
     }
@@ -112,7 +115,9 @@ impl Survey {
                 async move { (id, visit_broker(id, &address, options).await) }
             };
             let visits = chunk.iter().cloned().map(visit).collect::<JoinSet<_>>().join_all().await;
-            BTreeMap::from_iter(visits).into_iter().for_each(|(id, visit)| self.note_broker(id, visit));
+            for (id, visit) in BTreeMap::from_iter(visits) {
+                self.note_broker(id, visit);
+            }
         }
     }
 
@@ -122,7 +127,9 @@ impl Survey {
         let settings = self.or_gap(Part::BrokerSettings, &subject, visit.settings);
         let log_dirs = self.or_gap(Part::LogDirs, &subject, visit.log_dirs).unwrap_or_default();
         let node = self.facts.nodes.entry(id).or_default();
-        (node.metadata_version_max, node.settings, node.log_dirs) = (visit.metadata_version_max, settings, log_dirs);
+        node.metadata_version_max = visit.metadata_version_max;
+        node.settings = settings;
+        node.log_dirs = log_dirs;
     }
 
     async fn read_controllers(&mut self, access: &ControllerAccess) {
@@ -130,7 +137,8 @@ impl Survey {
         let is_required = access.options.is_some() || !access.addresses.is_empty();
         let controllers = self.facts.nodes.iter().filter(|(_, node)| !node.is_broker).take(CONCURRENT_NODES);
         let visit = |(id, node): (&i32, &Node)| {
-            let (id, options) = (*id, options.clone());
+            let id = *id;
+            let options = options.clone();
             let addresses = [&access.addresses[..], std::slice::from_ref(&node.address)].concat();
             async move { (id, visit_controller(id, &addresses, options).await) }
         };
@@ -139,7 +147,8 @@ impl Survey {
                 self.or_gap(Part::Controller { id, is_required }, &format!("node {id}"), visit)
             {
                 let node = self.facts.nodes.entry(id).or_default();
-                (node.metadata_version_max, node.settings) = (level, Some(settings));
+                node.metadata_version_max = level;
+                node.settings = Some(settings);
             }
         }
     }
@@ -174,7 +183,8 @@ impl Survey {
         }
     }
 
-    /// Each program hides the settings that it cannot use. So a broker of the other program must describe the resources.
+    /// Each program hides the settings that it cannot use.
+    /// So a broker of the other program must describe the resources.
     async fn prefer_source_broker(&mut self, target: Program) {
         let is_source =
             |(_, node): &(&i32, &Node)| node.is_broker && node.program().is_some_and(|program| program != target);
@@ -190,7 +200,8 @@ impl Survey {
         self.or_gap(Part::Names, "the cluster", names).unwrap_or_default()
     }
 
-    /// Metadata omits the topics that the user may not describe. A request by name distinguishes them from new and deleted topics.
+    /// Metadata omits the topics that the user may not describe.
+    /// A request by name distinguishes them from new and deleted topics.
     async fn find_hidden_topics(&mut self, visible: &BTreeSet<String>) {
         let mut others = self.names(ConfigResourceType::Topic).await;
         others.retain(|name| !visible.contains(name));

@@ -1,4 +1,5 @@
-//! The rules, on clusters that consist of facts. `tests/replication/migration/hindrances.py` runs the command against real nodes.
+//! The rules, on clusters that consist of facts. `tests/replication/migration/hindrances.py` runs the command against
+//! real nodes.
 
 use std::path::Path;
 
@@ -24,7 +25,9 @@ const OAUTH: &str = "sasl.enabled.mechanisms=OAUTHBEARER\n";
 
 fn properties(lines: &str) -> Properties {
     let mut all = BrokerConfig::standalone(Path::new("/data"));
-    Properties::parse(lines).expect("the lines are valid").iter().for_each(|(key, value)| all.set(key, value));
+    for (key, value) in Properties::parse(lines).expect("the lines are valid").iter() {
+        all.set(key, value);
+    }
     all
 }
 
@@ -156,7 +159,8 @@ fn client_certificates_need_a_trust_store_because_the_default_authorities_differ
 fn a_file_replaces_the_static_settings_of_its_node() {
     let mut facts = cluster("authorizer.class.name=a.B", "");
     assert_blocks(&facts, &["StandardAuthorizer"]);
-    let (properties, path) = (properties(TLS), "server.properties".to_owned());
+    let properties = properties(TLS);
+    let path = "server.properties".to_owned();
     facts.files.push(NodeFile {
         path,
         startup: Startup::of(&properties, Secrets::Readable),
@@ -170,7 +174,8 @@ fn a_file_replaces_the_static_settings_of_its_node() {
 #[test]
 fn the_way_back_names_a_file_with_other_log_directories_than_its_yeoul_node() {
     let mut facts = cluster("log.dirs=/elsewhere\nyeoul.journal.bytes.max=1000000", "");
-    let (properties, path) = (properties(""), "server.properties".to_owned());
+    let properties = properties("");
+    let path = "server.properties".to_owned();
     let startup = Startup::of(&properties, Secrets::Readable);
     facts.files.push(NodeFile { path, startup, properties, reference_error: None });
     assert_eq!(node(&mut facts).program(), Some(Program::Yeoul));
@@ -321,7 +326,9 @@ fn only_a_whole_batch_is_judged() {
 #[test]
 fn the_text_is_short_and_safe_for_any_number_of_hostile_names() {
     let mut findings = Findings::default();
-    (0..5000).for_each(|index| findings.block(Area::Health, &format!("a\n\x1b{index}"), "problem", "remedy"));
+    for index in 0..5000 {
+        findings.block(Area::Health, &format!("a\n\x1b{index}"), "problem", "remedy");
+    }
     let text = report::text(&Facts::default(), &findings, Program::Yeoul);
     assert!(text.contains("and 4990 more") && text.lines().count() == 7 && !text.contains('\x1b'), "{text}");
 }

@@ -60,7 +60,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         let is_reserved = resource.overrides.contains_key(YEOUL_GROUP_OWNER.name);
         if is_reserved {
             let problem = "the group has a reservation, which Apache Kafka does not enforce";
-            let (flags, group) = (&facts.connection_flags, shell_word(&resource.name));
+            let flags = &facts.connection_flags;
+            let group = shell_word(&resource.name);
             let remedy = format!(
                 "protect the group with ACLs, and run `yeoul consumer-groups {flags} --release --group={group}`"
             );
@@ -74,9 +75,12 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             findings.block(Area::Settings, &resource.subject(), &problem, &remedy);
         }
     }
-    facts.files.iter().for_each(|file| judge_file(&file.path, &file.properties, findings));
+    for file in facts.files.iter() {
+        judge_file(&file.path, &file.properties, findings);
+    }
     for (id, node) in &facts.nodes {
-        let (subject, layers) = (format!("node {id}"), facts.layers_of(*id));
+        let subject = format!("node {id}");
+        let layers = facts.layers_of(*id);
         for (subject, entity, overrides) in Facts::dynamic_settings(*id, &layers) {
             for (key, remedy) in own_settings(facts, &entity, overrides) {
                 findings.warn(
@@ -125,12 +129,12 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
         let problem = "not checked: the listeners, because the settings are invalid or incomplete";
         return findings.warn(Area::Access, subject, problem, "correct them. `--to yeoul` names the errors");
     };
-    ListenerSettings::all(&config)
-        .filter(ListenerSettings::uses_tls)
-        .for_each(|it| judge_stores(subject, &it, findings));
-    ListenerSettings::all(&config)
-        .filter(ListenerSettings::uses_sasl)
-        .for_each(|it| judge_logins(subject, &it, findings));
+    for it in ListenerSettings::all(&config).filter(ListenerSettings::uses_tls) {
+        judge_stores(subject, &it, findings);
+    }
+    for it in ListenerSettings::all(&config).filter(ListenerSettings::uses_sasl) {
+        judge_logins(subject, &it, findings);
+    }
 }
 
 /// Yeoul recognizes a store by its content. Apache Kafka needs its type.
@@ -161,8 +165,8 @@ fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut F
 fn judge_logins(subject: &str, settings: &ListenerSettings<'_>, findings: &mut Findings) {
     let name = &settings.listener.name;
     for mechanism in settings.text(SASL_ENABLED_MECHANISMS).split(',').map(|name| name.trim().to_lowercase()) {
-        let (handler, jaas) =
-            (format!("{mechanism}.{SASL_SERVER_CALLBACK_HANDLER_CLASS}"), format!("{mechanism}.{SASL_JAAS_CONFIG}"));
+        let handler = format!("{mechanism}.{SASL_SERVER_CALLBACK_HANDLER_CLASS}");
+        let jaas = format!("{mechanism}.{SASL_JAAS_CONFIG}");
         if mechanism == "oauthbearer" && settings.own_text(&handler).is_none() {
             let problem = format!("Apache Kafka would accept unsigned OAuth tokens on listener {name}");
             findings.block(

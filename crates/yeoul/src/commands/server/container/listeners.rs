@@ -1,4 +1,5 @@
-//! The listeners that a container needs beside those in its variables. The rules leave invalid text to the parser of the settings.
+//! The listeners that a container needs beside those in its variables.
+//! The rules leave invalid text to the parser of the settings.
 
 use config::Properties;
 use config::keys::broker::*;
@@ -8,9 +9,11 @@ use server::monitoring::http::DEFAULT_PORT;
 pub const CONSOLE_USER: &str = "admin";
 const DEFAULT_PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
 
-/// Without `listeners`, listens on the advertised ports of all interfaces, as the images of Apache Kafka and Confluent do.
+/// Without `listeners`, listens on the advertised ports of all interfaces, as the images of Apache Kafka and Confluent
+/// do.
 ///
-/// A node with its own controller keeps the default for a single PLAINTEXT address, whose port is that of the host: `-p 29092:9092`.
+/// A node with its own controller keeps the default for a single PLAINTEXT address, whose port is that of the host:
+/// `-p 29092:9092`.
 pub fn derive(properties: &mut Properties, expects_zookeeper: bool) {
     let advertised: Vec<_> = names_and_ports(properties.text(ADVERTISED_LISTENERS)).collect();
     let is_only_broker = expects_zookeeper || properties.text(PROCESS_ROLES).map(str::trim) == Some("broker");
@@ -40,7 +43,8 @@ pub fn add_controller(properties: &mut Properties) {
     }
 }
 
-/// Opens the console of a broker on all interfaces. Its logins are those of a Kafka listener, so this adds one on the loopback interface.
+/// Opens the console of a broker on all interfaces.
+/// Its logins are those of a Kafka listener, so this adds one on the loopback interface.
 pub fn add_console(properties: &mut Properties, password: &str) {
     if !properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("broker")) {
         return;
@@ -48,7 +52,9 @@ pub fn add_console(properties: &mut Properties, password: &str) {
     if properties.text(LISTENER_SECURITY_PROTOCOL_MAP).is_none() {
         // Only the default map has an implied entry for the controllers.
         let controllers = properties.text(CONTROLLER_LISTENER_NAMES).unwrap_or("CONTROLLER").to_owned();
-        controllers.split(',').for_each(|name| add_protocol(properties, name.trim(), "PLAINTEXT"));
+        for name in controllers.split(',') {
+            add_protocol(properties, name.trim(), "PLAINTEXT");
+        }
     }
     add_protocol(properties, "CONSOLE", "SASL_PLAINTEXT");
     let listener = format!("CONSOLE://{}", unused_address(properties));

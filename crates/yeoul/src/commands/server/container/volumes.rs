@@ -1,6 +1,7 @@
 //! Chooses the log directory of a container, so that the records are on the volume of the user.
 //!
-//! Existing data comes first, then an empty volume at a usual path, then the directory of `--data`. The rules never guess between equals.
+//! Existing data comes first, then an empty volume at a usual path, then the directory of `--data`.
+//! The rules never guess between equals.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +16,8 @@ use yeoul_tools::connection::read_properties;
 
 use crate::commands::server::listed;
 
-/// The mount points of other images, each with the log directory on an empty volume. `packaging/image/volumes` creates them.
+/// The mount points of other images, each with the log directory on an empty volume.
+/// `packaging/image/volumes` creates them.
 const USUAL: [(&str, &str); 13] = [
     ("/var/lib/kafka/data", "/var/lib/kafka/data"),
     ("/var/lib/kafka", "/var/lib/kafka/data"),
@@ -61,7 +63,8 @@ impl Mounts {
     fn parse(text: &str) -> Mounts {
         let mount = |line: &str| {
             let mut fields = line.split(' ').skip(3);
-            let (source, point) = (fields.next()?, fields.next()?);
+            let source = fields.next()?;
+            let point = fields.next()?;
             let storage = match (point, source == "/" && line.contains(" - tmpfs ")) {
                 ("/", _) | ("/tmp", true) => Storage::Scratch,
                 (_, true) => Storage::Memory,
@@ -89,7 +92,8 @@ impl Mounts {
         all.filter(|(usual, _)| self.0.iter().any(|(point, _)| point == usual))
     }
 
-    /// Returns a place for a new log directory on each usual volume of the user. An anonymous volume can hide the usual place.
+    /// Returns a place for a new log directory on each usual volume of the user.
+    /// An anonymous volume can hide the usual place.
     fn new_dirs(&self) -> BTreeSet<PathBuf> {
         let volumes = self.usual().filter(|(point, _)| self.is_chosen(point));
         volumes
@@ -119,16 +123,21 @@ pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     }
     let dirs = choose(&mounts, &configured, existing.clone(), last_choice(data, &configured).as_deref())?;
     check_unused(&dirs, &existing)?;
-    dirs.iter().try_for_each(|dir| check_owner(dir))?;
+    for dir in dirs.iter() {
+        check_owner(dir)?;
+    }
     if dirs == configured {
         return Ok(());
     }
     if properties.text(AUTHORIZER_CLASS_NAME).is_none() {
-        dirs.iter().try_for_each(|dir| refuse_secured(dir))?;
+        for dir in dirs.iter() {
+            refuse_secured(dir)?;
+        }
     }
     let used = listed(&dirs);
     if !configured.is_empty() {
-        let (hint, unused) = ("remove KAFKA_LOG_DIRS, or mount the volume there", listed(&configured));
+        let hint = "remove KAFKA_LOG_DIRS, or mount the volume there";
+        let unused = listed(&configured);
         tracing::warn!(hint, "the node stores its data in {used}, because `log.dirs={unused}` is on no volume");
         if metadata == configured {
             properties.set(METADATA_LOG_DIR.name, used.clone());
@@ -138,20 +147,23 @@ pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// `yeoul security init` puts its settings beside the log directory. Without them, the node would serve the records to everyone.
+/// `yeoul security init` puts its settings beside the log directory.
+/// Without them, the node would serve the records to everyone.
 fn refuse_secured(dir: &Path) -> Result<(), String> {
     let file = dir.with_file_name("server.properties");
     if !read_properties(&file).is_ok_and(|settings| settings.text(AUTHORIZER_CLASS_NAME).is_some()) {
         return Ok(());
     }
-    let (dir, file) = (dir.display(), file.display());
+    let dir = dir.display();
+    let file = file.display();
     Err(format!(
         "{dir} belongs to a secured node. Start the container with the command `server {file}`. To serve its records without these \
          logins and ACLs, set KAFKA_LOG_DIRS={dir}"
     ))
 }
 
-/// Compose files of other images mount scripts and samples at /data. The node would rename a folder such as `sample-1` as a stray partition.
+/// Compose files of other images mount scripts and samples at /data.
+/// The node would rename a folder such as `sample-1` as a stray partition.
 fn last_choice(data: &Path, configured: &[PathBuf]) -> Option<PathBuf> {
     match entries(data).next() {
         None => Some(data.to_owned()),
@@ -159,13 +171,15 @@ fn last_choice(data: &Path, configured: &[PathBuf]) -> Option<PathBuf> {
     }
 }
 
-/// Warns if the node starts empty beside existing data, which can be that of another node. Fails if one directory is in the other.
+/// Warns if the node starts empty beside existing data, which can be that of another node.
+/// Fails if one directory is in the other.
 fn check_unused(dirs: &[PathBuf], existing: &BTreeSet<PathBuf>) -> Result<(), String> {
     if dirs.iter().any(|dir| existing.contains(dir)) {
         return Ok(());
     }
     for unused in existing {
-        let (new, old) = (listed(dirs), unused.display());
+        let new = listed(dirs);
+        let old = unused.display();
         let hint = format!("to use that data, set KAFKA_LOG_DIRS={old}");
         if dirs.iter().any(|dir| dir.starts_with(unused) || unused.starts_with(dir)) {
             return Err(format!("the new log directory {new} overlaps the data in {old}\nhint: {hint}"));

@@ -35,7 +35,8 @@ impl Log {
         self.offsets.end += 1;
     }
 
-    /// Answers like Kafka: the last batch can be incomplete, and only the first batch of a response can exceed the limit.
+    /// Answers like Kafka: the last batch can be incomplete, and only the first batch of a response can exceed the
+    /// limit.
     fn fetch(&self, read: Read, is_first: bool) -> Answer {
         let end = self.stable_end.filter(|_| read.is_stable).unwrap_or(self.offsets.end);
         let is_wanted = |batch: &&Bytes| {
@@ -80,7 +81,8 @@ fn pages(logs: &[Log], direction: Direction, filter: &Filter, limit: usize, roun
     panic!("the pages do not end");
 }
 
-/// A message: the offsets that compaction has removed before it, its timestamp, its size, and whether a search finds it.
+/// A message: the offsets that compaction has removed before it, its timestamp, its size, and whether a search finds
+/// it.
 type Plan = (i64, i64, usize, bool);
 
 fn plans() -> impl Strategy<Value = Vec<(i64, Vec<Vec<Plan>>)>> {
@@ -92,9 +94,11 @@ fn plans() -> impl Strategy<Value = Vec<(i64, Vec<Vec<Plan>>)>> {
 
 /// Builds logs, and lists the timestamp, partition and offset of the messages that the filter finds.
 fn build(plans: &[(i64, Vec<Vec<Plan>>)], is_search: bool, ascends: bool) -> (Vec<Log>, Vec<(i64, i32, i64)>) {
-    let (mut logs, mut expected) = (Vec::new(), Vec::new());
+    let mut logs = Vec::new();
+    let mut expected = Vec::new();
     for (partition, (deleted, batches)) in (0..).zip(plans) {
-        let (mut log, mut clock) = (Log::default(), 0);
+        let mut log = Log::default();
+        let mut clock = 0;
         for batch in batches {
             log.append(|end| {
                 let mut builder = BatchBuilder::new(end + batch[0].0, Compression::None);
@@ -177,7 +181,8 @@ fn messages_of_transactions_have_their_outcome_and_markers_are_not_messages() {
     log.append_marker(7, false);
     log.append_marker(8, true);
     log.append_transactional(9);
-    (log.stable_end, log.aborted) = (Some(4), vec![AbortedTransaction { producer_id: 7, first_offset: 0 }]);
+    log.stable_end = Some(4);
+    log.aborted = vec![AbortedTransaction { producer_id: 7, first_offset: 0 }];
     for direction in [Direction::Backward, Direction::Forward] {
         let found = pages(&[log.clone()], direction, &Filter::default(), 2, 20);
         let outcomes: BTreeMap<_, _> =

@@ -19,7 +19,8 @@ pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Res
     if is_refused && Box::pin(broker.node.catch_up()).await.is_err() {
         return Err(Refusal { error: ErrorCode::NotController, message: client::OUTDATED_BROKER.to_owned() });
     }
-    let (published, topic) = (broker.node.published(), &request.topic_name);
+    let published = broker.node.published();
+    let topic = &request.topic_name;
     let offsets = offsets_to_check(&published.image, request)?;
     let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
     for &partition_index in offsets.keys() {

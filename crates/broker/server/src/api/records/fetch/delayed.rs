@@ -1,7 +1,7 @@
 //! A fetch that waits for more records, like Kafka's `DelayedFetch`.
 //!
-//! A new high watermark only adds to a sum of bytes. The fetch reads the partitions again once, when the response can be sent. Unlike in
-//! Kafka, a new segment does not end the wait, because byte positions continue across segments.
+//! A new high watermark only adds to a sum of bytes. The fetch reads the partitions again once, when the response can
+//! be sent. Unlike in Kafka, a new segment does not end the wait, because byte positions continue across segments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,7 +47,8 @@ struct FirstRead {
 }
 
 impl FirstRead {
-    /// Returns the bytes that a response would now contain for this partition, or `None` if the fetch must read again to find out.
+    /// Returns the bytes that a response would now contain for this partition, or `None` if the fetch must read again
+    /// to find out.
     fn available_bytes(&self, end: ReadableEnd) -> Option<usize> {
         if end.offset == self.end.offset {
             return Some(self.bytes);
@@ -67,7 +68,9 @@ impl AwaitedPartition {
         requested: RequestedPartition,
         bytes_min: usize,
     ) -> AwaitedPartition {
-        let (slice, end, bytes_max) = (&read.slice, read.slice.readable_end, requested.bytes_max);
+        let slice = &read.slice;
+        let end = read.slice.readable_end;
+        let bytes_max = requested.bytes_max;
         // A slice that ends earlier is full, because the next batch does not fit.
         let is_full = slice.end_offset().is_some_and(|slice_end| slice_end < end);
         let bytes = if is_full { bytes_max.max(read.bytes) } else { read.bytes };
@@ -104,7 +107,8 @@ impl DelayedFetch {
         Arc::new(DelayedFetch { up_to, bytes_min, available_bytes: AtomicUsize::new(0), completed: Notify::new() })
     }
 
-    /// Follows some logs after their first read, until the result is dropped. Releases the records, because a client may wait for minutes.
+    /// Follows some logs after their first read, until the result is dropped.
+    /// Releases the records, because a client may wait for minutes.
     pub(super) fn watch(self: &Arc<Self>, targets: &[Target], reading: Reading) -> Vec<Watch> {
         let awaited = targets.iter().zip(&reading.partitions).filter(|(target, _)| !target.is_withheld);
         // New records add nothing for a reader that waits for the tier.
@@ -122,7 +126,8 @@ impl DelayedFetch {
 
     fn watch_partition(self: &Arc<Self>, awaited: AwaitedPartition) -> Watch {
         self.available_bytes.fetch_add(awaited.first_read.bytes, Ordering::AcqRel);
-        let (this, log) = (Arc::clone(self), Arc::clone(&awaited.partition.log));
+        let this = Arc::clone(self);
+        let log = Arc::clone(&awaited.partition.log);
         let note_change = Arc::new(move || this.note_change(&awaited));
         let watch = log.watch_up_to(self.up_to, note_change.clone());
         // The log may have changed since the first read.

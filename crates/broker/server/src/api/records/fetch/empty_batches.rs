@@ -1,8 +1,9 @@
 //! Keeps empty batches, which erasure and compaction leave, from consumers that cannot pass them.
 //!
-//! KafkaJS (Fetch version 11) never advances after a response without a record. kafka-go (version 10) then returns to offset 1, and it
-//! panics at two adjacent empty batches. It also stays in a compressed batch that has lost its last records. Both pass a gap between offsets.
-//! kafka-python 2.0.2 (version 4) raises an IndexError if it gets only empty batches.
+//! KafkaJS (Fetch version 11) never advances after a response without a record. kafka-go (version 10) then returns to
+//! offset 1, and it panics at two adjacent empty batches. It also stays in a compressed batch that has lost its last
+//! records. Both pass a gap between offsets. kafka-python 2.0.2 (version 4) raises an IndexError if it gets only empty
+//! batches.
 
 use std::collections::BTreeSet;
 
@@ -46,8 +47,9 @@ pub(super) fn needs_filter(read: &PartitionRead, request: &ReadRequest, version:
     is_old_consumer && (needs_order || may_be_in(&read.slice.data, request.offset, version))
 }
 
-/// Sorts transactions by the first of these batches that belongs to them. KafkaJS takes at most one from the list for each record. So it
-/// would deliver an aborted record that follows the erased start of another transaction. Other clients sort the list themselves.
+/// Sorts transactions by the first of these batches that belongs to them. KafkaJS takes at most one from the list for
+/// each record. So it would deliver an aborted record that follows the erased start of another transaction. Other
+/// clients sort the list themselves.
 fn sort_by_appearance<'a>(aborted: &mut [AbortedTransaction], batches: impl Iterator<Item = &'a BatchHeader>) {
     let ends = BTreeSet::from_iter(batches.map(|header| (header.producer_id, header.last_offset())));
     aborted.sort_by_key(|entry| {
@@ -68,8 +70,8 @@ fn is_empty_from(offset: i64, header: &BatchHeader, batch: &[u8]) -> bool {
         .all(|record| record.is_ok_and(|record| is_before(record.offset_delta)))
 }
 
-/// Returns the next batches with records and their size, starting with `read`, the result of `request`. If there are none, returns the
-/// size 0 and at most the last empty batch, with which a consumer reaches the end offset.
+/// Returns the next batches with records and their size, starting with `read`, the result of `request`. If there are
+/// none, returns the size 0 and at most the last empty batch, with which a consumer reaches the end offset.
 pub(super) fn filter(
     reader: TierReader,
     partition: &Partition,

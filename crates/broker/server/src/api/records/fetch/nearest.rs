@@ -1,4 +1,5 @@
-//! Lets consumers read from the nearest replica (KIP-392). The leader names a follower in the consumer's rack instead of sending records.
+//! Lets consumers read from the nearest replica (KIP-392).
+//! The leader names a follower in the consumer's rack instead of sending records.
 
 use config::ReplicaSelector;
 use protocol::messages::FetchRequest;
@@ -16,7 +17,8 @@ pub(super) fn is_allowed(call: &Call, request: &FetchRequest) -> bool {
     call.version >= RACKS_SINCE && follower_id(request).is_none()
 }
 
-/// Returns the follower from which a consumer in this rack should read an offset. `None` if this broker should serve the consumer.
+/// Returns the follower from which a consumer in this rack should read an offset.
+/// `None` if this broker should serve the consumer.
 ///
 /// All consumers in a rack receive the same follower, so that only a single cache in the rack holds the partition.
 pub(super) fn preferred_replica(

@@ -1,6 +1,7 @@
 //! Applies `leader.replication.throttled.rate` to the fetch of a follower (KIP-73).
 //!
-//! A fetch session puts the partitions with records at its end. The throttled partitions therefore take turns at its start.
+//! A fetch session puts the partitions with records at its end.
+//! The throttled partitions therefore take turns at its start.
 
 use std::time::Duration;
 

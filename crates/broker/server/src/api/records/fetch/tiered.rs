@@ -1,4 +1,5 @@
-//! A fetch of tiered records waits for their download as it waits for new records. So its other partitions keep their latency.
+//! A fetch of tiered records waits for their download as it waits for new records.
+//! So its other partitions keep their latency.
 
 use std::time::Duration;
 
@@ -29,16 +30,20 @@ impl Reading {
         self.partitions.iter().flatten().flat_map(|read| &read.loading)
     }
 
-    /// Turns failed downloads into errors. That happens only after the wait, because clients repeat their fetch at once.
+    /// Turns failed downloads into errors. That happens only after the wait, because clients repeat their fetch at
+    /// once.
     pub(super) fn reveal_failed_downloads(&mut self) {
         let has_failed = |read: &Read| read.loading.as_ref().is_some_and(Loading::has_failed);
         let failed = self.partitions.iter_mut().filter(|read| read.as_ref().is_ok_and(has_failed));
-        failed.for_each(|read| *read = Err(ErrorCode::KafkaStorageError));
+        for read in failed {
+            *read = Err(ErrorCode::KafkaStorageError);
+        }
     }
 }
 
 impl Fetch {
-    /// Applies `remote.fetch.max.wait.ms` if a chunk is missing. It exceeds the client's limit only if any local record ends the wait.
+    /// Applies `remote.fetch.max.wait.ms` if a chunk is missing.
+    /// It exceeds the client's limit only if any local record ends the wait.
     pub(super) fn allow_for_downloads(&mut self, reading: &Reading) {
         if reading.downloads().next().is_none() {
             return;

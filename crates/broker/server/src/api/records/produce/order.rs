@@ -1,4 +1,5 @@
-//! Asks a producer to repeat a batch that can have overtaken an earlier one. `docs/decisions/producers.md` has the reasons.
+//! Asks a producer to repeat a batch that can have overtaken an earlier one.
+//! `docs/decisions/producers.md` has the reasons.
 
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
@@ -9,7 +10,8 @@ use crate::partitions::Partition;
 /// Every client retries after this error, and librdkafka does not count that retry.
 const RETRY: ErrorCode = ErrorCode::NotLeaderOrFollower;
 
-/// Checks the batch of an unknown producer. The log would accept any sequence number, because it can have forgotten the producer.
+/// Checks the batch of an unknown producer. The log would accept any sequence number, because it can have forgotten the
+/// producer.
 pub(super) fn check_first(partition: &Partition, batch: &BatchHeader) -> Result<(), ErrorCode> {
     match partition.log.note_attempt(batch, partition.leader_epoch) {
         Order::Certain if partition.replica.is_some() && partition.log.lacks_history() => Err(RETRY),
@@ -18,7 +20,8 @@ pub(super) fn check_first(partition: &Partition, batch: &BatchHeader) -> Result<
     }
 }
 
-/// Notes that the leader has not appended a batch. Returns the error for the client, which differs only for a doubtful gap.
+/// Notes that the leader has not appended a batch.
+/// Returns the error for the client, which differs only for a doubtful gap.
 pub(super) fn note_failure(partition: &Partition, batch: Option<BatchHeader>, error: ErrorCode) -> ErrorCode {
     let Some(batch) = batch.filter(BatchHeader::has_producer_id) else { return error };
     let order = partition.log.note_attempt(&batch, partition.leader_epoch);

@@ -1,7 +1,7 @@
 //! Splits the frame of a request into the records of each partition.
 //!
-//! Each part owns its bytes, although all parts share the allocation of the frame. So a log can assign offsets in place, and no batch is
-//! copied between the socket and the disk.
+//! Each part owns its bytes, although all parts share the allocation of the frame. So a log can assign offsets in
+//! place, and no batch is copied between the socket and the disk.
 
 use std::ops::Range;
 
@@ -11,7 +11,8 @@ use protocol::messages::ProduceRequest;
 
 use crate::partitions::small_parts::SmallParts;
 
-/// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer. The records must be slices of the frame.
+/// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer.
+/// The records must be slices of the frame.
 pub(super) fn take(request: &mut ProduceRequest, frame: Bytes, dir_count: usize) -> Vec<BytesMut> {
     let partitions = request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data);
     // This releases the slices, because a shared frame cannot be changed.
@@ -61,7 +62,9 @@ mod tests {
     fn received(records: &[Records]) -> (Bytes, ProduceRequest) {
         let data = records.iter().cloned().map(|records| PartitionProduceData { index: 0, records });
         let mut topics = [TopicProduceData::default(), TopicProduceData::default()];
-        data.enumerate().for_each(|(index, data)| topics[index * 2 / records.len()].partition_data.push(data));
+        for (index, data) in data.enumerate() {
+            topics[index * 2 / records.len()].partition_data.push(data);
+        }
         let request = ProduceRequest { topic_data: topics.into(), ..Default::default() };
         let mut writer = Writer::new();
         request.encode(&mut writer, VERSION).expect("the request is valid");

@@ -98,8 +98,8 @@ impl Rules {
     }
 }
 
-/// Checks the batch as Kafka does before it opens the log: exactly one complete batch, in the current format, with a codec that the version
-/// supports.
+/// Checks the batch as Kafka does before it opens the log: exactly one complete batch, in the current format, with a
+/// codec that the version supports.
 fn check_shape(records: &[u8], version: i16) -> Result<(), ErrorCode> {
     let header = match BatchHeader::parse(records) {
         Ok(header) if !header.is_legacy() => header,

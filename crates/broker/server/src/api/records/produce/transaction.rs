@@ -1,4 +1,5 @@
-//! The transactional batches of a request. The first batch of a transaction in a partition needs the coordinator's confirmation (KIP-890).
+//! The transactional batches of a request. The first batch of a transaction in a partition needs the coordinator's
+//! confirmation (KIP-890).
 
 use std::sync::Arc;
 
@@ -73,7 +74,9 @@ impl Work {
         let Some(verification) = &self.verification else { return };
         let partitions: Partitions = self.batches.iter().filter_map(PartitionBatch::unverified).collect();
         let verdict = verification.run(&self.broker, &partitions).await;
-        self.batches.iter_mut().for_each(|batch| batch.end_verification(verification.api, &verdict));
+        for batch in self.batches.iter_mut() {
+            batch.end_verification(verification.api, &verdict);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Rejects records without a registered schema id, in the topics that ask for it.
 //!
-//! This broker's copy of the registry can lag. So an unknown id makes a request catch up, but only once. Its remaining batches and the
-//! later requests of its connection wait meanwhile, which keeps their order.
+//! This broker's copy of the registry can lag. So an unknown id makes a request catch up, but only once. Its remaining
+//! batches and the later requests of its connection wait meanwhile, which keeps their order.
 
 use std::sync::Arc;
 
@@ -72,7 +72,8 @@ pub(super) fn append(
     if key_validation.or(*value_validation).is_none() {
         return (append_or_find(log, records, info, None), Vec::new());
     }
-    let (state, topic) = (&broker.schemas.snapshot().state, &*log.id().topic);
+    let state = &broker.schemas.snapshot().state;
+    let topic = &*log.id().topic;
     let rule = |strategy: Option<SubjectStrategy>, field| {
         let strategy = strategy?;
         // A name with a dot need not be that of a copy, so a topic with its own subject accepts no other.
@@ -81,7 +82,8 @@ pub(super) fn append(
         let counts = move |subject: &str| names().any(|name| belongs(subject, strategy, name, field));
         Some(move |id: &[u8]| SchemaId::split(id).is_some_and(|(id, _)| state.subjects_of(id).any(counts)))
     };
-    let (key, value) = (rule(*key_validation, "key"), rule(*value_validation, "value"));
+    let key = rule(*key_validation, "key");
+    let value = rule(*value_validation, "value");
     let mut check = SchemaCheck::new(key.as_ref().map(|it| it as AcceptsId), value.as_ref().map(|it| it as AcceptsId));
     (append_or_find(log, records, info, Some(&mut check)), check.faults)
 }
@@ -124,7 +126,8 @@ fn finding(fault: &SchemaFault) -> String {
 }
 
 fn explanation(partition: &Partition, fault: &SchemaFault) -> String {
-    let (topic, field) = (&partition.log.id().topic, field(fault));
+    let topic = &partition.log.id().topic;
+    let field = field(fault);
     let subject = match if fault.is_key { partition.key_validation } else { partition.value_validation } {
         Some(SubjectStrategy::Record) => "a subject".to_owned(),
         Some(SubjectStrategy::TopicRecord) => format!("a subject that starts with {topic}-"),

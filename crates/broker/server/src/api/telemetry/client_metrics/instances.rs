@@ -1,4 +1,5 @@
-//! The clients that requested subscriptions, and the limits for their next requests. Pure: the caller passes the time and the ids.
+//! The clients that requested subscriptions, and the limits for their next requests.
+//! Pure: the caller passes the time and the ids.
 
 use std::net::SocketAddr;
 
@@ -158,7 +159,8 @@ impl Instances {
         self.by_connection.len()
     }
 
-    /// Returns the entry of a client. Creates a new one if the subscriptions have changed since, or if the client was inactive for long.
+    /// Returns the entry of a client. Creates a new one if the subscriptions have changed since, or if the client was
+    /// inactive for long.
     fn find_or_make(&mut self, subscriptions: &Subscriptions, client: &Client<'_>, uptime_ms: i64) -> &mut Instance {
         let id = client.instance_id;
         let stale =
@@ -211,7 +213,8 @@ fn made(subscriptions: &Subscriptions, client: &Client<'_>, uptime_ms: i64) -> I
 
 fn merged_subscription(subscriptions: &Subscriptions, client: &Client<'_>) -> MergedSubscription {
     let instance_id = client.instance_id.to_string();
-    let (address, port) = (client.address.ip().to_string(), client.address.port().to_string());
+    let address = client.address.ip().to_string();
+    let port = client.address.port().to_string();
     subscriptions.of(|attribute| match attribute {
         ClientAttribute::InstanceId => instance_id.as_str(),
         ClientAttribute::ClientId => client.client_id,

@@ -1,7 +1,8 @@
 //! Client metrics subscriptions (KIP-714).
 //!
-//! Yeoul does not forward client metrics yet. Like Apache Kafka without a receiver, it does not advertise the two APIs, so clients do not
-//! use them. Requests are still handled according to the protocol: pushed metrics are checked and dropped.
+//! Yeoul does not forward client metrics yet. Like Apache Kafka without a receiver, it does not advertise the two APIs,
+//! so clients do not use them. Requests are still handled according to the protocol: pushed metrics are checked and
+//! dropped.
 
 mod instances;
 mod subscriptions;

@@ -48,7 +48,8 @@ fn pushed(subscription_id: i32) -> PushTelemetryRequest {
 
 #[test]
 fn a_client_gets_its_subscription_and_can_push_once_per_interval() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     let subscribed = metrics.get(&committed, &client(7), 0).expect("it is the first request");
     assert_eq!((subscribed.push_interval_ms, subscribed.metrics), (1_000, vec!["a.".to_owned(), "b.".to_owned()]));
     let throttled = Err(ErrorCode::ThrottlingQuotaExceeded);
@@ -63,7 +64,8 @@ fn a_client_gets_its_subscription_and_can_push_once_per_interval() {
 
 #[test]
 fn pushes_that_apache_kafka_rejects_are_rejected() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     let bomb = compress(Compression::Gzip, &vec![0; 2 * BYTES_MAX]).expect("gzip accepts any input");
     let small = compress(Compression::Gzip, b"hello").expect("gzip accepts any input");
     let cases: [(i8, Vec<u8>, Result<(), ErrorCode>); 9] = [
@@ -96,7 +98,8 @@ fn pushes_that_apache_kafka_rejects_are_rejected() {
 
 #[test]
 fn a_push_to_an_old_subscription_allows_an_immediate_request_for_the_new_one() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     let subscribed = metrics.get(&committed, &client(7), 0).expect("it is the first request");
     let push = |id, uptime_ms| metrics.push(&committed, &client(7), &pushed(id), BYTES_MAX, uptime_ms);
     assert_eq!(push(subscribed.subscription_id ^ 1, 1), Err(ErrorCode::UnknownSubscriptionId));
@@ -132,7 +135,8 @@ fn only_matching_subscriptions_apply_to_a_client() {
 
 #[test]
 fn a_terminating_client_can_push_only_once_more() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     let subscribed = metrics.get(&committed, &client(7), 0).expect("it is the first request");
     let push = |terminating| {
         let request = PushTelemetryRequest { terminating, ..pushed(subscribed.subscription_id) };
@@ -144,7 +148,8 @@ fn a_terminating_client_can_push_only_once_more() {
 
 #[test]
 fn a_client_is_removed_with_its_connection_or_after_long_inactivity() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     assert!(metrics.get(&committed, &client(7), 0).is_ok());
     metrics.forget_connection(7);
     assert!(metrics.get(&committed, &client(7), 1).is_ok());
@@ -156,7 +161,8 @@ fn a_client_is_removed_with_its_connection_or_after_long_inactivity() {
 
 #[test]
 fn the_limit_for_remembered_clients_is_that_of_apache_kafka() {
-    let (metrics, committed) = (ClientMetrics::default(), every_second());
+    let metrics = ClientMetrics::default();
+    let committed = every_second();
     for number in 0_u128..17_000 {
         let one = Client {
             instance_id: Uuid((number + 2).to_be_bytes()),

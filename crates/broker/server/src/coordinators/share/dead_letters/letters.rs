@@ -142,7 +142,9 @@ mod tests {
     #[test]
     fn a_record_that_does_not_fit_keeps_its_copy_for_the_next_batch() {
         let mut batch = batch(&[rejected(0, 2), rejected(5, 6)], 2_000);
-        (0..7).for_each(|offset| batch.offer(offset, None, Some(&[0; 1_000])));
+        for offset in 0..7 {
+            batch.offer(offset, None, Some(&[0; 1_000]));
+        }
         let letters = batch.finish();
         assert!(letters.batch.len() <= 2_000);
         assert_eq!((letters.count, letters.remaining), (1, vec![rejected(1, 2), rejected(5, 6)]));

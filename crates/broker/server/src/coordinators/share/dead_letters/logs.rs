@@ -22,8 +22,8 @@ const READ_BYTES: usize = 1 << 20;
 /// The time for which the leader of a dead letter partition waits for its followers.
 const REPLICATION_TIMEOUT_MS: u16 = 20_000;
 
-/// Offers the records of the source to a batch until it is full. Stops at a record that it cannot read. Can wait for the disk.
-/// Returns the chunk that it needs from the tier to continue.
+/// Offers the records of the source to a batch until it is full. Stops at a record that it cannot read. Can wait for
+/// the disk. Returns the chunk that it needs from the tier to continue.
 pub(super) fn copy_records(reader: TierReader, source: &Partition, letters: &mut LetterBatch) -> Option<TierUse> {
     loop {
         let next = letters.next_offset()?;

@@ -84,8 +84,8 @@ pub(super) struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Writes a letter for each record, to all in-sync replicas. Afterwards, `remaining` has the records that must wait, in order.
-    /// Logs an error unless it equals the `previous` one.
+    /// Writes a letter for each record, to all in-sync replicas. Afterwards, `remaining` has the records that must
+    /// wait, in order. Logs an error unless it equals the `previous` one.
     pub(super) async fn write(
         &self,
         remaining: &mut Vec<DeadRecords>,
@@ -114,7 +114,9 @@ impl Writer<'_> {
     async fn write_all(&self, remaining: &mut Vec<DeadRecords>) -> Result<(), WriteError> {
         // The ranges can come from stored state, which any client with ClusterAction can write.
         let end_offset = self.source()?.log.log_end_offset();
-        remaining.iter_mut().for_each(|records| records.last_offset = records.last_offset.min(end_offset - 1));
+        for records in remaining.iter_mut() {
+            records.last_offset = records.last_offset.min(end_offset - 1);
+        }
         remaining.retain(|records| (0..=records.last_offset).contains(&records.first_offset));
         remaining.sort_by_key(|records| records.first_offset);
         while !remaining.is_empty() {
@@ -134,7 +136,8 @@ impl Writer<'_> {
             };
             self.source()?;
             let pause = pauses.next().filter(|_| error.is_retriable()).ok_or(WriteError::Produce(error))?;
-            let (mut published, mut stopping) = (self.broker.node.published.clone(), self.broker.node.stopping.clone());
+            let mut published = self.broker.node.published.clone();
+            let mut stopping = self.broker.node.stopping.clone();
             let has_changed = |image: &Arc<CommittedImage>| self.destination(image).as_ref() != Ok(&destination);
             tokio::select! {
                 biased;
@@ -164,7 +167,8 @@ impl Writer<'_> {
     }
 
     async fn build(&self, partition: LetterPartition, records: &[DeadRecords]) -> Result<Letters, WriteError> {
-        let (source, now_ms) = (self.source()?, self.broker.node.host.clock.now_ms());
+        let source = self.source()?;
+        let now_ms = self.broker.node.host.clock.now_ms();
         let topic = source.log.id().topic.to_string();
         let mut batch = LetterBatch::new(self.key.clone(), topic, records, partition.batch_bytes_max, now_ms);
         if !topic::copies_records(&self.broker.node.published().image, &self.key.group_id) {
@@ -172,7 +176,8 @@ impl Writer<'_> {
         }
         self.register(&source, partition).await.map_err(WriteError::Unregistered)?;
         loop {
-            let (broker, source) = (Arc::clone(self.broker), self.source()?);
+            let broker = Arc::clone(self.broker);
+            let source = self.source()?;
             let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
             let missing;
             (missing, batch) = tasks::spawn_blocking(copy).await.map_err(|_| WriteError::SourceLost)?;
@@ -213,7 +218,8 @@ impl Writer<'_> {
             self.broker.coordinators.dead_letters.failures.admit(self.broker.node.host.clock.monotonic())
         {
             let partition = self.source().ok().map(|led| led.log.id().to_string());
-            let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
+            let group = &*self.key.group_id;
+            let first_offset = remaining.first().map(|records| records.first_offset);
             tracing::error!(group, partition, first_offset, records = record_count(remaining), suppressed, %error, "{outcome}");
         }
     }

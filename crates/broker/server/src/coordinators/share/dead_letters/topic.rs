@@ -29,7 +29,8 @@ pub(super) struct LetterPartition {
     pub(super) batch_bytes_max: usize,
 }
 
-/// The reason why the settings permit no letters. A group's administrator needs no permission for the topic, so the topic must consent.
+/// The reason why the settings permit no letters. A group's administrator needs no permission for the topic, so the
+/// topic must consent.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub(crate) enum TopicError {
     #[error("the group no longer has errors.deadletterqueue.topic.name")]
@@ -57,7 +58,8 @@ pub(super) fn copies_records(image: &Image, group_id: &str) -> bool {
     image.configs.of_group(group_id).get(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE) == Some(true)
 }
 
-/// Returns the destination for a partition of the source. As in Kafka, it is that index modulo the number of partitions.
+/// Returns the destination for a partition of the source.
+/// As in Kafka, it is that index modulo the number of partitions.
 pub(super) fn destination(
     image: &Image,
     config: &BrokerConfig,
@@ -65,7 +67,8 @@ pub(super) fn destination(
     source_index: i32,
 ) -> Result<Destination, TopicError> {
     let name = name(image, group_id).ok_or(TopicError::Unset)?.to_owned();
-    let (settings, resource) = (&config.share_groups, ConfigResource::topic(&*name));
+    let settings = &config.share_groups;
+    let resource = ConfigResource::topic(&*name);
     if name.starts_with("__") {
         return Err(TopicError::Internal(name));
     }

@@ -105,7 +105,8 @@ async fn only_the_named_rows_vanish_from_both_tables_and_other_files_stay() {
     let secret = r#"{"l":[{"a":[7,null,8]},{}],"d":1,"b":false,"f":7.5}"#;
     lake.commit(vec![row(0, 1, b"a", r#"{"l":[]}"#), row(1, 1, b"secret", secret), row(2, 1, b"b", wide)]).await;
     lake.commit(vec![row(3, 1, b"secret", "broken"), row(4, 1, b"c", "broken"), row(5, -1, b"secret", "{}")]).await;
-    let (expected, untouched) = (lake.rows_without_secrets().await, lake.first_file());
+    let expected = lake.rows_without_secrets().await;
+    let untouched = lake.first_file();
     lake.erase(vec![entry(1, 1, None), entry(3, 1, None), entry(5, -1, None)]).await;
     lake.restart().await;
     assert_eq!((lake.rows().await, lake.first_file()), (expected, untouched));
@@ -121,7 +122,8 @@ async fn only_the_named_rows_vanish_from_both_tables_and_other_files_stay() {
 
 #[tokio::test]
 async fn a_table_with_envelopes_keeps_the_rows_whose_key_equals_the_payload() {
-    let (mut lake, settings) = (Lake::new().await, Settings { keeps_envelopes: true, ..Settings::default() });
+    let mut lake = Lake::new().await;
+    let settings = Settings { keeps_envelopes: true, ..Settings::default() };
     let rows = vec![row(0, 1, WRAPPED_KEY, r#"{"v":"secret"}"#), row(1, 1, b"k", "{}")];
     lake.tables.stage(rows, &TOPIC_ID.to_string(), &settings).await.unwrap();
     lake.commit(Vec::new()).await;

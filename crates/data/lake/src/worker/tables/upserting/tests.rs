@@ -30,7 +30,9 @@ fn parquet(path: &str) -> Vec<Fields> {
 /// Reads a snapshot as an engine does, and returns its rows by key. Each delete must hit exactly one row.
 fn scan(snapshot: &Snapshot) -> BTreeMap<String, Fields> {
     let mut manifests = decode_list(&std::fs::read(&snapshot.manifest_list).unwrap()).unwrap();
-    manifests.iter_mut().for_each(|it| it.decode_entries(&std::fs::read(&it.path).unwrap()).unwrap());
+    for it in manifests.iter_mut() {
+        it.decode_entries(&std::fs::read(&it.path).unwrap()).unwrap();
+    }
     let files = |deletes| manifests.iter().filter(move |it| it.lists_deletes == deletes).flat_map(|it| &it.files);
     let mut rows = BTreeMap::new();
     for file in files(false) {
@@ -72,7 +74,8 @@ impl Lake {
     /// An empty text is null. Timestamps increase across both partitions.
     fn produce(&mut self, partition: usize, key: &str, value: &str) {
         let [key, value] = [key, value].map(|text| (!text.is_empty()).then(|| text.to_owned().into()));
-        let (offset, timestamp) = (self.log[partition].len() as i64, (self.log[0].len() + self.log[1].len()) as i64);
+        let offset = self.log[partition].len() as i64;
+        let timestamp = (self.log[0].len() + self.log[1].len()) as i64;
         self.log[partition].push(Record { offset, timestamp, key, value, headers: Vec::new() });
     }
 
@@ -138,7 +141,9 @@ impl Lake {
             |partition| ErasureEntry { partition, offset: self.offset(partition) as i64 - 1, ..entry.clone() };
         self.erase(id, [0, 1].map(until_end).into()).await;
         let records = self.log.iter_mut().flatten().filter(|it| it.key.as_deref() == Some(key.as_bytes()));
-        records.for_each(|record| record.value = None);
+        for record in records {
+            record.value = None;
+        }
         let store = &self.tables.shared.store;
         for path in store.all_files(store.location()).await.unwrap().keys().filter(|it| it.ends_with(".parquet")) {
             assert!(parquet(path).iter().all(|row| row.get("_key").is_none_or(|it| it != key)));
@@ -159,7 +164,9 @@ impl Lake {
         self.read(0).await;
         let progress = self.tables.progress();
         let mut audit = self.tables.settle(None, &progress, &self.settings).unwrap();
-        offsets.iter().for_each(|offset| audit.add_record(0, *offset, self.log[0][*offset as usize].timestamp));
+        for offset in offsets.iter() {
+            audit.add_record(0, *offset, self.log[0][*offset as usize].timestamp);
+        }
         audit.finish(&[(0, 0)].into(), &[(0, i64::MAX)].into());
         assert!(self.tables.settle(Some(audit), &progress, &self.settings).is_none());
         self.commit().await;
@@ -172,8 +179,12 @@ impl Lake {
         assert!(cursor.reset(0, 0, end).is_err());
         self.progress = cursor.progress;
         self.log[0].truncate(end as usize);
-        keys.iter().for_each(|key| self.produce(0, key, "{}"));
-        self.log[0][end as usize..].iter_mut().for_each(|record| record.timestamp += 100);
+        for key in keys.iter() {
+            self.produce(0, key, "{}");
+        }
+        for record in self.log[0][end as usize..].iter_mut() {
+            record.timestamp += 100;
+        }
         self.complete().await;
     }
 
@@ -204,7 +215,8 @@ async fn random_step(lake: &mut Lake, step: u8, random: &mut impl FnMut(usize) -
         0..8 => {
             for _ in 0..random(14) {
                 // A new column starts every 30 steps, and widens twice.
-                let (column, cell) = (step / 30, ["1", "0.5", "true"][usize::from(step / 10 % 3)]);
+                let column = step / 30;
+                let cell = ["1", "0.5", "true"][usize::from(step / 10 % 3)];
                 let value = format!(r#"{{"v":{},"w{column}":[{cell}]}}"#, random(1 << 30));
                 let value = match random(30) {
                     0 => "broken",
@@ -242,7 +254,9 @@ async fn random_step(lake: &mut Lake, step: u8, random: &mut impl FnMut(usize) -
 #[tokio::test]
 async fn each_snapshot_equals_the_compacted_topic_under_merges_widenings_erasures_and_crashes() {
     for seed in 0..std::env::var("SEEDS").map_or(2, |count| count.parse().unwrap()) {
-        let (mut lake, mut state, mut checked): (_, u64, _) = (Lake::new(usize::MAX).await, seed, 0);
+        let mut lake = Lake::new(usize::MAX).await;
+        let mut state: u64 = seed;
+        let mut checked = 0;
         let mut random = |end: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % end
@@ -282,7 +296,8 @@ async fn a_tombstone_defeats_an_older_record_of_another_partition_after_a_merge_
 
 #[tokio::test]
 async fn eight_delete_files_become_one_and_retention_deletes_no_row() {
-    let (mut lake, mut counts) = (Lake::new(9).await, Vec::new());
+    let mut lake = Lake::new(9).await;
+    let mut counts = Vec::new();
     lake.settings.retention_ms = Some(0);
     for _ in 0..10 {
         lake.produce(0, "a", "{}");
@@ -309,7 +324,9 @@ async fn a_merge_keeps_the_order_of_small_and_copied_row_groups() {
 #[tokio::test]
 async fn a_table_with_too_many_keys_pauses_but_still_erases() {
     let mut lake = Lake::new(2).await;
-    ["a", "b", "c"].iter().for_each(|key| lake.produce(1, key, "{}"));
+    for key in &["a", "b", "c"] {
+        lake.produce(1, key, "{}");
+    }
     lake.complete().await;
     assert!(matches!(lake.tables.load_keys().await, Err(LakeError::TooManyKeys(2))));
     lake.erase_key(1, "a").await;
@@ -323,7 +340,9 @@ async fn a_table_with_rows_keeps_its_mode_and_says_so() {
         for (mode, rows) in [(!is_upsert, 0), (is_upsert, 1), (!is_upsert, 1)] {
             assert_eq!(lake.property(WARNINGS), "");
             lake.settings.is_upsert = mode;
-            (0..rows).for_each(|_| lake.produce(0, "a", "{}"));
+            for _ in 0..rows {
+                lake.produce(0, "a", "{}");
+            }
             lake.complete().await;
             lake.crash().await;
         }
@@ -335,9 +354,12 @@ async fn a_table_with_rows_keeps_its_mode_and_says_so() {
 #[tokio::test]
 async fn an_audit_deletes_only_the_rows_whose_records_vanished_without_a_successor() {
     let mut lake = Lake::new(9).await;
-    ["expired", "deleted", "updated", "unchanged"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["expired", "deleted", "updated", "unchanged"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
-    (lake.progress.gaps, lake.settings.is_compacted) = (1, true);
+    lake.progress.gaps = 1;
+    lake.settings.is_compacted = true;
     lake.commit().await;
     lake.crash().await;
     lake.read(0).await;
@@ -355,7 +377,9 @@ async fn an_audit_deletes_only_the_rows_whose_records_vanished_without_a_success
 #[tokio::test]
 async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_deleted_keys() {
     let mut lake = Lake::new(99).await;
-    ["common", "lost1", "lost2", "lost3"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["common", "lost1", "lost2", "lost3"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
     lake.restore(1, &["deleted", "new"]).await;
     lake.audit(&[0, 1, 2], i64::MAX).await;
@@ -384,7 +408,9 @@ async fn an_audit_keeps_all_rows_if_a_topic_returns_before_the_lake_has_read_its
 #[tokio::test]
 async fn an_erased_key_loses_its_rows_before_the_lake_has_noticed_a_restore() {
     let mut lake = Lake::new(9).await;
-    ["a", "b"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["a", "b"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
     let key_hash = key_hash(TOPIC_ID, b"b");
     lake.erase(1, vec![ErasureEntry { leader_epoch: 1000, timestamp: UNSEEN, key_hash, ..Default::default() }]).await;
@@ -394,7 +420,9 @@ async fn an_erased_key_loses_its_rows_before_the_lake_has_noticed_a_restore() {
 #[tokio::test]
 async fn a_row_stays_if_its_record_vanishes_before_a_tombstone_can_expire() {
     let mut lake = Lake::new(9).await;
-    ["damaged", "deleted", "intact"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["damaged", "deleted", "intact"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
     lake.audit(&[1, 2], i64::MAX).await;
     assert!(lake.property(WARNINGS).contains(VANISHED));
@@ -405,9 +433,12 @@ async fn a_row_stays_if_its_record_vanishes_before_a_tombstone_can_expire() {
 #[tokio::test]
 async fn a_late_audit_keeps_the_rows_of_an_accepted_loss() {
     let mut lake = Lake::new(9).await;
-    ["lost", "deleted"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["lost", "deleted"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
-    (lake.progress.gaps, lake.settings.is_compacted) = (1, true);
+    lake.progress.gaps = 1;
+    lake.settings.is_compacted = true;
     let mut audit = lake.tables.settle(None, &lake.progress, &lake.settings).unwrap();
     audit.loss_ends.insert(0, 1);
     audit.finish(&[(0, 0)].into(), &[(0, 2)].into());
@@ -420,7 +451,9 @@ async fn a_late_audit_keeps_the_rows_of_an_accepted_loss() {
 #[tokio::test]
 async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
     let mut lake = Lake::new(9).await;
-    ["vanished", "intact", "last"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["vanished", "intact", "last"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
     lake.audit(&[1], i64::MAX).await;
     assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
@@ -437,14 +470,18 @@ async fn a_table_is_complete_again_after_more_vanished_records_than_it_stores() 
     for restarts in [false, true] {
         let mut lake = Lake::new(usize::MAX).await;
         let last = VANISHED_OFFSETS_MAX + 1;
-        (0..=last).for_each(|key| lake.produce(0, &key.to_string(), "{}"));
+        for key in 0..=last {
+            lake.produce(0, &key.to_string(), "{}");
+        }
         lake.complete().await;
         lake.audit(&[1], i64::MAX).await;
         assert!(lake.property(STATE).len() < 1000);
         if restarts {
             lake.restart_with_audit(&[1]).await;
         }
-        (2..=last).for_each(|key| lake.produce(0, &key.to_string(), "{}"));
+        for key in 2..=last {
+            lake.produce(0, &key.to_string(), "{}");
+        }
         lake.complete().await;
         assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
         lake.produce(0, "0", "{}");
@@ -456,7 +493,9 @@ async fn a_table_is_complete_again_after_more_vanished_records_than_it_stores() 
 #[tokio::test]
 async fn a_late_audit_deletes_a_row_only_if_a_later_record_confirms_its_history() {
     let mut lake = Lake::new(9).await;
-    ["deleted", "intact", "lost", "reused"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    for key in &["deleted", "intact", "lost", "reused"] {
+        lake.produce(0, key, "{}");
+    }
     lake.complete().await;
     lake.log[0][3].timestamp = 0;
     lake.progress.unconfirmed.entry(0).or_default().push(0..4);
@@ -523,7 +562,8 @@ async fn whole_events_without_their_setting_cause_a_warning() {
 
 #[tokio::test]
 async fn a_truncate_event_deletes_the_older_rows_of_all_partitions() {
-    let (mut lake, insert) = (Lake::new(9).await, r#"{"op":"c","after":{"v":1}}"#);
+    let mut lake = Lake::new(9).await;
+    let insert = r#"{"op":"c","after":{"v":1}}"#;
     lake.settings.is_debezium = true;
     lake.produce(1, "read", insert);
     lake.complete().await;
@@ -548,7 +588,9 @@ async fn an_unavailable_value_comes_from_the_replaced_row_or_causes_a_warning() 
     lake.produce(0, "staged", &event("2"));
     lake.read(0).await;
     lake.produce(0, "new", &event("3"));
-    ["stored", "staged", "new"].repeat(2).iter().for_each(|key| lake.produce(0, key, &unavailable));
+    for key in ["stored", "staged", "new"].repeat(2).iter() {
+        lake.produce(0, key, &unavailable);
+    }
     lake.complete().await;
     assert_eq!(lake.column("text"), ["new=3", "staged=2", "stored=1"]);
     assert_eq!((&*lake.column("list")[2], lake.property(WARNINGS)), ("stored=[1, null]", ""));

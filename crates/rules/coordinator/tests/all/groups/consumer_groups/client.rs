@@ -41,7 +41,8 @@ pub struct Client {
     pub epoch: i32,
     /// The partitions that the application reads.
     pub owned: Partitions,
-    /// A removed classic member can join a consumer group with its old id, as in Kafka. It learns of its loss from SyncGroup.
+    /// A removed classic member can join a consumer group with its old id, as in Kafka.
+    /// It learns of its loss from SyncGroup.
     pub was_removed: bool,
     /// The next request is a JoinGroup, or a heartbeat with all fields.
     pub must_rejoin: bool,
@@ -170,12 +171,15 @@ impl Client {
         self.waiting = None;
         match reply {
             Reply::ConsumerGroupHeartbeat(response, regex) => {
-                regex.into_iter().for_each(|regex| group.resolve(regex));
+                if let Some(regex) = regex {
+                    group.resolve(regex);
+                }
                 self.reconcile(&response);
             }
             Reply::JoinGroup(response) if response.error_code == 0 => self.prepare_sync(response, group),
             Reply::JoinGroup(response) if response.error_code == ErrorCode::MemberIdRequired.code() => {
-                (self.member_id, self.must_rejoin) = (response.member_id, true);
+                self.member_id = response.member_id;
+                self.must_rejoin = true;
             }
             Reply::SyncGroup(response) if response.error_code == 0 => self.synchronize(&response, group),
             Reply::Heartbeat(response) if response.error_code == 0 => self.in_step_at_ms = self.sent_at_ms,
@@ -192,7 +196,8 @@ impl Client {
         }
         self.epoch = response.member_epoch;
         if let Some(partitions) = assigned(response) {
-            (self.owned, self.must_confirm) = (partitions, true);
+            self.owned = partitions;
+            self.must_confirm = true;
         }
     }
 
@@ -212,7 +217,8 @@ impl Client {
     }
 
     fn prepare_sync(&mut self, response: JoinGroupResponse, group: &TestCoordinator) {
-        (self.member_id, self.epoch) = (response.member_id.clone(), response.generation_id);
+        self.member_id = response.member_id.clone();
+        self.epoch = response.generation_id;
         self.next_sync = Some(SyncGroupRequest {
             group_id: GROUP.to_owned(),
             generation_id: self.epoch,
@@ -233,7 +239,8 @@ impl Client {
         };
         let partitions: Partitions = topics.into_iter().flat_map(of_topic).collect();
         self.must_rejoin |= !self.owned.is_subset(&partitions);
-        (self.owned, self.was_removed) = (partitions, false);
+        self.owned = partitions;
+        self.was_removed = false;
         self.in_step_at_ms = self.sent_at_ms;
         self.check_poll_interval(group.now().uptime_ms);
     }

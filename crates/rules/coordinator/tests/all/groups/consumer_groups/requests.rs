@@ -129,7 +129,9 @@ impl TestCoordinator {
         }
         let token = self.send_consumer_heartbeat(request);
         let Some(Reply::ConsumerGroupHeartbeat(response, regex)) = self.reply(token) else { panic!("no reply") };
-        regex.into_iter().for_each(|regex| self.resolve(regex));
+        if let Some(regex) = regex {
+            self.resolve(regex);
+        }
         response
     }
 

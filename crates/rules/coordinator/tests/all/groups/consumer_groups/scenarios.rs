@@ -23,7 +23,8 @@ fn without_interval() -> ConsumerGroups {
     ConsumerGroups { assignment_interval_ms: 0, ..ConsumerGroups::default() }
 }
 
-/// Member `a` has all partitions in epoch 2. Member `b` has joined in epoch 3. Returns the partitions that `a` keeps and loses.
+/// Member `a` has all partitions in epoch 2. Member `b` has joined in epoch 3.
+/// Returns the partitions that `a` keeps and loses.
 fn while_revoking() -> (TestCoordinator, Partitions, Partitions) {
     let mut group = coordinator(without_interval());
     let all = assigned(&group.beat(joining("a", &["t"]))).unwrap();
@@ -45,7 +46,9 @@ fn causes(group: &mut TestCoordinator) -> Vec<Cause> {
 }
 
 fn settle(group: &mut TestCoordinator, clients: &mut [Client]) -> Vec<usize> {
-    (0..10).for_each(|_| run_round(group, clients.iter_mut()));
+    for _ in 0..10 {
+        run_round(group, clients.iter_mut());
+    }
     clients.iter().map(|client| client.owned.len()).collect()
 }
 
@@ -57,7 +60,9 @@ fn listed(group: &mut TestCoordinator) -> Vec<String> {
 }
 
 fn configure(group: &mut TestCoordinator, name: &str, value: &str) {
-    let (resource_name, name, value) = (GROUP.to_owned(), name.to_owned(), Some(value.to_owned()));
+    let resource_name = GROUP.to_owned();
+    let name = name.to_owned();
+    let value = Some(value.to_owned());
     group.change_metadata(ConfigRecord { resource_type: 32, resource_name, name, value });
 }
 
@@ -136,7 +141,8 @@ fn a_member_that_misses_responses_keeps_its_partitions_until_its_rebalance_timeo
 #[test]
 fn an_old_epoch_commits_only_partitions_that_the_member_has_held_since() {
     let (mut group, kept, lost) = while_revoking();
-    let (own, moved) = (*kept.first().unwrap(), *lost.first().unwrap());
+    let own = *kept.first().unwrap();
+    let moved = *lost.first().unwrap();
     assert_eq!(group.commit_partition("a", 2, moved), ErrorCode::None);
     group.beat(owning("a", 2, &kept));
     group.restart();
@@ -145,7 +151,8 @@ fn an_old_epoch_commits_only_partitions_that_the_member_has_held_since() {
         assert_eq!(group.commit_partition("a", epoch, partition), ErrorCode::StaleMemberEpoch);
     }
     assert_eq!(group.commit_partition("", -1, own), ErrorCode::UnknownMemberId);
-    let (producer, request) = (Producer::new(1, 0), group.partition_commit("a", 2, moved));
+    let producer = Producer::new(1, 0);
+    let request = group.partition_commit("a", 2, moved);
     assert_eq!(
         group.commit_error(Request::OffsetCommit { version: 8, caller: Default::default(), request: request.clone() }),
         ErrorCode::UnsupportedVersion
@@ -164,7 +171,8 @@ fn an_old_epoch_commits_only_partitions_that_the_member_has_held_since() {
     for (member_id, member_epoch, expected) in
         [(None, -1, 0), (Some("a"), 3, 0), (Some("a"), 2, 113), (Some("x"), 3, 25)]
     {
-        let (group_id, member_id) = (GROUP.to_owned(), member_id.map(str::to_owned));
+        let group_id = GROUP.to_owned();
+        let member_id = member_id.map(str::to_owned);
         let request = OffsetFetchRequestGroup { group_id, member_id, member_epoch, ..Default::default() };
         let reply = group.call(Request::OffsetFetch { request, require_stable: false });
         assert!(matches!(reply, Reply::OffsetFetch(fetched) if fetched.error_code == expected));
@@ -201,9 +209,12 @@ fn a_group_follows_its_topics_and_subscriptions() {
     group.delete_topic("t");
     assert_eq!(settle(&mut group, &mut clients), [3]);
     group.notices.clear();
-    (clients[0].regex, clients[0].topics, clients[0].must_rejoin) = ("", vec!["u"], true);
+    clients[0].regex = "";
+    clients[0].topics = vec!["u"];
+    clients[0].must_rejoin = true;
     assert_eq!(settle(&mut group, &mut clients), [1]);
-    (clients[0].assignor, clients[0].must_rejoin) = (Some("range"), true);
+    clients[0].assignor = Some("range");
+    clients[0].must_rejoin = true;
     settle(&mut group, &mut clients);
     assert_eq!(causes(&mut group), [Cause::SubscriptionChanged, Cause::AssignorChanged]);
     assert_eq!(group.described().assignor_name, "range");
@@ -250,8 +261,12 @@ fn the_heartbeat_interval_of_a_group_also_applies_during_a_rebalance() {
 fn many_joins_share_an_assignment_and_only_the_default_interval_ends_early() {
     for (interval, wait_ms) in [(None, 100), (Some("1000"), 1_000)] {
         let mut group = coordinator(ConsumerGroups::default());
-        interval.into_iter().for_each(|interval| configure(&mut group, "consumer.assignment.interval.ms", interval));
-        (0..1_000).for_each(|number| drop(group.beat(joining(&format!("m{number}"), &["t"]))));
+        if let Some(interval) = interval {
+            configure(&mut group, "consumer.assignment.interval.ms", interval);
+        }
+        for number in 0..1_000 {
+            drop(group.beat(joining(&format!("m{number}"), &["t"])));
+        }
         assert!(group.log.len() < 3_010, "each join writes its member, its epoch and the group epoch");
         group.advance(wait_ms - 1);
         assert_eq!(group.beat(staying("m1", 2)).member_epoch, 2);
@@ -403,12 +418,15 @@ fn each_rebalance_of_a_classic_group_names_its_cause_and_its_member() {
     settle(&mut group, &mut clients);
     clients[0].must_rejoin = true;
     settle(&mut group, &mut clients);
-    (clients[1].topics, clients[1].must_rejoin) = (vec!["t", "u"], true);
+    clients[1].topics = vec!["t", "u"];
+    clients[1].must_rejoin = true;
     settle(&mut group, &mut clients);
     clients.pop().unwrap().close(&mut group);
     settle(&mut group, &mut clients);
     let silent = clients.pop().unwrap().member_id;
-    (0..2).for_each(|_| drop(settle(&mut group, &mut clients)));
+    for _ in 0..2 {
+        drop(settle(&mut group, &mut clients));
+    }
     let last = group.coordinator.live().unwrap().last_rebalance(GROUP).unwrap().to_string();
     assert!(last.starts_with(&format!("member {silent} (client c at /127.0.0.1) timed out")), "{last}");
     let dropout = |notice: &Notice| match notice {

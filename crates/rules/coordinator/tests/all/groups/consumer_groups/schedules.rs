@@ -1,4 +1,5 @@
-//! Random schedules: members of both protocols, changing topics and faults for a while, then a quiet group that must converge.
+//! Random schedules: members of both protocols, changing topics and faults for a while, then a quiet group that must
+//! converge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
@@ -24,15 +25,25 @@ const QUIET_ROUNDS_MAX: usize = 80;
 type Event = (&'static str, usize, fn(&mut Schedule, usize));
 
 const EVENT_KINDS: [Event; 14] = [
-    ("step", 700, |schedule, at| schedule.clients[at].iter_mut().for_each(|client| client.step(&mut schedule.group))),
+    ("step", 700, |schedule, at| {
+        if let Some(client) = schedule.clients[at].as_mut() {
+            client.step(&mut schedule.group);
+        }
+    }),
     ("wait", 60, |schedule, _| schedule.wait(600)),
     ("wait long", 3, |schedule, _| schedule.wait(10_000)),
     ("start", 40, Schedule::start),
     ("close", 12, |schedule, at| {
-        schedule.clients[at].take().into_iter().for_each(|client| client.close(&mut schedule.group))
+        if let Some(client) = schedule.clients[at].take() {
+            client.close(&mut schedule.group);
+        }
     }),
     ("crash", 4, |schedule, at| schedule.clients[at] = None),
-    ("disconnect", 20, |schedule, at| schedule.clients[at].iter_mut().for_each(Client::disconnect)),
+    ("disconnect", 20, |schedule, at| {
+        if let Some(client) = schedule.clients[at].as_mut() {
+            client.disconnect();
+        }
+    }),
     ("subscribe", 10, Schedule::subscribe),
     ("commit", 30, Schedule::commit),
     ("grow a topic", 8, |schedule, at| schedule.group.grow(TOPICS[at % 3], 1 + at)),
@@ -88,7 +99,9 @@ impl Schedule {
 
     fn wait(&mut self, ms_max: usize) {
         self.group.advance(self.below(ms_max) as i64);
-        self.clients.iter_mut().flatten().for_each(|client| client.check_poll_interval(self.group.now().uptime_ms));
+        for client in self.clients.iter_mut().flatten() {
+            client.check_poll_interval(self.group.now().uptime_ms);
+        }
     }
 
     fn start(&mut self, at: usize) {
@@ -106,7 +119,8 @@ impl Schedule {
         let topics = TOPICS.into_iter().filter(|_| self.below(3) > 0).collect();
         let regex = ["", "", "a.*", ".*[2b]"][self.below(4)];
         let Some(client) = &mut self.clients[at] else { return };
-        (client.topics, client.must_rejoin) = (topics, true);
+        client.topics = topics;
+        client.must_rejoin = true;
         client.regex = if client.protocol == Protocol::Consumer { regex } else { "" };
     }
 
@@ -129,12 +143,16 @@ impl Schedule {
 
     fn restart(&mut self, _: usize) {
         self.group.restart();
-        self.clients.iter_mut().flatten().for_each(Client::disconnect);
+        for client in self.clients.iter_mut().flatten() {
+            client.disconnect();
+        }
     }
 
     fn fail_append(&mut self, at: usize) {
         self.group.is_stalled = true;
-        self.clients[at].iter_mut().for_each(|client| client.step(&mut self.group));
+        if let Some(client) = self.clients[at].as_mut() {
+            client.step(&mut self.group);
+        }
         self.group.is_stalled = false;
         if self.group.has_queued() {
             self.group.fail(ErrorCode::NotLeaderOrFollower);
@@ -144,7 +162,8 @@ impl Schedule {
     /// Removes any of the superseded records (KAFKA-19862), and loads the rest.
     fn compact(&mut self, at: usize) {
         self.check_order_for_kafka();
-        let (before, mut later_keys) = (self.group.replayed(), BTreeSet::new());
+        let before = self.group.replayed();
+        let mut later_keys = BTreeSet::new();
         let log = std::mem::take(&mut self.group.log).into_iter().rev();
         self.group.log = log.filter(|(key, _)| later_keys.insert(key.clone()) || self.below(2) == 0).collect();
         self.group.log.reverse();
@@ -166,7 +185,8 @@ impl Schedule {
             live.is_consistent() && (is_unchanged || live.matches(self.group.coordinator.state())),
             "one_kind, or the sums: {live:?}"
         );
-        let (summary, mut owned) = (self.summary(), Partitions::new());
+        let summary = self.summary();
+        let mut owned = Partitions::new();
         for client in self.clients.iter_mut().flatten() {
             let is_member = has_member(summary.as_ref(), client);
             client.was_removed |= !is_member && client.protocol == Protocol::Cooperative;
@@ -178,9 +198,11 @@ impl Schedule {
         self.types.extend(group_type.filter(|group_type| self.types.last() != Some(group_type)));
     }
 
-    /// Apache Kafka refuses to load a log in which a partition has two holders after any record, or a member ends before its assignments.
+    /// Apache Kafka refuses to load a log in which a partition has two holders after any record, or a member ends
+    /// before its assignments.
     fn check_order_for_kafka(&self) {
-        let (mut held, mut targets) = (BTreeMap::<String, Partitions>::new(), BTreeSet::new());
+        let mut held = BTreeMap::<String, Partitions>::new();
+        let mut targets = BTreeSet::new();
         for (key, value) in self.group.log.iter().filter(|_| !self.is_compacted) {
             let key = decode_key(key).unwrap();
             let value = value.as_ref().map(|value| decode_value(key.key(), value).unwrap());
@@ -252,7 +274,9 @@ impl Schedule {
         for round in 0..QUIET_ROUNDS_MAX {
             // In a classic group, the clients notice new partitions. The coordinator of a consumer group needs no help.
             if round == QUIET_ROUNDS_MAX / 2 && self.types.last() == Some(&GroupType::Classic) {
-                self.clients.iter_mut().flatten().for_each(|client| client.must_rejoin = true);
+                for client in self.clients.iter_mut().flatten() {
+                    client.must_rejoin = true;
+                }
             }
             run_round(&mut self.group, self.clients.iter_mut().flatten());
             self.wait(1);

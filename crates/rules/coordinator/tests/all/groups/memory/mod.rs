@@ -100,7 +100,9 @@ fn tasks_share_state_and_the_topics_of_a_regular_expression_stay_within_the_room
     let mut of_share = with_room(SMALL_ROOM);
     assert!(of_share.share_beat(heartbeat(GROUP, "a", 0, &["t"])).is_ok() && of_share.take_changes().is_empty());
     let mut of_regex = with_room(SMALL_ROOM);
-    (0..500).for_each(|number| of_regex.grow(&format!("r{number}"), 1));
+    for number in 0..500 {
+        of_regex.grow(&format!("r{number}"), 1);
+    }
     let request = ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("r.*".to_owned()), ..joining("a", &[]) };
     assert_eq!(of_regex.beat(request).error_code, 0);
     for group in [of_streams, of_share, of_regex] {

@@ -203,7 +203,8 @@ fn a_silent_member_expires_also_at_a_new_coordinator_but_its_group_does_not() {
 fn the_settings_of_a_group_replace_those_of_the_broker() {
     let mut group = reading();
     for (name, value) in [("heartbeat.interval", 7_000), ("session.timeout", 50_000), ("assignment.interval", 2_000)] {
-        let (name, value) = (format!("share.{name}.ms"), Some(value.to_string()));
+        let name = format!("share.{name}.ms");
+        let value = Some(value.to_string());
         group.change_metadata(ConfigRecord { resource_type: 32, resource_name: GROUP.to_owned(), name, value });
     }
     assert_eq!(join(&mut group, "b").heartbeat_interval_ms, 7_000);

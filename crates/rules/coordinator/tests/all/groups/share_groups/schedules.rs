@@ -1,4 +1,5 @@
-//! Random schedules: all kinds of groups compete for two ids while topics change and requests fail. Then the share groups must converge.
+//! Random schedules: all kinds of groups compete for two ids while topics change and requests fail.
+//! Then the share groups must converge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
@@ -131,7 +132,8 @@ impl Schedule {
         let first = TOPICS[self.below(2)];
         let topics = TOPICS.into_iter().filter(|topic| *topic == first || self.below(3) > 0).collect();
         if let Some(client) = &mut self.clients[at] {
-            (client.topics, client.has_new_topics) = (topics, true);
+            client.topics = topics;
+            client.has_new_topics = true;
         }
     }
 
@@ -155,8 +157,9 @@ impl Schedule {
         }
         let Some(client) = self.clients[at].as_mut().filter(|_| is_received) else { return };
         let Ok(response) = response else { return (client.epoch, client.partitions) = (0, Partitions::new()) };
-        (client.epoch, client.interval_ms, client.has_new_topics) =
-            (response.member_epoch, response.heartbeat_interval_ms, false);
+        client.epoch = response.member_epoch;
+        client.interval_ms = response.heartbeat_interval_ms;
+        client.has_new_topics = false;
         let Some(partitions) = assigned(&response) else { return };
         for partition in &partitions {
             let stored = self.stored.get_mut(&(group_of(at).to_owned(), *partition));
@@ -170,7 +173,8 @@ impl Schedule {
         self.flights.push(Flight { change, sent_ms: self.group.now().uptime_ms, is_from_administrator });
     }
 
-    /// Executes any of the changes. With faults, a partition can fail with or without effect, and the outcome can get lost.
+    /// Executes any of the changes. With faults, a partition can fail with or without effect, and the outcome can get
+    /// lost.
     fn deliver(&mut self, has_faults: bool) {
         let now_ms = self.group.now().uptime_ms;
         // State epochs fence a late initialization. Nothing fences a late deletion.
@@ -180,7 +184,8 @@ impl Schedule {
             return;
         }
         let at = self.below(self.flights.len());
-        let (flight, mut failed) = (self.flights.remove(at), Partitions::new());
+        let flight = self.flights.remove(at);
+        let mut failed = Partitions::new();
         for (partition, _) in offsets_of(&flight.change) {
             let fault = if has_faults { self.below(30) } else { usize::MAX };
             if fault == 0 || !self.execute(&flight, partition) || fault == 1 {
@@ -296,7 +301,8 @@ impl Schedule {
     /// Removes any of the superseded records, and loads the rest.
     fn compact(&mut self, _: usize) {
         self.check_order_for_kafka();
-        let (before, mut later_keys) = (self.group.replayed(), BTreeSet::new());
+        let before = self.group.replayed();
+        let mut later_keys = BTreeSet::new();
         let log = std::mem::take(&mut self.group.log).into_iter().rev();
         self.group.log = log.filter(|(key, _)| later_keys.insert(key.clone()) || self.below(2) == 0).collect();
         self.group.log.reverse();
@@ -317,7 +323,8 @@ impl Schedule {
         if std::mem::replace(&mut self.checked_records, self.group.log.len()) == self.group.log.len() {
             return;
         }
-        let (live, state) = (self.group.coordinator.live().unwrap(), self.group.coordinator.state());
+        let live = self.group.coordinator.live().unwrap();
+        let state = self.group.coordinator.state();
         assert!(live.is_consistent() && live.matches(state) && live.matches_share_groups(state), "one_kind: {live:?}");
         let groups = self.groups();
         let is_share = |id: &&str| groups.get(*id).is_some_and(|(group_type, _)| *group_type == GroupType::Share);
@@ -370,7 +377,8 @@ impl Schedule {
         }
     }
 
-    /// Whether the members read exactly the partitions of their topics, none is idle, and all have the normal heartbeat interval.
+    /// Whether the members read exactly the partitions of their topics, none is idle, and all have the normal heartbeat
+    /// interval.
     fn has_converged(&self, group_id: &str) -> bool {
         let positions = (0..CLIENTS).filter(|at| group_of(*at) == group_id);
         let clients: Vec<&Client> = positions.filter_map(|at| self.clients[at].as_ref()).collect();
@@ -393,7 +401,9 @@ impl Schedule {
 
     fn converge(&mut self) {
         for _ in 0..QUIET_ROUNDS_MAX {
-            (0..CLIENTS).for_each(|at| self.beat(at, true));
+            for at in 0..CLIENTS {
+                self.beat(at, true);
+            }
             while !self.flights.is_empty() {
                 self.deliver(false);
             }

@@ -116,7 +116,9 @@ impl TestCoordinator {
     }
 
     pub fn set_streams_config(&mut self, name: &str, value: impl ToString) {
-        let (resource_name, name, value) = (GROUP.to_owned(), name.to_owned(), Some(value.to_string()));
+        let resource_name = GROUP.to_owned();
+        let name = name.to_owned();
+        let value = Some(value.to_string());
         self.change_metadata(ConfigRecord { resource_type: 32, resource_name, name, value });
     }
 

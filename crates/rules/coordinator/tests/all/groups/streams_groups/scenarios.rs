@@ -15,7 +15,9 @@ fn coordinator() -> TestCoordinator {
     let streams =
         StreamsGroups { initial_rebalance_delay_ms: 0, assignment_interval_ms: 0, ..StreamsGroups::default() };
     let mut group = TestCoordinator::new(Settings { streams, initial_rebalance_delay_ms: 0, ..Settings::default() });
-    ["lines", "words", "counts"].into_iter().for_each(|topic| group.grow(topic, 2));
+    for topic in ["lines", "words", "counts"] {
+        group.grow(topic, 2);
+    }
     group
 }
 

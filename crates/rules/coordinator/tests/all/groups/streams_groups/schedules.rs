@@ -1,4 +1,5 @@
-//! Random schedules: threads of three processes, changing topics and faults for a while, then a quiet group that must converge.
+//! Random schedules: threads of three processes, changing topics and faults for a while, then a quiet group that must
+//! converge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
@@ -25,7 +26,11 @@ type Event = (&'static str, usize, fn(&mut Schedule, usize));
 
 const EVENT_KINDS: [Event; 15] = [
     ("heartbeat", 450, Schedule::heartbeat),
-    ("revoke", 200, |schedule, at| schedule.clients[at].iter_mut().for_each(Client::revoke)),
+    ("revoke", 200, |schedule, at| {
+        if let Some(client) = schedule.clients[at].as_mut() {
+            client.revoke();
+        }
+    }),
     ("lose a response", 40, Schedule::lose_response),
     ("wait", 80, |schedule, _| schedule.group.advance(schedule.below(600) as i64)),
     ("wait long", 3, |schedule, _| schedule.group.advance(schedule.below(12_000) as i64)),
@@ -34,7 +39,11 @@ const EVENT_KINDS: [Event; 15] = [
     ("crash", 4, |schedule, at| schedule.clients[at] = None),
     ("commit", 30, Schedule::commit),
     ("change the replicas", 6, |schedule, at| schedule.set_replicas(at % 3)),
-    ("grow the topics", 4, |schedule, _| TOPICS.into_iter().for_each(|topic| schedule.grow(topic))),
+    ("grow the topics", 4, |schedule, _| {
+        for topic in TOPICS {
+            schedule.grow(topic);
+        }
+    }),
     ("delete an internal topic", 3, |schedule, at| schedule.group.delete_topic(TOPICS[1 + at % 2])),
     ("restart the coordinator", 5, Schedule::restart),
     ("fail an append", 8, Schedule::fail_append),
@@ -134,8 +143,9 @@ impl Schedule {
 
     fn start(&mut self, at: usize) {
         self.started += 1;
-        let (id, process, instance_id) =
-            (format!("m{}", self.started), format!("p{}", at % PROCESSES), (at < 2).then(|| format!("i{at}")));
+        let id = format!("m{}", self.started);
+        let process = format!("p{}", at % PROCESSES);
+        let instance_id = (at < 2).then(|| format!("i{at}"));
         self.clients[at].get_or_insert(Client { id, process, instance_id, ..Client::default() });
     }
 
@@ -170,14 +180,17 @@ impl Schedule {
 
     fn restart(&mut self, _: usize) {
         self.group.restart();
-        self.clients.iter_mut().flatten().for_each(|client| client.reported = None);
+        for client in self.clients.iter_mut().flatten() {
+            client.reported = None;
+        }
     }
 
     fn fail_append(&mut self, at: usize) {
         let Some(client) = &mut self.clients[at] else { return };
         self.group.is_stalled = true;
         self.group.send(streams_request(client.request()));
-        (self.group.is_stalled, client.reported) = (false, None);
+        self.group.is_stalled = false;
+        client.reported = None;
         if self.group.has_queued() {
             self.group.fail(ErrorCode::NotLeaderOrFollower);
         }
@@ -185,7 +198,8 @@ impl Schedule {
 
     /// Removes any of the superseded records, and loads the rest.
     fn compact(&mut self, at: usize) {
-        let (before, mut later_keys) = (self.group.replayed(), BTreeSet::new());
+        let before = self.group.replayed();
+        let mut later_keys = BTreeSet::new();
         let log = std::mem::take(&mut self.group.log).into_iter().rev();
         self.group.log = log.filter(|(key, _)| later_keys.insert(key.clone()) || self.below(2) == 0).collect();
         self.group.log.reverse();
@@ -201,12 +215,14 @@ impl Schedule {
     fn check(&mut self) {
         // Most events write no record, and this check is slow.
         if std::mem::replace(&mut self.checked_records, self.group.log.len()) != self.group.log.len() {
-            let (live, state) = (self.group.coordinator.live().unwrap(), self.group.coordinator.state());
+            let live = self.group.coordinator.live().unwrap();
+            let state = self.group.coordinator.state();
             assert!(live.is_consistent() && live.matches(state), "the sums: {live:?}");
             self.members =
                 state.summaries(live, None).flat_map(|(group, _)| group.members).map(|member| member.id).collect();
         }
-        let (mut active, mut held) = (BTreeSet::new(), BTreeSet::new());
+        let mut active = BTreeSet::new();
+        let mut held = BTreeSet::new();
         for client in self.current_clients() {
             for (task, role) in &client.owned {
                 assert!(*role != ACTIVE || active.insert(task), "one_owner: {:?}", self.clients);
@@ -232,17 +248,17 @@ impl Schedule {
 
     /// Each task has an active member, and each stateful task has as many standby members as the processes permit.
     fn has_converged(&mut self) -> bool {
-        let (group, clients) = (self.group.described_streams(), Vec::from_iter(self.clients.iter().flatten()));
+        let group = self.group.described_streams();
+        let clients = Vec::from_iter(self.clients.iter().flatten());
         let Some(other_processes) =
             BTreeSet::from_iter(clients.iter().map(|client| &client.process)).len().checked_sub(1)
         else {
             return group.members.is_empty();
         };
         let mut found: BTreeMap<_, [usize; 2]> = BTreeMap::new();
-        clients
-            .iter()
-            .flat_map(|client| &client.owned)
-            .for_each(|(task, role)| found.entry(task.clone()).or_default()[*role] += 1);
+        for (task, role) in clients.iter().flat_map(|client| &client.owned) {
+            found.entry(task.clone()).or_default()[*role] += 1;
+        }
         let expected = self.group.partitions_of(TOPICS[0]).into_iter().flat_map(|(_, partition)| {
             [
                 (("0".to_owned(), partition), [1, 0]),
@@ -257,7 +273,9 @@ impl Schedule {
             for at in 0..CLIENTS {
                 self.heartbeat(at);
                 self.check();
-                self.clients[at].iter_mut().for_each(Client::revoke);
+                if let Some(client) = self.clients[at].as_mut() {
+                    client.revoke();
+                }
             }
             self.group.advance(500);
             if self.has_converged() {
