@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use crate::repository::{root, rust_files};
 
 const FILE_LINES_MAX: usize = 1000;
+/// The `max_width` of `rustfmt.toml`, which rustfmt does not apply to comments.
+const COLUMNS_MAX: usize = 120;
 
 /// Returns all Rust files of the crates, the fuzzer and the benchmark driver.
 fn sources() -> Vec<(PathBuf, String)> {
@@ -27,6 +29,34 @@ fn no_file_has_1000_lines() {
     for (path, text) in sources() {
         let lines = text.lines().count();
         assert!(lines < FILE_LINES_MAX, "{} has {lines} lines", path.display());
+    }
+}
+
+/// Returns the comment lines that are too wide. A code block, a row of a table and a single word cannot be wrapped.
+fn wide_comments(text: &str) -> Vec<&str> {
+    let mut wide = Vec::new();
+    let mut is_code = false;
+    for line in text.lines() {
+        let Some(comment) = line.trim_start().strip_prefix("//") else { continue };
+        let comment = comment.trim_start_matches(['/', '!', ' ']);
+        if comment.starts_with("```") {
+            is_code = !is_code;
+        }
+        let can_wrap = !is_code && !comment.starts_with('|') && comment.contains(' ');
+        if can_wrap && line.chars().count() > COLUMNS_MAX {
+            wide.push(line);
+        }
+    }
+    wide
+}
+
+#[test]
+fn comments_keep_the_line_width() {
+    for (path, text) in sources() {
+        // A JSON schema copies the comments of its type into the OpenAPI document, with their line breaks.
+        let items = text.split("\n\n").filter(|item| !item.contains("JsonSchema)]"));
+        let wide: Vec<&str> = items.flat_map(wide_comments).collect();
+        assert!(wide.is_empty(), "wrap these comments of {} at {COLUMNS_MAX} columns: {wide:#?}", path.display());
     }
 }
 
