@@ -194,38 +194,3 @@ pub(in crate::log) fn remove_snapshots_above(partition_dir: &PartitionDir, offse
 pub(in crate::log) fn snapshot_path(partition_dir: &PartitionDir, offset: i64) -> PathBuf {
     partition_dir.path.join(names::of_offset(offset, names::PRODUCER_SNAPSHOT))
 }
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use host::Host;
-    use host::sim::{ManualClock, SeededRandom, SimDisk};
-    use protocol::Uuid;
-
-    use super::*;
-    use crate::producers::Producers;
-    use crate::{LogConfig, LogDir, LogDirOptions, TopicIdPartition};
-
-    #[sim::test]
-    fn a_deleted_log_leaves_no_snapshot_in_the_directory_of_a_new_log() {
-        let host = Host {
-            disk: Arc::new(SimDisk::new()),
-            clock: Arc::new(ManualClock::new(0)),
-            random: Arc::new(SeededRandom::new(1)),
-        };
-        let (dir, _) = LogDir::open(host, Path::new("/data"), LogDirOptions::default()).unwrap();
-        let create = |id: u8| dir.create_log(&TopicIdPartition::new("t", Uuid([id; 16]), 0), LogConfig::default());
-        let old = create(7).unwrap();
-        let due = vec![PendingSnapshot::at_checkpoint(5, &Producers::default())];
-        let version = old.segments().version();
-        dir.delete_log(&old.id().topic_partition()).unwrap();
-        let new = create(8).unwrap();
-
-        old.segments().store_snapshots(due, version).unwrap();
-        old.segments().mark_snapshot_lost(6);
-        crate::log::producer_state::lose_history(old.segments().partition_dir());
-        assert!(!new.segments().has_lost_first_snapshot());
-        assert_eq!(new.segments().snapshots_in_dir().unwrap(), Vec::<i64>::new());
-    }
-}

@@ -287,6 +287,10 @@ pub(crate) fn is_stray(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use host::sim::{ManualClock, SeededRandom, SimDisk};
+    use host::{Disk, Host, OpenMode};
+    use protocol::Uuid;
+
     use super::*;
 
     #[test]
@@ -300,5 +304,24 @@ mod tests {
         let long = name(&"x".repeat(249));
         assert_eq!(long.len(), 255);
         assert!(long.contains("x-11."));
+    }
+
+    #[sim::test]
+    fn a_deleted_log_cannot_change_the_directory_of_a_new_log() {
+        let disk = Arc::new(SimDisk::new());
+        let clock = Arc::new(ManualClock::new(0));
+        let host = Host { disk: disk.clone(), clock, random: Arc::new(SeededRandom::new(1)) };
+        let (dir, _) = LogDir::open(host, Path::new("/data"), Default::default()).unwrap();
+        let create = |id: u8| dir.create_log(&TopicIdPartition::new("t", Uuid([id; 16]), 0), Default::default());
+        let old = create(7).unwrap();
+        dir.delete_log(&old.id().topic_partition()).unwrap();
+        let new = create(8).unwrap();
+
+        let path = new.dir().join(names::of_offset(5, names::PRODUCER_SNAPSHOT));
+        let old_disk = &old.segments().partition_dir().disk;
+        assert!(old_disk.open(&path, OpenMode::ReadWrite).is_err());
+        new.segments().partition_dir().disk.open(&path, OpenMode::ReadWrite).unwrap();
+        assert!(old_disk.remove_file(&path).is_err());
+        assert!(disk.exists(&path));
     }
 }

@@ -333,6 +333,7 @@ fn an_erasure_continues_its_renames_when_the_disk_has_space() {
         assert!(matches!(erase(&dir, &[entry(1)]), Err(ErasureError::DiskFull)), "{target}");
         disk.heal();
         erase(&dir, &[entry(1)]).unwrap();
+        dir.checkpoint().unwrap();
         assert_eq!(unstored(&disk), [1], "{target}");
         assert_eq!(unreadable(&log), [1], "{target}");
     }
