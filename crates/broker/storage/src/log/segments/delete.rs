@@ -92,6 +92,9 @@ impl LogSegments {
         }
         // Compaction or a truncation can have changed the segments since the choice of `first_kept`.
         let next_base = self.list.read()[removed.len()].base_offset();
+        if has_producers && next_base != first_kept {
+            return Ok(0);
+        }
         self.sync_snapshot(next_base)?;
         let needs_mark = has_producers && removed.len() > 1;
         let mark = if needs_mark { Some(self.mark_deletion(&removed[0], next_base)?) } else { None };
