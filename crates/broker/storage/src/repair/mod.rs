@@ -159,7 +159,8 @@ impl Repair {
     /// has made the replicas differ, or the log may have missed the aborts of their records.
     pub fn needs_new_copy(&self) -> bool {
         let is_certain = |patch: &Patch| !self.is_compacted || self.accepts_loss || patch.original_batches().is_some();
-        let can_patch = self.is_filled() && self.patches.iter().all(is_certain) && !self.may_lack_aborts;
+        let trusts_aborts = !self.may_lack_aborts || self.accepts_loss;
+        let can_patch = self.is_filled() && self.patches.iter().all(is_certain) && trusts_aborts;
         self.new_log_start().is_none() && !can_patch
     }
 

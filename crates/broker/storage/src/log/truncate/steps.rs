@@ -185,7 +185,13 @@ impl Truncation {
             return Ok(());
         }
         // A swap changes the batches that determine the new end. No further one can begin after step 1.
-        self.log.segments.complete_swap()?;
+        if let Err(error) = self.log.segments.complete_swap() {
+            // A resumed truncation could no longer give way to a repair.
+            if self.can_cancel {
+                self.accept_appends();
+            }
+            return Err(error);
+        }
         if self.extent == Extent::Full {
             return Ok(());
         }
