@@ -44,16 +44,27 @@ pub fn check_foreign_tiers(image: &Image) -> Result<(), String> {
     ))
 }
 
+fn is_set(settings: &Overrides, key: Key<OfTopic, bool>) -> bool {
+    settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true)
+}
+
+/// Refuses to tier a topic that the brokers read themselves.
+pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), Refusal> {
+    let is_internal = coordinator_topics::is_internal(name) || name == coordinator_topics::SCHEMAS;
+    if is_internal && is_set(settings, REMOTE_STORAGE_ENABLE) {
+        let reason = format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered.");
+        return invalid(reason);
+    }
+    Ok(())
+}
+
 /// Decides whether the new settings of a topic switch its tiering on (true) or off (false).
 pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, Refusal> {
-    let is_set = |key: Key<OfTopic, bool>| settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true);
+    check_internal(name, settings)?;
     let generation = context.image.topics.by_name(name).and_then(|topic| context.image.tiers.generation(topic.id));
-    match (generation.is_some(), is_set(REMOTE_STORAGE_ENABLE)) {
-        (false, true) if coordinator_topics::is_internal(name) || name == coordinator_topics::SCHEMAS => {
-            invalid(format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered."))
-        }
+    match (generation.is_some(), is_set(settings, REMOTE_STORAGE_ENABLE)) {
         (false, true) => check_nodes(context).map(|()| Some(true)),
-        (true, false) if is_set(REMOTE_LOG_DELETE_ON_DISABLE) => Ok(Some(false)),
+        (true, false) if is_set(settings, REMOTE_LOG_DELETE_ON_DISABLE) => Ok(Some(false)),
         (true, false) => invalid(
             "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn \
              to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote \

@@ -35,6 +35,10 @@ pub(super) fn check(
             None => drop(settings.remove(&record.name)),
         }
     }
+    if resource.resource_type == ResourceType::TOPIC {
+        // The next check would advise `cleanup.policy=delete`, with which an internal topic loses its records.
+        tiers::check_internal(&resource.name, &settings)?;
+    }
     check_settings(context, resource, &settings)?;
     check_existence(context, resource)?;
     let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);

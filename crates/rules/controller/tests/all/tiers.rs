@@ -149,11 +149,13 @@ fn contradicting_settings_are_refused_in_both_orders() {
 }
 
 #[test]
-fn the_topic_of_the_schema_registry_cannot_be_tiered_even_without_compaction() {
+fn the_topic_of_the_schema_registry_cannot_be_tiered_with_any_cleanup_policy() {
     let cluster = &mut tiered();
     cluster.apply(&[TopicRecord { name: "_schemas".into(), topic_id: Uuid([3; 16]) }.into()]);
-    assert_eq!(alter(cluster, "_schemas", "cleanup.policy=delete"), "");
-    assert!(alter(cluster, "_schemas", ON).contains("cannot be tiered"));
+    for policy in ["cleanup.policy=compact", "cleanup.policy=delete"] {
+        assert_eq!(alter(cluster, "_schemas", policy), "");
+        assert!(alter(cluster, "_schemas", ON).contains("cannot be tiered"));
+    }
 }
 
 #[test]
