@@ -19,7 +19,7 @@ impl LogSegments {
         while !self.state.status.is_deleted() {
             let before = self.version.load();
             let recovery_point = locked.flush_segments()?;
-            // While the lock was released, a new log can have taken the directory.
+            // While the lock was released, a deletion can have taken the directory away.
             if self.state.status.is_deleted() {
                 break;
             }

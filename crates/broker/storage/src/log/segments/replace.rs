@@ -216,7 +216,6 @@ impl LockedSegments<'_> {
 
     /// Completes the unfinished swap, if any: first on disk, then in memory.
     pub(super) fn complete_swap(&mut self) -> Result<(), StorageError> {
-        // The path of a deleted log can belong to a new one.
         if self.state.status.is_deleted() {
             return Ok(());
         }

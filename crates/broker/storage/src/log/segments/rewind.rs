@@ -11,7 +11,6 @@ impl LogSegments {
     /// Removes the bytes of lost appends from the segments, because new records will have the same offsets.
     pub(in crate::log) fn remove_unacknowledged_writes(&self) -> Result<(), StorageError> {
         let mut locked = self.lock();
-        // A new log can have the same directory.
         if self.state.status.is_deleted() {
             return Ok(());
         }

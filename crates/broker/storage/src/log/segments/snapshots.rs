@@ -70,7 +70,6 @@ impl LogSegments {
         let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_fingerprint());
         let store = || -> Result<(), StorageError> {
             let mut locked = self.lock();
-            // A new log can have the same directory.
             if self.state.status.is_deleted() {
                 return Err(StorageError::Closed);
             }
