@@ -84,8 +84,8 @@ def run_all(suite, kind, names):
         Broker(home, kind, {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}", "log.retention.ms": "-1"}) as broker,
     ):
         proxy.broker_port = broker.port
-        observer = Observer(broker.port)
         clients = [client_of(name, proxy.bootstrap) for name in names if name in CLIENTS]
+        observer = Observer(broker.port)  # after the builds of the clients, which can outlast an idle connection
         outcomes = run_clients(suite, [Scenario(client, proxy, observer) for client in clients])
         called = run_tools(suite, proxy.bootstrap) if TOOLS in names else []
         used = copy.deepcopy(proxy.used)  # without the requests of `yeoul erase`
