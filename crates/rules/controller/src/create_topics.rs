@@ -101,7 +101,9 @@ fn create_topic(
     records.extend(config_records(context.image, &topic.name, overrides));
     let numbered = (0..).zip(&partitions);
     records.extend(numbered.map(|(number, partition)| partition.to_record(topic_id, number).into()));
-    records.extend(switch.map(|is_tiered| TierTopicRecord { topic_id, generation: 0, is_tiered }.into()));
+    records.extend(
+        switch.map(|is_tiered| TierTopicRecord { topic_id, generation: 0, is_tiered, is_backup: false }.into()),
+    );
     Ok(result)
 }
 

@@ -170,7 +170,10 @@ fn create(
     records.extend(config_records(image, name, settings));
     records.extend(copies::import(request));
     records.extend((0..).zip(&partitions).map(|(number, it)| it.to_record(topic_id, number).into()));
-    records.extend(is_tiered.then(|| TierTopicRecord { topic_id, generation: reply.generation, is_tiered }.into()));
+    records.extend(
+        is_tiered
+            .then(|| TierTopicRecord { topic_id, generation: reply.generation, is_tiered, is_backup: false }.into()),
+    );
     let pointers = (0..).zip(&request.partitions).filter(|_| is_tiered);
     records.extend(
         pointers.map(|(partition, it)| TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into()),

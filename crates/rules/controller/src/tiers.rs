@@ -79,7 +79,7 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
 pub(crate) fn switch_record(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
     let generation =
         context.image.tiers.generation(topic_id).unwrap_or_else(|| (context.random)().cast_signed() & i64::MAX);
-    TierTopicRecord { topic_id, generation, is_tiered }.into()
+    TierTopicRecord { topic_id, generation, is_tiered, is_backup: false }.into()
 }
 
 /// Checks that all nodes can read the pointers, and that the running brokers have a store.

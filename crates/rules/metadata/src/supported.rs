@@ -61,7 +61,7 @@ pub const WITNESS_VERSION: &str = "yeoul.witness.version";
 pub const TAKEOVER_VERSION: &str = "yeoul.takeover.version";
 /// Level 1 from the first erasure until an operator lowers it.
 pub const ERASURE_VERSION: &str = "yeoul.erasure.version";
-/// Level 1 from the first tiered topic until an operator lowers it.
+/// Level 1 from the first tiered topic, and level 2 from the first backup, until an operator lowers it.
 pub const TIER_VERSION: &str = "yeoul.tier.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
@@ -81,7 +81,7 @@ pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static s
         (WITNESS_VERSION, is_witness.into(), 1),
         (TAKEOVER_VERSION, 0, 1),
         (ERASURE_VERSION, 0, 1),
-        (TIER_VERSION, 0, 1),
+        (TIER_VERSION, 0, 2),
     ])
 }
 

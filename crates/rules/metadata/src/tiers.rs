@@ -12,6 +12,7 @@ use crate::{ApplyError, Delta, Topics};
 #[derive(Clone, Debug, PartialEq)]
 struct TopicTier {
     generation: i64,
+    is_backup: bool,
     pointers: RedBlackTreeMapSync<i32, TierPointer>,
 }
 
@@ -46,12 +47,22 @@ impl Tiers {
         self.ids.clone().unwrap_or_default()
     }
 
-    /// Returns the generation that names a topic's folder. `None` unless the topic is tiered.
+    /// Returns the generation that names a topic's folder. `None` unless the topic is tiered or backed up.
     pub fn generation(&self, topic_id: Uuid) -> Option<i64> {
         self.topics.get(&topic_id).map(|topic| topic.generation)
     }
 
-    /// Returns the id and the generation of each tiered topic, ordered by id.
+    /// Whether the store has a copy of a topic whose replicas keep all records. A tiered topic is not backed up.
+    pub fn is_backed_up(&self, topic_id: Uuid) -> bool {
+        self.topics.get(&topic_id).is_some_and(|topic| topic.is_backup)
+    }
+
+    /// Whether the replicas of a topic may lack records that the store has.
+    pub fn is_tiered(&self, topic_id: Uuid) -> bool {
+        self.topics.get(&topic_id).is_some_and(|topic| !topic.is_backup)
+    }
+
+    /// Returns the id and the generation of each tiered or backed-up topic, ordered by id.
     pub fn topics(&self) -> impl Iterator<Item = (Uuid, i64)> {
         self.topics.iter().map(|(id, topic)| (*id, topic.generation))
     }
@@ -81,13 +92,14 @@ impl Tiers {
         let unknown = |topic_id| ApplyError::UnknownTopic { record: record.name(), topic_id };
         match record {
             MetadataRecord::TierId(new) => self.ids = Some(new.clone()),
-            &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered }) => {
+            &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered, is_backup }) => {
                 let partitions = topics.by_id(topic_id).ok_or(unknown(topic_id))?.partitions();
                 delta.tiers_changed.entry(topic_id).or_default().extend(partitions.map(|(number, _)| number));
+                // A backed-up topic has both flags.
                 if !is_tiered {
                     self.remove_topic(topic_id);
                 } else if !self.topics.contains_key(&topic_id) {
-                    self.topics.insert_mut(topic_id, TopicTier { generation, pointers: Default::default() });
+                    self.topics.insert_mut(topic_id, TopicTier { generation, is_backup, pointers: Default::default() });
                 }
             }
             MetadataRecord::TierPointer(new) => {
@@ -115,7 +127,8 @@ impl Tiers {
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topics = self.topics.iter().flat_map(|(&topic_id, topic)| {
-            let first = TierTopicRecord { topic_id, generation: topic.generation, is_tiered: true };
+            let first =
+                TierTopicRecord { topic_id, generation: topic.generation, is_tiered: true, is_backup: topic.is_backup };
             let pointers = topic.pointers.iter().map(move |(&partition, pointer)| {
                 MetadataRecord::from(TierPointerRecord { topic_id, partition, pointer: pointer.clone() })
             });

@@ -8,6 +8,7 @@
 
 pub mod adoption;
 pub mod backup;
+pub mod copy;
 pub mod deletion;
 pub mod erasure;
 pub mod gap;

@@ -66,7 +66,14 @@ pub fn may_replace_damaged(pointer: &TierPointer) -> bool {
 pub fn pointer_to(manifest: &TierManifest, name: ManifestName, start: i64) -> TierPointer {
     let start = start.max(manifest.log_start_offset);
     let objects = &manifest.objects;
-    let empty = TierPointer { start, end: start, manifest: name.to_string(), ..Default::default() };
+    let empty = TierPointer {
+        start,
+        end: start,
+        manifest: name.to_string(),
+        first_copy_end: manifest.first_copy_end,
+        full_copy_ms: manifest.full_copy_ms,
+        ..Default::default()
+    };
     let Some(last) = objects.last().filter(|last| last.end_offset >= start) else { return empty };
     TierPointer {
         end: last.end_offset,

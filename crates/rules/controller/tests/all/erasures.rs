@@ -416,7 +416,7 @@ fn an_obstacle_reveals_an_unregistered_location_before_and_after_the_completion(
 }
 
 fn set_tiered(cluster: &mut TestCluster, is_tiered: bool) {
-    cluster.apply(&[TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered }.into()]);
+    cluster.apply(&[TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered, is_backup: false }.into()]);
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn cluster() -> TestCluster {
 fn tiered() -> TestCluster {
     let mut cluster = cluster();
     let feature = FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 1 };
-    let topic = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true };
+    let topic = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true, is_backup: false };
     cluster.apply(&[
         feature.into(),
         TierIdRecord { tier_id: Uuid([9; 16]), ..Default::default() }.into(),

@@ -15,11 +15,11 @@ fn pointer(start: i64) -> TierPointer {
 }
 
 fn on(generation: i64) -> MetadataRecord {
-    TierTopicRecord { topic_id: TOPIC, generation, is_tiered: true }.into()
+    TierTopicRecord { topic_id: TOPIC, generation, is_tiered: true, is_backup: false }.into()
 }
 
 fn off(generation: i64) -> MetadataRecord {
-    TierTopicRecord { topic_id: TOPIC, generation, is_tiered: false }.into()
+    TierTopicRecord { topic_id: TOPIC, generation, is_tiered: false, is_backup: false }.into()
 }
 
 fn tiers(records: &[MetadataRecord]) -> Tiers {

@@ -161,7 +161,7 @@ fn after_a_restore_only_a_store_with_a_restored_folder_gets_the_identity() {
     let records: [MetadataRecord; 4] = [
         TopicRecord { name: "t".into(), topic_id }.into(),
         PartitionRecord { topic_id, partition_id: 0, replicas: vec![1], isr: vec![1], ..Default::default() }.into(),
-        TierTopicRecord { topic_id, generation: 0, is_tiered: true }.into(),
+        TierTopicRecord { topic_id, generation: 0, is_tiered: true, is_backup: false }.into(),
         TierPointerRecord { topic_id, partition: 0, pointer }.into(),
     ];
     for record in records {
