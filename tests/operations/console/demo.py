@@ -82,6 +82,10 @@ def earlier_records(demo):
         same(json.loads(record.value())[key], record.key().decode())
         age = time.time() - record.timestamp()[1] / 1000
         check(3590 < age < 3720, f"the first record of {topic} is {age} s old")
+    product = first_record(demo.bootstrap, "products")
+    same(product.value()[:5], b"\0\0\0\0\1")
+    decoded = shell(f"yeoul consume products --bootstrap-server {demo.bootstrap} --partition 0 --offset 0 --max-messages 1")
+    same(json.loads(decoded.stdout)["sku"], product.key().decode())
 
 
 def commands(demo):

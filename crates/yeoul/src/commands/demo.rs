@@ -6,6 +6,7 @@
 mod directory;
 mod login;
 mod members;
+mod products;
 mod shop;
 mod trade;
 
@@ -176,6 +177,7 @@ async fn play(
     let address = format!("127.0.0.1:{port}");
     let console =
         server.console_url().ok_or_else(|| Failure::failed("the console lost its port. Start the demo again"))?;
+    products::publish(&address, host.clock.now_ms()).await?;
     let trade = waiting("writing the orders of the last hour".to_owned(), Trade::open(&address, host)).await?;
     members::start(&address, &trade.layouts());
     spawn_local(look_at(console.clone(), login.clone()));
@@ -249,6 +251,7 @@ fn greeting(
          \x20 fraud-check  is too slow\n\
          \x20 invoices     is stuck\n\
          \x20 shipping     is shared by two applications, by mistake\n\
+         The topic products has Avro, and gets a table when you start the lake.\n\
          \n\
          Try in another terminal{enter}:\n\
          \x20 {program} consume{broker} --topic orders --max-messages 5\n\

@@ -1,6 +1,5 @@
-//! The consumers of the shop. They never look into a record, so no content can stop them.
+//! The consumers of the shop.
 
-use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -9,12 +8,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::shop::{ORDERS, PAYMENTS, STOCK};
+use super::shop::{MISSING_AMOUNT, ORDERS, PAYMENTS, STOCK};
 use super::trade::{Layout, connect};
 
 /// The time of the slow group for an order. The console takes a member for stuck after 10 seconds without a commit.
 const SLOW_WORK: Duration = Duration::from_secs(4);
-const STUCK_PARTITION: i32 = 1;
 const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// A member that could not leave its group delays its successor for this long.
@@ -26,7 +24,7 @@ enum Habit {
     /// Keeps up, but joins after the rightful member. The console advises the later application to leave.
     Intrudes,
     Slow,
-    /// Fails on its first record of [`STUCK_PARTITION`], and keeps up in the other partitions.
+    /// Fails on a payment without an amount, and keeps up in the other partitions.
     /// It continues if that record is skipped.
     Stuck,
 }
@@ -57,38 +55,36 @@ pub fn start(address: &str, layouts: &watch::Receiver<Layout>) {
     }
 }
 
+fn lacks_amount(payment: &[u8]) -> bool {
+    String::from_utf8_lossy(payment).contains(MISSING_AMOUNT)
+}
+
 impl Member {
     async fn run(self, address: String, mut layouts: watch::Receiver<Layout>) {
-        let failing_offset = OnceCell::new();
         loop {
             if self.habit == Habit::Intrudes {
                 sleep(RESTART_PAUSE).await;
             }
-            if let Err(error) = self.take_part(&address, &mut layouts, &failing_offset).await {
+            if let Err(error) = self.take_part(&address, &mut layouts).await {
                 tracing::info!(%error, "{} starts again", self.client_id);
             }
             sleep(RESTART_PAUSE).await;
         }
     }
 
-    async fn take_part(
-        self,
-        address: &str,
-        layouts: &mut watch::Receiver<Layout>,
-        failing_offset: &OnceCell<i64>,
-    ) -> Result<(), ClientError> {
+    async fn take_part(self, address: &str, layouts: &mut watch::Receiver<Layout>) -> Result<(), ClientError> {
         layouts.mark_unchanged();
         let cluster = connect(address, self.client_id).await?;
         let topics = Topics::Named(vec![self.topic.to_owned()]);
         let mut consumer = Consumer::subscribe(cluster, self.consumer_options(), self.group_options(), topics);
         let ended = tokio::select! {
-            Err(error) = self.consume(&mut consumer, failing_offset) => Err(error),
+            Err(error) = self.consume(&mut consumer) => Err(error),
             _ = layouts.changed() => Ok(()),
         };
         ended.and(consumer.close().await)
     }
 
-    async fn consume(self, consumer: &mut Consumer, failing_offset: &OnceCell<i64>) -> Result<Infallible, ClientError> {
+    async fn consume(self, consumer: &mut Consumer) -> Result<Infallible, ClientError> {
         loop {
             let records = consumer.poll().await?;
             let Some(record) = records.first() else { continue };
@@ -99,9 +95,7 @@ impl Member {
                     // A rebalance rejects the commit. The next poll takes part in it, and reports any other error.
                     let _ = consumer.commit().await;
                 }
-                Habit::Stuck
-                    if record.partition != STUCK_PARTITION
-                        || record.offset != *failing_offset.get_or_init(|| record.offset) => {}
+                Habit::Stuck if !record.value.as_deref().is_some_and(lacks_amount) => {}
                 Habit::Stuck => {
                     consumer.seek(&record.topic, record.partition, record.offset);
                     consumer.commit().await?;
@@ -117,7 +111,7 @@ impl Member {
         let minutes_behind = match self.habit {
             Habit::KeepsUp | Habit::Intrudes => return usual,
             Habit::Slow => 12,
-            Habit::Stuck => 40,
+            Habit::Stuck => 43,
         };
         let reset = Start::Since(Duration::from_secs(60 * minutes_behind));
         ConsumerOptions { reset, poll_records_max: 1, partition_bytes_max: 1_024, ..usual }

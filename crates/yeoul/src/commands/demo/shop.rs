@@ -10,10 +10,15 @@ pub const ORDERS: &str = "orders";
 pub const PAYMENTS: &str = "payments";
 /// The topic with a record for each change of the stock. Its key is the product's `sku`.
 pub const STOCK: &str = "stock";
-/// All topics of the shop.
+/// The topics of the shop's events.
 pub const TOPICS: [&str; 3] = [ORDERS, PAYMENTS, STOCK];
 /// The number of partitions of each topic.
 pub const PARTITIONS: i32 = 3;
+
+/// The part of a payment that makes it invalid. Only the payment of one order has it.
+pub const MISSING_AMOUNT: &str = r#""amount":null"#;
+/// This order arrives about 20 minutes after the opening, in partition 1.
+const ORDER_WITHOUT_AMOUNT: i64 = 103_600;
 
 const CUSTOMERS: usize = 5_000;
 const ORDERS_PER_SECOND: f64 = 3.0;
@@ -103,8 +108,10 @@ impl Shop {
         let order = format!(
             r#"{{"order_id":{id},"customer":"{customer}","city":"{city}","sku":"{sku}","product":"{product}","category":"{category}","quantity":{quantity},"unit_price":{price},"total":{total}}}"#
         );
+        let amount =
+            if id == ORDER_WITHOUT_AMOUNT { MISSING_AMOUNT.to_owned() } else { format!(r#""amount":{total}"#) };
         let payment = format!(
-            r#"{{"payment_id":"p-{id}","order_id":{id},"customer":"{customer}","method":"{method}","amount":{total},"status":"{status}"}}"#
+            r#"{{"payment_id":"p-{id}","order_id":{id},"customer":"{customer}","method":"{method}",{amount},"status":"{status}"}}"#
         );
         let of_customer = |topic, value| Event { topic, key: customer.clone(), value, at_ms };
         let mut events = vec![of_customer(ORDERS, order), of_customer(PAYMENTS, payment)];
@@ -151,6 +158,15 @@ impl Shop {
         self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.dice >> 33) as usize % count
     }
+}
+
+/// Returns the `sku` of each product, and its description as an object of JSON.
+pub fn products() -> impl Iterator<Item = (String, String)> {
+    PRODUCTS.iter().enumerate().map(|(index, (name, category, price))| {
+        let sku = sku(index);
+        let value = format!(r#"{{"sku":"{sku}","name":"{name}","category":"{category}","price":{price}}}"#);
+        (sku, value)
+    })
 }
 
 fn sku(index: usize) -> String {
@@ -219,6 +235,16 @@ mod tests {
             assert!((0..2_000).contains(&(event.at_ms - *last_ms)) && event.at_ms <= TEN_MINUTES_MS);
             *last_ms = event.at_ms;
         }
+    }
+
+    #[test]
+    fn one_payment_lacks_its_amount_after_about_twenty_minutes() {
+        let mut shop = Shop::opening_at(0);
+        let events = std::iter::from_fn(|| shop.next(6 * TEN_MINUTES_MS)).flatten();
+        let invalid = Vec::from_iter(events.filter(|event| event.value.contains(MISSING_AMOUNT)));
+        assert_eq!(invalid.len(), 1);
+        assert_eq!(partition_for_key(invalid[0].key.as_bytes(), PARTITIONS), 1);
+        assert!(invalid[0].at_ms.abs_diff(2 * TEN_MINUTES_MS) < 60_000);
     }
 
     #[test]

@@ -38,16 +38,34 @@ pub async fn connect(address: &str, client_id: &str) -> Result<Cluster, ClientEr
     Cluster::connect(address, ClientOptions { client_id: client_id.to_owned(), ..ClientOptions::default() }).await
 }
 
+/// Creates a topic, unless a waiting consumer of the user was faster.
+pub async fn create_topic(cluster: &mut Cluster, name: &str, settings: &[(&str, &str)]) -> Result<(), ClientError> {
+    let configs = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+    match cluster.create_topic(&NewTopic { name: name.to_owned(), configs, ..NewTopic::default() }).await {
+        Err(error) if error.code() == Some(protocol::ErrorCode::TopicAlreadyExists) => Ok(()),
+        created => created,
+    }
+}
+
+/// Waits for the results of all records, and returns the first error.
+pub async fn send_all(
+    producer: &Producer,
+    records: impl IntoIterator<Item = ProducerRecord>,
+) -> Result<(), Arc<ClientError>> {
+    let mut receipts = Vec::new();
+    for record in records {
+        receipts.push(producer.send(record).await);
+    }
+    producer.flush().await;
+    receipts.iter().filter_map(Receipt::try_result).try_for_each(|result| result.map(drop))
+}
+
 impl Trade {
     /// Creates the topics, and writes the events of the last hour.
     pub async fn open(address: &str, host: &Host) -> Result<Trade, Failure> {
         let mut cluster = connect(address, "shop").await?;
         for name in TOPICS {
-            match cluster.create_topic(&NewTopic { name: name.to_owned(), ..NewTopic::default() }).await {
-                // A waiting consumer of the user can be faster.
-                Err(error) if error.code() == Some(protocol::ErrorCode::TopicAlreadyExists) => {}
-                created => created?,
-            }
+            create_topic(&mut cluster, name, &[]).await?;
         }
         let layout = watch::Sender::new(layout(&mut cluster).await?);
         let shop = Shop::opening_at(host.clock.now_ms() - HISTORY_MS);
@@ -106,14 +124,7 @@ impl Trade {
 
     async fn send_due(&mut self, producer: &Producer) -> Result<(), Arc<ClientError>> {
         let now_ms = self.clock.now_ms();
-        let mut receipts = Vec::new();
-        while let Some(events) = self.shop.next(now_ms) {
-            for event in events {
-                receipts.push(producer.send(record(event)).await);
-            }
-        }
-        producer.flush().await;
-        receipts.iter().filter_map(Receipt::try_result).try_for_each(|result| result.map(drop))
+        send_all(producer, std::iter::from_fn(|| self.shop.next(now_ms)).flatten().map(record)).await
     }
 }
 
