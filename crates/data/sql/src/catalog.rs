@@ -34,7 +34,7 @@ impl Catalog<'_> {
     /// `None` unless the lake fills the table from this cluster.
     ///
     /// # Errors
-    /// Those of [`Catalog::check`], or the response is not a table.
+    /// Those of [`Catalog::check`], the catalog's reason for a refusal, or the response is not a table.
     pub async fn peek(self, topic: &str, cluster_id: &str) -> io::Result<Option<LakeTable>> {
         Ok(self.table(&format!("{topic}?commit=false"), TIMEOUT).await?.filter(|table| !table.is_foreign(cluster_id)))
     }
@@ -61,6 +61,12 @@ impl Catalog<'_> {
         let response = self.endpoint(&format!("namespaces/topics/tables/{name}"), timeout)?.get().await?;
         if response.status == 404 {
             return Ok(None);
+        }
+        if !response.status.is_success()
+            && let Ok(body) = serde_json::from_slice::<serde_json::Value>(&response.body)
+            && let Some(reason) = body["error"]["message"].as_str()
+        {
+            return Err(io::Error::other(reason.replace(char::is_control, " ")));
         }
         Ok(Some(serde_json::from_slice::<Loaded>(&response.success()?)?.metadata))
     }

@@ -150,10 +150,15 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
 
 /// Says what a table of the lake lacks, because DuckDB gives no sign.
 async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
-    let failed = |why| {
-        format!("Cannot load the table `{name}` from the catalog at {url}: {why}. Start `yeoul lake`, or set --catalog")
+    let table = match Catalog(url).load(name).await {
+        Ok(table) => table,
+        Err(why) => {
+            let is_running = Catalog(url).check().await.is_ok();
+            let advice = if is_running { "" } else { ". Start `yeoul lake`, or set --catalog" };
+            return Err(format!("Cannot load the table `{name}` from the catalog at {url}: {why}{advice}"));
+        }
     };
-    let table = Catalog(url).load(name).await.map_err(failed)?.ok_or_else(|| {
+    let table = table.ok_or_else(|| {
         format!("The lake has no table `{name}`. A topic gets a table with the setting yeoul.table.enable=true")
     })?;
     if table.is_foreign(cluster_id) {
