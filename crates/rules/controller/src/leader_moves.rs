@@ -1,7 +1,7 @@
 //! MoveLeader: a replica asks for another leader. This is not part of Kafka's protocol.
 //!
 //! The request is an AlterPartition with the [`MoveReason`] in place of the leader recovery state. Its ISR has at most
-//! the successor. It needs no permission and no connection of its own. A controller of Apache Kafka answers
+//! the successor. It needs no further permission or connection. A controller of Apache Kafka answers
 //! INVALID_REQUEST, because the ISR lacks the leader.
 
 use std::collections::BTreeMap;

@@ -73,8 +73,7 @@ impl ConfigResource {
         ConfigResource { resource_type: ResourceType::BROKER, name: String::new() }
     }
 
-    /// A broker that cannot exist. It has `min.insync.replicas` while the cluster's value is a default that nobody has
-    /// chosen.
+    /// A broker that cannot exist. It has `min.insync.replicas` while the cluster's value is only a default.
     pub fn default_minimum_marker() -> ConfigResource {
         ConfigResource::broker(-1)
     }

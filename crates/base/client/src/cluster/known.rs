@@ -1,7 +1,7 @@
 //! The newest metadata that a client has seen, and the rules for which response may replace it (pure).
 //!
 //! Metadata has no version. A former leader shows old epochs and topic ids, but so does a restored cluster. A client
-//! therefore goes back only with the broker from which it has its knowledge, or with most brokers.
+//! therefore accepts older metadata only from the source of its current metadata, or from most brokers.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -10,12 +10,12 @@
 //! | question | folder |
 //! | --- | --- |
 //! | How does a batch get its offsets, and its way to the disk? | `append` |
-//! | What does a reader get? | `read` |
+//! | Which batches does a read return? | `read` |
 //! | Who may change the log, and how does it move to another disk? | `replica` |
 //! | How does a follower remove its newest records? | `truncate` |
 //! | When do the oldest records go? | `retention` |
 //! | How does the log remember its producers? | `producer_state` |
-//! | What does a start do? | `load` |
+//! | How does the broker load and recover the log? | `load` |
 //! | How far have the records come? | `state` |
 //! | How do the files change? | `segments` |
 //!

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::error::StorageError;
 use crate::log::{Load, Log};
 
-/// What a replica has at an offset.
+/// A replica's answer to a repair request for an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairResponse {
     /// Whole batches, from the first one that ends at or after the offset.

@@ -162,7 +162,7 @@ impl CorruptionScan {
         self.offsets.start = header.next_offset();
     }
 
-    /// Gives a batch with an unexpected leader epoch a corrupt range of its own, unless the previous batch has that
+    /// Gives a batch with an unexpected leader epoch a separate corrupt range, unless the previous batch has that
     /// epoch too.
     fn add_doubted(&mut self, header: BatchHeader, batch: Bytes) {
         let start = if self.open_range().is_some() { header.base_offset } else { self.offsets.start };

@@ -90,8 +90,8 @@ impl History {
         histories
     }
 
-    /// Returns the rows of a key that are older than its erasure, for a table whose offsets nobody has compared with
-    /// the log.
+    /// Returns the rows of a key that are older than its erasure. It serves a table that has not compared its offsets
+    /// with the log.
     fn by_time(request: &ErasureRecord, updated_ms: i64) -> History {
         let timestamp_max = if updated_ms <= request.time_ms { i64::MAX } else { request.time_ms };
         History { offset_max: i64::MAX, timestamp_max }

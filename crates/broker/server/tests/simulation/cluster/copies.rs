@@ -109,7 +109,7 @@ fn search(node: &Node, values: &Values<'_>) {
 /// Opens the valid batches at all positions of a file, and compares all other bytes as they are.
 ///
 /// A producer's retry can store a value again, with another offset or leader epoch.
-/// That is another record, which nobody has erased.
+/// The erasure does not cover that second record.
 fn find_copy<'a>(file: &Bytes, values: &Values<'a>) -> Option<(usize, &'a Target)> {
     let mut position = 0;
     while let Some(id) = file[position..].first_chunk::<16>() {
