@@ -156,6 +156,12 @@ impl SimDisk {
         self.machine.state.lock().faults.of_renames.push((path_part.to_owned(), kind));
     }
 
+    /// Makes the creation and the removal fail for all files whose path contains `path_part`. On a file system that
+    /// copies on write, both need space.
+    pub fn fail_creations_and_removals(&self, path_part: &str, kind: io::ErrorKind) {
+        self.machine.state.lock().faults.of_names.push((path_part.to_owned(), kind));
+    }
+
     /// Makes reads fail for all files whose path contains `path_part`.
     pub fn fail_reads(&self, path_part: &str, kind: io::ErrorKind) {
         self.machine.state.lock().faults.of_reads.push((path_part.to_owned(), kind));
@@ -245,6 +251,7 @@ impl Disk for SimDisk {
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.change(|state| match state.names.get(path) {
             Some(Node::File(_)) => {
+                state.faults.check_name(path)?;
                 state.change_names(NameChange::Remove(path.to_owned()));
                 Ok(())
             }

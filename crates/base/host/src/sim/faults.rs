@@ -54,6 +54,8 @@ pub(super) struct Faults {
     pub(super) of_next_flushes: Errors,
     /// These errors match the new path.
     pub(super) of_renames: Errors,
+    /// Errors of the creation and the removal of a file.
+    pub(super) of_names: Errors,
     random: Vec<RandomFault>,
     counts: [u64; DiskFault::ALL.len()],
 }
@@ -84,6 +86,10 @@ impl Faults {
 
     pub(super) fn check_rename(&self, to: &Path) -> io::Result<()> {
         check(&self.of_renames, to)
+    }
+
+    pub(super) fn check_name(&self, path: &Path) -> io::Result<()> {
+        check(&self.of_names, path)
     }
 
     /// Returns how many of these bytes the write stores.

@@ -55,6 +55,7 @@ impl DiskState {
             }
             None => self.check_parent(path)?,
         }
+        self.faults.check_name(path)?;
         let inode = Arc::new(Inode::default());
         self.change_names(NameChange::Add(path.to_owned(), Node::File(inode.clone())));
         Ok(inode)

@@ -97,7 +97,7 @@ impl LogSegments {
         }
         self.sync_snapshot(next_base)?;
         let needs_mark = has_producers && removed.len() > 1;
-        let mark = if needs_mark { Some(self.mark_deletion(&removed[0], next_base)?) } else { None };
+        let mark = if needs_mark { Some(self.mark_deletion(&removed, next_base)?) } else { None };
         let mut files = Vec::new();
         for segment in &removed {
             self.mark_deleted(segment, &mut files)?;

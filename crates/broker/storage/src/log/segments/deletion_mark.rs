@@ -2,7 +2,6 @@
 //! a crash must not leave another one first. The log start offset cannot serve as the mark: retention on a full disk
 //! does not store it.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,21 +15,20 @@ use crate::segment::{PartitionDir, Segment};
 
 impl LogSegments {
     /// Stores that a start must delete the segments below `first_kept`, and returns the path of the mark.
-    pub(super) fn mark_deletion(&self, oldest: &Segment, first_kept: i64) -> Result<PathBuf, StorageError> {
+    pub(super) fn mark_deletion(&self, removed: &[Arc<Segment>], first_kept: i64) -> Result<PathBuf, StorageError> {
         let disk = &*self.partition_dir.disk;
         let path = self.partition_dir.path.join(names::of_offset(first_kept, names::DELETION_MARK));
         // The name of the kept snapshot must reach the disk first.
         self.sync_partition_dir()?;
         let marked = match disk.open(&path, OpenMode::ReadWrite) {
             // A full file system can refuse even an empty file.
-            Err(error) if is_full(error.kind()) => disk.rename(&oldest.path(names::OFFSET_INDEX), &path),
+            Err(error) if is_full(error.kind()) => match any_index(disk, removed) {
+                Some(index) => disk.rename(&index, &path),
+                None => Err(error),
+            },
             created => created.map(drop),
         };
-        match marked {
-            // A missing index must not keep the disk full.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            marked => marked.map_err(|source| StorageError::io(&path, source))?,
-        }
+        marked.map_err(|source| StorageError::io(&path, source))?;
         self.sync_partition_dir()?;
         Ok(path)
     }
@@ -56,6 +54,12 @@ pub(crate) fn finish_deletion(disk: &Arc<dyn Disk>, dir: &Path, entries: &[DirEn
     }
     remove_marks(&partition_dir, entries)?;
     Ok(true)
+}
+
+/// Returns a file of these segments that a start can rebuild. A crash can have lost some of them.
+fn any_index(disk: &dyn Disk, segments: &[Arc<Segment>]) -> Option<PathBuf> {
+    let indexes = |segment: &Arc<Segment>| [segment.path(names::OFFSET_INDEX), segment.path(names::TIME_INDEX)];
+    segments.iter().flat_map(indexes).find(|index| disk.exists(index))
 }
 
 fn is_below(name: &str, first_kept: i64) -> bool {

@@ -422,6 +422,16 @@ fn a_power_failure_at_any_step_of_a_deletion_keeps_the_producers_when_the_reserv
     });
 }
 
+#[sim::test]
+fn a_power_failure_at_any_step_of_a_deletion_keeps_the_producers_without_room_for_a_mark_and_without_the_first_index() {
+    interrupt_each_step_of_a_deletion(|machine| {
+        let (dir, log) = without_snapshots(machine);
+        machine.disk.remove_file(&log.dir().join(&machine.files(".index")[0])).expect("it exists");
+        machine.disk.fail_creations_and_removals(".deletion", std::io::ErrorKind::StorageFull);
+        (dir, log)
+    });
+}
+
 fn interrupt_each_step_of_a_deletion(prepare: impl Fn(&mut Machine) -> (Arc<LogDir>, Arc<Log>)) {
     for step in 0.. {
         let mut machine = Machine::new();
@@ -435,6 +445,7 @@ fn interrupt_each_step_of_a_deletion(prepare: impl Fn(&mut Machine) -> (Arc<LogD
         let is_complete = !machine.disk.is_off();
         machine.disk.lose_power(&SeededRandom::new(step));
         drop((dir, log));
+        machine.disk.heal();
         machine.disk.set_size_bytes(None);
         let (_dir, log) = machine.start(by_age(HOUR_MS));
         assert_eq!(log.producer_count(), 41, "step {step}");
