@@ -19,9 +19,10 @@ impl Member for Log {
         if !self.state.offsets.is_truncating_fully() {
             return Log::recovery_point(self);
         }
-        // A full truncation can fail after it has removed segments, and before it has moved the offsets.
-        let segments_end = self.segments.active().map_or(0, |active| active.next_offset());
-        Log::recovery_point(self).min(segments_end.max(Log::local_log_start_offset(self)))
+        // A full truncation can fail after it has removed segments, and before it has moved the offsets. The last
+        // remaining segment can have lost its log file already.
+        let intact_end = self.segments.active().map_or(0, |active| active.base_offset());
+        Log::recovery_point(self).min(intact_end.max(Log::local_log_start_offset(self)))
     }
 
     fn known_high_watermark(&self) -> i64 {

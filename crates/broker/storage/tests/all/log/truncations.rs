@@ -467,3 +467,28 @@ fn a_checkpoint_during_a_truncation_does_not_make_its_records_look_lost() {
     assert_eq!(report.lost_records.count(), 0);
     assert_eq!(dir.log(&metadata.topic_partition()).unwrap().log_end_offset(), 1);
 }
+
+#[sim::test]
+fn a_full_truncation_that_fails_within_a_segment_leaves_no_recovery_point_above_the_records() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    for number in 0..20 {
+        log.append(batch(number, 1, 1_000), info()).unwrap().pending.wait().unwrap();
+    }
+    dir.checkpoint().unwrap();
+    log.become_follower(4).unwrap();
+    disk.fail_creations_and_removals(".index", io::ErrorKind::StorageFull);
+    log.truncate_fully_and_start_at(0, 4).unwrap_err();
+    disk.heal();
+    dir.checkpoint().unwrap();
+    disk.kill();
+    drop((log, dir));
+
+    let stored = offset_checkpoint::load(&disk, &Path::new(DIR).join(offset_checkpoint::RECOVERY_POINT)).unwrap();
+    let (dir, report) = open(&disk, 2).unwrap();
+    let end = dir.log(&id("t", 0).topic_partition()).unwrap().log_end_offset();
+    assert!((1..20).contains(&end), "the log ends at {end}");
+    assert!(stored[0].offset <= end);
+    assert_eq!(report.lost_records.count(), 0);
+}
