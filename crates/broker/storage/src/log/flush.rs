@@ -43,6 +43,7 @@ impl Log {
         if self.segments.count() == 0 {
             return self.segments.finish_empty();
         }
+        self.roll_if_index_is_too_large()?;
         if self.segments.is_finished() {
             return Ok(());
         }
@@ -53,6 +54,16 @@ impl Log {
         drop(writer);
         self.segments.store_last_snapshot(&snapshot)?;
         self.segments.set_finished(true);
+        Ok(())
+    }
+
+    /// Apache Kafka cannot open an active segment whose index exceeds `segment.index.bytes`. The appends cannot rule
+    /// that out: the setting can shrink, and a start replays the journal before it knows the settings of the topic.
+    fn roll_if_index_is_too_large(&self) -> Result<(), StorageError> {
+        let Some(active) = self.segments.active() else { return Ok(()) };
+        if active.is_writable() && active.facts().exceeds_index_bytes(self.state.config.load().index_bytes) {
+            self.segments.create_empty_segment(self.log_end_offset())?;
+        }
         Ok(())
     }
 

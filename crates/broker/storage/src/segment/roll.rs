@@ -43,6 +43,14 @@ pub struct SegmentFacts {
     pub time_entries: u32,
 }
 
+impl SegmentFacts {
+    /// Returns whether an index can be larger than `segment.index.bytes` once it has the largest timestamp.
+    pub fn exceeds_index_bytes(&self, index_bytes: u32) -> bool {
+        self.offset_entries > index_bytes / offset_index::ENTRY_BYTES as u32
+            || self.time_entries >= index_bytes / time_index::ENTRY_BYTES as u32
+    }
+}
+
 /// The reason to roll a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RollReason {

@@ -713,3 +713,18 @@ fn a_retention_that_fails_in_one_log_is_no_success() {
     machine.disk.heal();
     assert!(dir.apply_retention().expect("the disk works"));
 }
+
+#[sim::test]
+fn a_shutdown_leaves_no_active_index_that_is_too_large_for_apache_kafka() {
+    let mut machine = Machine::new();
+    let dense = || LogConfig { index_interval_bytes: 1, ..keeping(RetentionRules::KEEP) };
+    let (dir, log) = machine.start(dense());
+    append_hours(&dir, &log, 7);
+    machine.disk.kill();
+    let (dir, _log) = machine.start(LogConfig { index_bytes: 60, ..dense() });
+    dir.close().unwrap();
+    let active_index = log.dir().join(machine.files(".timeindex").pop().unwrap());
+    assert!(storage::files::load_whole(&machine.disk, &active_index).unwrap().unwrap().len() <= 60);
+    let (_dir, log) = machine.start(dense());
+    assert_eq!(read_all(&log, 0).len(), 7);
+}
