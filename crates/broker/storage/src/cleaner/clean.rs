@@ -301,7 +301,7 @@ impl Cleaning<'_> {
     fn groups(&self, segments: &[Inactive]) -> Result<Vec<Range<usize>>, RewriteError> {
         let dir = self.log.dir();
         let entries =
-            self.log.segments().partition_dir().disk.list(dir).map_err(|source| StorageError::io(dir, source))?;
+            self.log.segments().partition_dir().disk().list(dir).map_err(|source| StorageError::io(dir, source))?;
         let lens: HashMap<&str, u64> = entries.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
         let index_len =
             |base_offset, suffix| lens.get(names::of_offset(base_offset, suffix).as_str()).copied().unwrap_or_default();

@@ -14,8 +14,8 @@ pub(crate) struct FencedDisk {
 }
 
 impl FencedDisk {
-    pub(crate) fn new(disk: Arc<dyn Disk>) -> Arc<FencedDisk> {
-        Arc::new(FencedDisk { disk, is_fenced: RwLock::new(false) })
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> FencedDisk {
+        FencedDisk { disk, is_fenced: RwLock::new(false) }
     }
 
     /// Waits for the running operations.

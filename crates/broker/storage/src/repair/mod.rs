@@ -328,7 +328,7 @@ impl Repair {
                 segment
                     .copy_to(&stray.join(names::of_offset(range.offsets.start, names::SAVED)), range.positions.clone())
             };
-            let disk = &self.log.segments().partition_dir().disk;
+            let disk = self.log.segments().partition_dir().disk();
             let path = segment.path(names::LOG);
             if corrupt_ranges.iter().try_for_each(copy).is_ok() {
                 return Ok(());

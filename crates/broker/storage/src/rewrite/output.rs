@@ -38,7 +38,7 @@ impl Output {
         let segment = Segment::create_cleaned(partition_dir.clone(), base_offset)?;
         let path = segment.path(names::LOG);
         let file =
-            partition_dir.disk.open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
+            partition_dir.disk().open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
         Ok(Output { segment, file, buffer: Vec::new(), at: 0, index_interval_bytes })
     }
 

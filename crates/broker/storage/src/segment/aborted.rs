@@ -194,7 +194,7 @@ impl Segment {
 
     /// A later append could put an equal batch at the position in the checksum file, after other batches.
     fn remove_index_checksum(&self) -> Result<(), SegmentError> {
-        remove_if_there(&*self.partition_dir.disk, &self.path(names::INDEX_CHECKSUM))?;
+        remove_if_there(self.partition_dir.disk(), &self.path(names::INDEX_CHECKSUM))?;
         Ok(())
     }
 
@@ -269,7 +269,7 @@ impl Segment {
 
     /// Makes `bytes` the end of the index file, from a position on. They are on disk when this returns.
     fn write_entries(&self, at: u64, bytes: &[u8]) -> Result<(), SegmentError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let path = self.path(names::TRANSACTION_INDEX);
         let append = || {
             let file = disk.open(&path, OpenMode::ReadWrite)?;
@@ -287,7 +287,7 @@ impl Segment {
     /// Returns the contents of a file, or nothing if it does not exist.
     fn load(&self, suffix: &str) -> Result<Vec<u8>, SegmentError> {
         let file_state = self.file_state.read();
-        Ok(load_whole(&*self.partition_dir.disk, &self.path_in(*file_state, suffix))?.unwrap_or_default())
+        Ok(load_whole(self.partition_dir.disk(), &self.path_in(*file_state, suffix))?.unwrap_or_default())
     }
 
     fn decode(&self, entries: &[u8]) -> Vec<AbortedTransaction> {

@@ -247,7 +247,7 @@ impl Segment {
 
     /// Returns whether the segment was damaged, also before the start, and no check has found it whole since.
     pub(crate) fn is_marked(&self) -> bool {
-        self.partition_dir.disk.exists(&self.path(names::DAMAGED))
+        self.partition_dir.disk().exists(&self.path(names::DAMAGED))
     }
 
     /// Returns whether only the mark knows of damage.
@@ -258,8 +258,8 @@ impl Segment {
     /// Stores the mark of damage. It is on disk when this returns.
     pub(crate) fn mark(&self) -> Result<(), SegmentError> {
         let dir = &self.partition_dir;
-        let created = dir.disk.open(&self.path(names::DAMAGED), host::OpenMode::ReadWrite);
-        created.and_then(|_| dir.disk.sync_dir(&dir.path)).map_err(|source| self.io_error(names::DAMAGED, source))
+        let created = dir.disk().open(&self.path(names::DAMAGED), host::OpenMode::ReadWrite);
+        created.and_then(|_| dir.disk().sync_dir(&dir.path)).map_err(|source| self.io_error(names::DAMAGED, source))
     }
 
     /// Notes that the time index can come from a damaged header.

@@ -44,7 +44,7 @@ impl Segment {
         let segment = Segment::with(partition_dir, base_offset, 0, State::new(0, base_offset));
         *segment.file_state.write() = FileState::Cleaned;
         for suffix in names::SEGMENT_FILES {
-            remove_if_there(&*segment.partition_dir.disk, &segment.path(suffix))?;
+            remove_if_there(segment.partition_dir.disk(), &segment.path(suffix))?;
         }
         Ok(segment)
     }
@@ -61,7 +61,7 @@ impl Segment {
     /// Removes the files. Ignores errors.
     pub(crate) fn remove_files(&self) {
         for suffix in names::SEGMENT_FILES {
-            let _ = self.partition_dir.disk.remove_file(&self.path(suffix));
+            let _ = self.partition_dir.disk().remove_file(&self.path(suffix));
         }
     }
 
@@ -83,7 +83,7 @@ impl Segment {
     /// Opens a file under its current name.
     pub(super) fn open_file(&self, suffix: &str, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file_state = self.file_state.read();
-        self.partition_dir.disk.open(&self.path_in(*file_state, suffix), mode)
+        self.partition_dir.disk().open(&self.path_in(*file_state, suffix), mode)
     }
 
     /// Renames the files. The caller must flush the directory. After an error, another call renames the rest.
@@ -99,7 +99,8 @@ impl Segment {
             files.reverse();
         }
         for suffix in files {
-            let renamed = self.partition_dir.disk.rename(&self.path_in(*file_state, suffix), &self.path_in(to, suffix));
+            let renamed =
+                self.partition_dir.disk().rename(&self.path_in(*file_state, suffix), &self.path_in(to, suffix));
             // No original may give way to a segment without a log file.
             let is_required = to == FileState::Swap && suffix == names::LOG;
             match renamed {

@@ -61,9 +61,7 @@ use resume::ResumePositions;
 
 /// The directory of a partition, which contains the segments of its log.
 pub struct PartitionDir {
-    /// The disk. After the deletion of the log, each path fails with `NotFound`.
-    pub disk: Arc<dyn Disk>,
-    fenced_disk: Arc<FencedDisk>,
+    disk: FencedDisk,
     /// Path of the directory.
     pub path: PathBuf,
     /// The fingerprint of the partition's index checksums and producer snapshots.
@@ -76,10 +74,8 @@ pub struct PartitionDir {
 impl PartitionDir {
     /// Returns the directory of a log.
     pub(crate) fn of(id: &TopicIdPartition, disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
-        let fenced_disk = FencedDisk::new(disk);
         Arc::new(PartitionDir {
-            disk: fenced_disk.clone(),
-            fenced_disk,
+            disk: FencedDisk::new(disk),
             path,
             fingerprint: PartitionFingerprint::of(id),
             has_topic_id: !id.topic_id.is_zero(),
@@ -89,10 +85,8 @@ impl PartitionDir {
 
     /// Returns a directory whose topic is unknown.
     pub fn without_topic(disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
-        let fenced_disk = FencedDisk::new(disk);
         Arc::new(PartitionDir {
-            disk: fenced_disk.clone(),
-            fenced_disk,
+            disk: FencedDisk::new(disk),
             path,
             fingerprint: PartitionFingerprint::default(),
             has_topic_id: false,
@@ -100,9 +94,14 @@ impl PartitionDir {
         })
     }
 
+    /// Returns the disk. After the deletion of the log, each path fails with `NotFound`.
+    pub fn disk(&self) -> &dyn Disk {
+        &self.disk
+    }
+
     /// Ends the access to the directory for good, also for work that holds no lock of the log.
     pub(crate) fn fence(&self) {
-        self.fenced_disk.fence();
+        self.disk.fence();
     }
 
     /// Returns the fingerprint of the producer snapshots.
@@ -117,7 +116,7 @@ impl PartitionDir {
 
     /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition.
     pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
-        let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
+        let bytes = load_whole(self.disk(), &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
         let (entries, fingerprint) = producer_snapshot::decode_with_fingerprint(&bytes).ok()?;
         let is_own = fingerprint.zip(self.snapshot_fingerprint()).map(|(stored, own)| stored == own);
         (is_own != Some(false)).then_some(entries)
@@ -316,11 +315,11 @@ impl Segment {
         created_ms: i64,
     ) -> Result<Segment, SegmentError> {
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
-        let made = segment.partition_dir.disk.open(&segment.path(names::LOG), OpenMode::ReadWrite);
+        let made = segment.partition_dir.disk().open(&segment.path(names::LOG), OpenMode::ReadWrite);
         let made = made.and_then(|file| file.set_len(0));
         made.map_err(|source| segment.io_error(names::LOG, source))?;
         for suffix in &names::SEGMENT_FILES[1..] {
-            remove_if_there(&*segment.partition_dir.disk, &segment.path(suffix))?;
+            remove_if_there(segment.partition_dir.disk(), &segment.path(suffix))?;
         }
         Ok(segment)
     }

@@ -102,7 +102,7 @@ impl Segment {
         suffix: &str,
         plausible: impl Fn(&E) -> bool,
     ) -> Result<SparseIndex<E>, SegmentError> {
-        let file = match self.partition_dir.disk.open(&self.path(suffix), OpenMode::ReadWrite) {
+        let file = match self.partition_dir.disk().open(&self.path(suffix), OpenMode::ReadWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SparseIndex::default()),
             file => file.map_err(|source| self.io_error(suffix, source))?,
         };

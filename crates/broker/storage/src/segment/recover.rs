@@ -116,7 +116,7 @@ impl Segment {
 
     fn file_len(&self) -> Result<u64, SegmentError> {
         // A power failure can have removed the file name.
-        let opened = self.partition_dir.disk.open(&self.path(names::LOG), OpenMode::ReadWrite);
+        let opened = self.partition_dir.disk().open(&self.path(names::LOG), OpenMode::ReadWrite);
         opened.and_then(|file| file.len()).map_err(|source| self.io_error(names::LOG, source))
     }
 
@@ -382,7 +382,7 @@ impl Segment {
         keep: impl Fn(&E) -> bool,
     ) -> Result<SparseIndex<E>, SegmentError> {
         let path = self.path(suffix);
-        let Some(bytes) = load_whole(&*self.partition_dir.disk, &path)? else {
+        let Some(bytes) = load_whole(self.partition_dir.disk(), &path)? else {
             return Ok(SparseIndex::default());
         };
         let mut entries = decode(&bytes);
@@ -395,7 +395,7 @@ impl Segment {
     }
 
     pub(super) fn truncate_file(&self, suffix: &str, len: u64) -> Result<(), SegmentError> {
-        let opened = self.partition_dir.disk.open(&self.path(suffix), OpenMode::ReadWrite);
+        let opened = self.partition_dir.disk().open(&self.path(suffix), OpenMode::ReadWrite);
         let truncated = opened.and_then(|file| file.set_len(len));
         truncated.map_err(|source| self.io_error(suffix, source))
     }

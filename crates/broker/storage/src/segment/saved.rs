@@ -34,7 +34,7 @@ impl Segment {
         let bytes = end - start;
         match self.copy_to(&path, start..end) {
             Err(SegmentError::Io { source, .. }) if is_full(source.kind()) => {
-                remove_if_there(&*self.partition_dir.disk, &path)?;
+                remove_if_there(self.partition_dir.disk(), &path)?;
                 Err(SegmentError::NoSpaceToSave { path: self.path(names::LOG), bytes, source })
             }
             copied => copied.map(|()| bytes),
@@ -44,7 +44,7 @@ impl Segment {
     /// Returns a name with this offset or the next free one.
     /// A full disk can have kept the files of an earlier recovery here.
     fn unused_saved_path(&self, mut offset: i64) -> PathBuf {
-        while self.partition_dir.disk.exists(&self.partition_dir.file(offset, names::SAVED)) {
+        while self.partition_dir.disk().exists(&self.partition_dir.file(offset, names::SAVED)) {
             offset += 1;
         }
         self.partition_dir.file(offset, names::SAVED)
@@ -52,7 +52,7 @@ impl Segment {
 
     /// Copies a range of the log file to a new file, and flushes that file and its name.
     pub(crate) fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
-        let disk = &self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let dir = path.parent().unwrap_or(path);
         let io_error = |source| SegmentError::Io { path: path.to_owned(), source };
         let file = disk.open(path, OpenMode::ReadWrite).map_err(io_error)?;
@@ -66,7 +66,7 @@ impl Segment {
     /// Removes the log file. Renames it instead if it contains a valid batch that the journal lacks, and returns its
     /// size. The caller must flush the directory.
     pub(crate) fn save_or_remove(&self, journalled: &[(BatchHeader, Bytes)]) -> Result<u64, SegmentError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let path = self.path(names::LOG);
         if self.end_of_unique_batches(0, self.size(), journalled)?.is_none() {
             remove_if_there(disk, &path)?;

@@ -67,7 +67,7 @@ impl EpochCheck<'_> {
             segment.release_file();
         }
         epochs.truncate_from_start(self.log.local_log_start_offset());
-        let stored = leader_epochs::store(&*self.log.segments.partition_dir().disk, &path, &epochs);
+        let stored = leader_epochs::store(self.log.segments.partition_dir().disk(), &path, &epochs);
         *self.log.state.epochs.write() = epochs;
         // On a full disk, the next flush or the next start does this again.
         stored.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error.into()) })

@@ -10,7 +10,7 @@ use crate::segment::{CorruptRange, CorruptionScan, PartitionDir, Segment};
 
 /// Lets the log start behind its last damaged batch, before it is opened. Changes nothing if that would lose a record.
 pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> Result<(), StorageError> {
-    let disk = &*dir.disk;
+    let disk = dir.disk();
     let flushed_end = files.flushed_end();
     let newest = files.entries.iter().filter_map(|entry| names::snapshot_in(&entry.name)).max();
     let Some((snapshot_end, epoch)) = newest.filter(|_| flushed_end > 0) else { return Ok(()) };
@@ -48,7 +48,7 @@ pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> R
 
 /// Returns no epochs if their file is damaged.
 fn stored_epochs(dir: &PartitionDir) -> LeaderEpochs {
-    let disk = &*dir.disk;
+    let disk = dir.disk();
     let path = dir.path.join(leader_epochs::NAME);
     let stored = leader_epochs::load(disk, &path).ok();
     stored.filter(|epochs| leader_epochs::match_checksum(disk, &path, epochs) != Some(false)).unwrap_or_default()

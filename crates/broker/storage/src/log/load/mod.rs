@@ -182,7 +182,7 @@ fn load_epochs(
     partition_dir: &Arc<PartitionDir>,
     bases: &[(i64, u64)],
 ) -> Result<(LeaderEpochs, Option<bool>), StorageError> {
-    let disk = &*partition_dir.disk;
+    let disk = partition_dir.disk();
     let path = partition_dir.path.join(leader_epochs::NAME);
     let stored = leader_epochs::load(disk, &path);
     let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
@@ -360,13 +360,13 @@ impl Opener<'_> {
     /// back, which matters if new records end where one of them starts.
     /// Saves those with valid batches, and returns their size.
     fn remove_from(&self, bases: &[(i64, u64)]) -> Result<u64, StorageError> {
-        let PartitionDir { disk, path, .. } = &**self.partition_dir;
+        let path = &self.partition_dir.path;
         let mut saved_bytes = 0;
         for (base, size) in bases.iter().rev() {
             let segment = Segment::sealed(self.partition_dir.clone(), *base, *size, *base);
             saved_bytes += segment.save_or_remove(self.replay.appends_from(*base))?;
         }
-        let synced = if bases.is_empty() { Ok(()) } else { disk.sync_dir(path) };
+        let synced = if bases.is_empty() { Ok(()) } else { self.partition_dir.disk().sync_dir(path) };
         synced.map(|()| saved_bytes).map_err(|source| StorageError::io(path, source))
     }
 }
@@ -413,7 +413,7 @@ impl Log {
         }
         // They do no harm if this fails.
         for path in files.leftovers() {
-            let _ = partition_dir.disk.remove_file(&path);
+            let _ = partition_dir.disk().remove_file(&path);
         }
         let load = || load(&files, &partition_dir, &config, now_ms);
         let loaded = match load() {

@@ -17,18 +17,18 @@ pub(in crate::log) const HISTORY_FILE: &str = "history.seed";
 /// Returns the history below an offset, and notes its loss.
 pub(in crate::log) fn load_history(dir: &PartitionDir, offset: i64) -> Vec<ProducerEntry> {
     let path = dir.path.join(HISTORY_FILE);
-    let loaded = producer_snapshot::load(&*dir.disk, &path);
+    let loaded = producer_snapshot::load(dir.disk(), &path);
     // Without a free file descriptor, the load of a missing file fails too.
-    dir.lacks_history.fetch_or(loaded.is_err() && dir.disk.exists(&path), Ordering::AcqRel);
+    dir.lacks_history.fetch_or(loaded.is_err() && dir.disk().exists(&path), Ordering::AcqRel);
     sequences_below(loaded.ok().flatten().unwrap_or_default(), offset)
 }
 
 /// Stores the loss, because later snapshots will look whole. An empty file also fits on a full disk.
 pub(in crate::log) fn lose_history(dir: &PartitionDir) {
     dir.lacks_history.store(true, Ordering::Release);
-    let file = dir.disk.open(&dir.path.join(HISTORY_FILE), host::OpenMode::ReadWrite);
+    let file = dir.disk().open(&dir.path.join(HISTORY_FILE), host::OpenMode::ReadWrite);
     let emptied = file.and_then(|file| file.set_len(0).and_then(|()| file.sync_data()));
-    let error = emptied.and_then(|()| dir.disk.sync_dir(&dir.path)).err().map(tracing::field::display);
+    let error = emptied.and_then(|()| dir.disk().sync_dir(&dir.path)).err().map(tracing::field::display);
     tracing::warn!(
         dir = %dir.path.display(), error,
         "no intact snapshot has the producers of the deleted records. Unless another replica has them, a retry can appear twice"
@@ -63,7 +63,7 @@ impl Log {
     /// Returns the ids of the current producers that the history has too.
     pub(super) fn producers_with_history(&self) -> HashSet<i64> {
         let load = || {
-            producer_snapshot::load(&*self.segments.partition_dir().disk, &self.dir().join(HISTORY_FILE)).ok().flatten()
+            producer_snapshot::load(self.segments.partition_dir().disk(), &self.dir().join(HISTORY_FILE)).ok().flatten()
         };
         let history = if self.producer_count() > 0 { load() } else { None };
         history.iter().flatten().map(|entry| entry.producer_id).filter(|id| self.has_producer(*id)).collect()

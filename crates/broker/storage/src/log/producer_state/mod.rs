@@ -44,7 +44,7 @@ impl PendingSnapshot {
     pub(super) fn store(&self, partition_dir: &PartitionDir) -> Result<(), StorageError> {
         let path = snapshot_path(partition_dir, self.offset);
         let write = || {
-            let file = partition_dir.disk.open(&path, host::OpenMode::ReadWrite)?;
+            let file = partition_dir.disk().open(&path, host::OpenMode::ReadWrite)?;
             // After a truncation, ext4 writes the file to the disk at once.
             // Most snapshots are removed before the kernel would write them.
             if !file.is_empty()? {
@@ -229,7 +229,7 @@ pub(super) fn newest_snapshot(
         }
         deleted = sequences_below(entries, start);
     }
-    if start > 0 && producer_snapshot::load(&*partition_dir.disk, &snapshot_path(partition_dir, start)).is_err() {
+    if start > 0 && producer_snapshot::load(partition_dir.disk(), &snapshot_path(partition_dir, start)).is_err() {
         lose_history(partition_dir);
     }
     Some(with_history(start, &deleted)).filter(|(_, producers)| producers.entry_count() > 0)

@@ -46,7 +46,7 @@ impl Log {
     /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its
     /// segments remain. The next call removes them.
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
-        let named = self.segments.partition_dir().disk.sync_dir(&self.state.context.dir);
+        let named = self.segments.partition_dir().disk().sync_dir(&self.state.context.dir);
         named.map_err(|source| StorageError::io(&self.state.context.dir, source))?;
         if let Some(lsn) = self.submit_start(offset)? {
             self.state.context.journal.wait_durable(lsn)?;

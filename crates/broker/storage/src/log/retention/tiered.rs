@@ -86,7 +86,7 @@ impl Log {
     /// Returns the producers of a log that has just started again. With a base snapshot, it leaves the same files as
     /// the expiry of all records: an empty segment and its snapshot.
     pub(in crate::log) fn restore_base_snapshot(&self, offset: i64) -> Result<Producers, StorageError> {
-        let disk = &*self.segments.partition_dir().disk;
+        let disk = self.segments.partition_dir().disk();
         let Some(snapshot) = load_whole(disk, &self.base_snapshot_path(offset))? else {
             return Ok(Producers::default());
         };

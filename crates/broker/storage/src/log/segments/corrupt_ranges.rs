@@ -158,7 +158,7 @@ impl LogSegments {
     pub(super) fn remove_mark_of_damage(&self, base_offset: i64) {
         let _ = self
             .partition_dir
-            .disk
+            .disk()
             .remove_file(&self.partition_dir.path.join(names::of_offset(base_offset, names::DAMAGED)));
     }
 }

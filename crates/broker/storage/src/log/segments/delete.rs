@@ -105,7 +105,7 @@ impl LogSegments {
         self.sync_partition_dir()?;
         if let Some(mark) = mark {
             // After a failure, the next start removes it.
-            let _ = self.partition_dir.disk.remove_file(&mark);
+            let _ = self.partition_dir.disk().remove_file(&mark);
         }
         let mut list = self.list.write();
         assert!(removed.len() < list.len(), "retention deletes the active segment of {}", self.state.id);
@@ -129,7 +129,7 @@ impl LogSegments {
     /// Flushes the producer snapshot of a segment. It cannot be rebuilt after the older records are deleted.
     fn sync_snapshot(&self, base_offset: i64) -> Result<(), StorageError> {
         let path = snapshot_path(&self.partition_dir, base_offset);
-        let synced = match self.partition_dir.disk.open(&path, OpenMode::Existing) {
+        let synced = match self.partition_dir.disk().open(&path, OpenMode::Existing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_full(error.kind()) => return Ok(()),
             opened => opened.and_then(|file| file.sync_data()),
         };
@@ -144,7 +144,7 @@ impl LogSegments {
         let mut target = snapshot.clone().into_os_string();
         target.push(names::DELETED);
         let target = PathBuf::from(target);
-        match self.partition_dir.disk.rename(&snapshot, &target) {
+        match self.partition_dir.disk().rename(&snapshot, &target) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map_err(|source| StorageError::io(&snapshot, source))?,
         }

@@ -16,7 +16,7 @@ use crate::segment::{PartitionDir, Segment};
 impl LogSegments {
     /// Stores that a start must delete the segments below `first_kept`, and returns the path of the mark.
     pub(super) fn mark_deletion(&self, removed: &[Arc<Segment>], first_kept: i64) -> Result<PathBuf, StorageError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let path = self.partition_dir.path.join(names::of_offset(first_kept, names::DELETION_MARK));
         // The name of the kept snapshot must reach the disk first.
         self.sync_partition_dir()?;
@@ -36,7 +36,7 @@ impl LogSegments {
     /// Removes the marks of failed deletions, before the log uses their offsets again.
     pub(super) fn remove_deletion_marks(&self) -> Result<(), StorageError> {
         let dir = &self.partition_dir.path;
-        let entries = self.partition_dir.disk.list(dir).map_err(|source| StorageError::io(dir, source))?;
+        let entries = self.partition_dir.disk().list(dir).map_err(|source| StorageError::io(dir, source))?;
         remove_marks(&self.partition_dir, &entries)
     }
 }

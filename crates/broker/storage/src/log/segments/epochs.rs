@@ -51,7 +51,7 @@ impl LockedSegments<'_> {
             return Ok(());
         }
         let path = self.segments.partition_dir.path.join(leader_epochs::NAME);
-        leader_epochs::store(&*self.segments.partition_dir.disk, &path, &epochs)?;
+        leader_epochs::store(self.segments.partition_dir.disk(), &path, &epochs)?;
         self.destage.stored_epochs = epochs.ends();
         Ok(())
     }

@@ -48,7 +48,7 @@ impl LogSegments {
     }
 
     pub(super) fn sync_partition_dir(&self) -> Result<(), StorageError> {
-        let synced = self.partition_dir.disk.sync_dir(&self.partition_dir.path);
+        let synced = self.partition_dir.disk().sync_dir(&self.partition_dir.path);
         synced.map_err(|source| StorageError::io(&self.partition_dir.path, source))
     }
 }
@@ -178,7 +178,7 @@ impl LockedSegments<'_> {
         self.flush_partition_dir()?;
         if self.destage.root_unsynced {
             let dir = &self.state.context.dir;
-            self.segments.partition_dir.disk.sync_dir(dir).map_err(|source| StorageError::io(dir, source))?;
+            self.segments.partition_dir.disk().sync_dir(dir).map_err(|source| StorageError::io(dir, source))?;
             self.destage.root_unsynced = false;
         }
         Ok(())
@@ -188,7 +188,7 @@ impl LockedSegments<'_> {
         // The topic id is zero if the file was removed. Apache Kafka restores a missing file, but it rejects that id.
         if self.destage.metadata_unsynced && !self.state.id.topic_id.is_zero() {
             let path = self.segments.partition_dir.path.join(partition_metadata::NAME);
-            partition_metadata::store(&*self.segments.partition_dir.disk, &path, self.state.id.topic_id)?;
+            partition_metadata::store(self.segments.partition_dir.disk(), &path, self.state.id.topic_id)?;
             // The replacement of the file has also flushed its directory.
             self.destage.metadata_unsynced = false;
             self.destage.dir_unsynced = false;

@@ -168,14 +168,14 @@ impl LogSegments {
         if !self.contains(segment) || self.state.status.is_deleted() {
             return Err(ReplaceError::Outdated);
         }
-        let created = self.partition_dir.disk.open(&path, OpenMode::ReadWrite);
+        let created = self.partition_dir.disk().open(&path, OpenMode::ReadWrite);
         created.map(drop).map_err(|source| ReplaceError::Storage(StorageError::io(&path, source)))
     }
 
     /// Removes former segments without their usual delay. A reader keeps its open file.
     /// Also removes all `.cleaned` files, so the caller must hold the [`RewriteSlot`].
     pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let entries =
             disk.list(&self.partition_dir.path).map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
         let ending = |suffix: &'static str| entries.iter().filter(move |entry| entry.name.ends_with(suffix));

@@ -42,7 +42,7 @@ impl LogSegments {
         let is_first = self.list.read().first().is_some_and(|first| first.base_offset() == offset);
         match is_first {
             true if dir.load_snapshot(offset).is_some() => Ok(()),
-            true if offset > 0 => Ok(store_whole(&*dir.disk, &snapshot_path(dir, offset), &snapshot.encode(dir))?),
+            true if offset > 0 => Ok(store_whole(dir.disk(), &snapshot_path(dir, offset), &snapshot.encode(dir))?),
             _ => snapshot.store(dir),
         }
     }
@@ -53,7 +53,7 @@ impl LogSegments {
             return Ok(());
         }
         let bytes = snapshot.encode(&self.partition_dir);
-        store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, snapshot.offset), &bytes)?;
+        store_whole(self.partition_dir.disk(), &snapshot_path(&self.partition_dir, snapshot.offset), &bytes)?;
         let before = std::mem::replace(&mut self.lock().destage.kept_snapshots, [None, Some(snapshot.offset)]);
         for offset in before.into_iter().flatten().filter(|offset| *offset != snapshot.offset) {
             self.remove_snapshot(offset);
@@ -75,7 +75,7 @@ impl LogSegments {
             }
             // The journal would restore the directory of a new log, but not the snapshot in it.
             locked.flush_new_names()?;
-            Ok(store_whole(&*self.partition_dir.disk, path, &bytes)?)
+            Ok(store_whole(self.partition_dir.disk(), path, &bytes)?)
         };
         match store() {
             Err(error) if error.is_disk_full() && self.state.context.free_space_for_small_file() => store(),
@@ -86,12 +86,12 @@ impl LogSegments {
     /// Creates an empty file in place of a missing snapshot, so that a start notices the loss. Ignores errors.
     pub(in crate::log) fn mark_snapshot_lost(&self, offset: i64) {
         let path = snapshot_path(&self.partition_dir, offset);
-        let _ = self.partition_dir.disk.open(&path, host::OpenMode::ReadWrite);
+        let _ = self.partition_dir.disk().open(&path, host::OpenMode::ReadWrite);
     }
 
     /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
     pub(in crate::log) fn forget_history(&self, expired: &HashSet<i64>) -> Result<(), StorageError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let path = self.partition_dir.path.join(HISTORY_FILE);
         let _locked = self.lock();
         if expired.is_empty() || !self.state.status.is_open() {
@@ -108,7 +108,7 @@ impl LogSegments {
     /// Whether the log may have lost the transactions that are open at its first segment. A history has none.
     /// Blocks on disk I/O.
     pub(crate) fn has_lost_first_snapshot(&self) -> bool {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         let path = snapshot_path(&self.partition_dir, self.first_base_offset());
         producer_snapshot::load(disk, &path).is_err() || disk.exists(&self.partition_dir.path.join(HISTORY_FILE))
     }
@@ -117,7 +117,7 @@ impl LogSegments {
         let is_segment = self.list.read().iter().any(|segment| segment.base_offset() == offset);
         if !is_segment {
             // An extra snapshot is harmless.
-            let _ = self.partition_dir.disk.remove_file(&snapshot_path(&self.partition_dir, offset));
+            let _ = self.partition_dir.disk().remove_file(&snapshot_path(&self.partition_dir, offset));
         }
     }
 
@@ -129,7 +129,7 @@ impl LogSegments {
     /// Removes the snapshots below an offset that have open transactions, before compaction removes their markers. If a
     /// start had to use such a snapshot, the transaction would never end.
     pub(crate) fn remove_snapshots_with_transactions(&self, end_offset: i64) -> Result<(), StorageError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = self.partition_dir.disk();
         for offset in self.snapshots_in_dir()?.into_iter().filter(|offset| *offset < end_offset) {
             let path = snapshot_path(&self.partition_dir, offset);
             let entries = producer_snapshot::load(disk, &path).ok().flatten().unwrap_or_default();
@@ -145,7 +145,7 @@ impl LogSegments {
     }
 
     pub(in crate::log) fn snapshots_in_dir(&self) -> Result<Vec<i64>, StorageError> {
-        let entries = self.partition_dir.disk.list(&self.partition_dir.path);
+        let entries = self.partition_dir.disk().list(&self.partition_dir.path);
         let entries = entries.map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
         Ok(snapshot_offsets(entries.iter().map(|entry| entry.name.as_str())))
     }
@@ -186,7 +186,7 @@ pub(in crate::log) fn snapshot_offsets<'a>(file_names: impl Iterator<Item = &'a 
 /// Removes snapshots above an offset. After a crash, they may not match the remaining records.
 pub(in crate::log) fn remove_snapshots_above(partition_dir: &PartitionDir, offsets: &[i64], above: i64) {
     for offset in offsets.iter().filter(|offset| **offset > above) {
-        let _ = partition_dir.disk.remove_file(&snapshot_path(partition_dir, *offset));
+        let _ = partition_dir.disk().remove_file(&snapshot_path(partition_dir, *offset));
     }
 }
 

@@ -29,7 +29,10 @@ pub(super) fn replace_files(
     cleaned: &Segment,
 ) -> Result<(), StorageError> {
     let sync = || {
-        partition_dir.disk.sync_dir(&partition_dir.path).map_err(|source| StorageError::io(&partition_dir.path, source))
+        partition_dir
+            .disk()
+            .sync_dir(&partition_dir.path)
+            .map_err(|source| StorageError::io(&partition_dir.path, source))
     };
     if cleaned.file_state() == FileState::Cleaned {
         cleaned.rename_files(FileState::Swap)?;
@@ -104,10 +107,10 @@ fn finish_replacements(
     let rename = || {
         for name in logs.into_iter().chain(others) {
             partition_dir
-                .disk
+                .disk()
                 .rename(&partition_dir.path.join(format!("{name}{}", names::SWAP)), &partition_dir.path.join(name))?;
         }
-        partition_dir.disk.sync_dir(&partition_dir.path)
+        partition_dir.disk().sync_dir(&partition_dir.path)
     };
     rename().map_err(|source| StorageError::io(&partition_dir.path, source))
 }
@@ -118,9 +121,9 @@ pub(super) fn remove(partition_dir: &PartitionDir, names: impl Iterator<Item = S
     if names.peek().is_none() {
         return Ok(());
     }
-    let removed = names.try_for_each(|name| partition_dir.disk.remove_file(&partition_dir.path.join(name)));
+    let removed = names.try_for_each(|name| partition_dir.disk().remove_file(&partition_dir.path.join(name)));
     removed
-        .and_then(|()| partition_dir.disk.sync_dir(&partition_dir.path))
+        .and_then(|()| partition_dir.disk().sync_dir(&partition_dir.path))
         .map_err(|source| StorageError::io(&partition_dir.path, source))
 }
 

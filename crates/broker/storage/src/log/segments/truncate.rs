@@ -45,7 +45,7 @@ impl LogSegments {
         locked.remove_segments_above(-1)?;
         self.remove_deletion_marks()?;
         // A start after a crash must not read the old epochs together with the new log start offset.
-        remove_if_there(&*self.partition_dir.disk, &self.partition_dir.path.join(leader_epochs::NAME))?;
+        remove_if_there(self.partition_dir.disk(), &self.partition_dir.path.join(leader_epochs::NAME))?;
         self.sync_partition_dir()?;
         locked.destage.unsynced.clear();
         locked.destage.allocated_end = 0;
@@ -151,7 +151,7 @@ impl LockedSegments<'_> {
 
     fn remove_segment(&self, segment: &Segment) -> Result<(), StorageError> {
         for suffix in names::SEGMENT_FILES {
-            remove_if_there(&*self.segments.partition_dir.disk, &segment.path(suffix))?;
+            remove_if_there(self.segments.partition_dir.disk(), &segment.path(suffix))?;
         }
         Ok(())
     }

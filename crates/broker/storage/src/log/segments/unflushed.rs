@@ -36,7 +36,7 @@ impl LockedSegments<'_> {
         let path = self.mark_path(end_offset);
         self.segments
             .partition_dir
-            .disk
+            .disk()
             .open(&path, OpenMode::ReadWrite)
             .map_err(|source| StorageError::io(&path, source))?;
         self.destage.unflushed_ends.push(end_offset);
@@ -48,7 +48,7 @@ impl LockedSegments<'_> {
         for path in
             self.destage.unflushed_ends.iter().filter(|end| **end <= recovery_point).map(|end| self.mark_path(*end))
         {
-            match self.segments.partition_dir.disk.remove_file(&path) {
+            match self.segments.partition_dir.disk().remove_file(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(|source| StorageError::io(&path, source))?,
             }

@@ -318,9 +318,9 @@ mod tests {
         let new = create(8).unwrap();
 
         let path = new.dir().join(names::of_offset(5, names::PRODUCER_SNAPSHOT));
-        let old_disk = &old.segments().partition_dir().disk;
+        let old_disk = old.segments().partition_dir().disk();
         assert!(old_disk.open(&path, OpenMode::ReadWrite).is_err());
-        new.segments().partition_dir().disk.open(&path, OpenMode::ReadWrite).unwrap();
+        new.segments().partition_dir().disk().open(&path, OpenMode::ReadWrite).unwrap();
         assert!(old_disk.remove_file(&path).is_err());
         assert!(disk.exists(&path));
     }

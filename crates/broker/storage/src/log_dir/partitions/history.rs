@@ -51,7 +51,7 @@ impl History {
             // Otherwise the last new segment would become the active one.
             Segment::create(dir.clone(), offsets.start, 0)?.seal()?;
         }
-        let entries = dir.disk.list(&dir.path).map_err(|source| StorageError::io(&dir.path, source))?;
+        let entries = dir.disk().list(&dir.path).map_err(|source| StorageError::io(&dir.path, source))?;
         let bases = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::LOG));
         let first = bases.clone().filter(|base| *base <= offsets.start).max().unwrap_or(offsets.start);
         for base in bases.filter(|base| *base < first) {
@@ -111,7 +111,7 @@ impl History {
     /// The disk is full or has failed.
     pub fn finish(mut self, log_start_offset: i64) -> Result<(), StorageError> {
         self.roll(0)?;
-        let disk = &*self.dir.disk;
+        let disk = self.dir.disk();
         let path = self.dir.path.join(leader_epochs::NAME);
         for known in leader_epochs::load(disk, &path)?.entries() {
             self.epochs.assign(known.epoch, known.start_offset);

@@ -92,7 +92,7 @@ fn write(partition_dir: &Arc<PartitionDir>, progress: &mut Progress) -> Result<(
     let io = |source| SegmentError::Io { path: partition_dir.path.clone(), source };
     let segment = Segment::create(partition_dir.clone(), 0, 0)?;
     let file = segment.log_file()?;
-    partition_dir.disk.sync_dir(&partition_dir.path).map_err(io)?;
+    partition_dir.disk().sync_dir(&partition_dir.path).map_err(io)?;
     for n in 0..24 {
         let batch = batch(segment.next_offset());
         let header = BatchHeader::parse(&batch).expect("a batch");
@@ -104,7 +104,7 @@ fn write(partition_dir: &Arc<PartitionDir>, progress: &mut Progress) -> Result<(
         }
         if n % 6 == 5 {
             segment.flush_indexes(true)?;
-            partition_dir.disk.sync_dir(&partition_dir.path).map_err(io)?;
+            partition_dir.disk().sync_dir(&partition_dir.path).map_err(io)?;
             progress.recovery_point = segment.next_offset();
         }
     }
@@ -150,7 +150,7 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
     // The power failure can have removed the index checksum, but no flushed entry.
     assert!(segment.aborted().expect("the disk works").is_none_or(|verified| verified == all));
     segment.flush_indexes(true).expect("the disk works");
-    let index = load_whole(&*partition_dir.disk, &segment.path(names::TRANSACTION_INDEX)).expect("the disk works");
+    let index = load_whole(partition_dir.disk(), &segment.path(names::TRANSACTION_INDEX)).expect("the disk works");
     assert_eq!(index.unwrap_or_default(), transaction_index::encode(&all));
     end
 }
