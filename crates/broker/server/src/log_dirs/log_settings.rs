@@ -45,7 +45,6 @@ pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
         retention: RetentionRules::KEEP,
         local_retention: None,
         file_delete_delay_ms: 0,
-        is_of_witness: true,
         ..topic
     }
 }
@@ -108,7 +107,6 @@ fn of(topic: &TopicConfig) -> LogConfig {
         },
         local_retention: None,
         file_delete_delay_ms: topic.file_delete_delay_ms,
-        is_of_witness: false,
         compression: match topic.compression_type {
             CompressionType::Producer => None,
             CompressionType::Always(compression) => {

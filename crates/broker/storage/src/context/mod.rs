@@ -18,6 +18,7 @@ mod segment_writers;
 mod space_limits;
 mod suspects;
 mod wipes;
+mod witness;
 mod work;
 
 use std::collections::BTreeMap;
@@ -97,6 +98,7 @@ pub(crate) struct Context<L: Member> {
     /// The last journal entry that deletes a log.
     pub(crate) last_deletion: AtomicU64,
     pub(crate) health: Health,
+    pub(crate) witness_mark: witness::WitnessMark,
     pub(crate) space_limits: SpaceLimits,
     pub(crate) reserve: Reserve,
     pub(crate) budget: Budget,
@@ -149,6 +151,7 @@ impl<L: Member> Context<L> {
         };
         let journal = Journal::new(parts, limits.journal, callbacks);
         Context {
+            witness_mark: witness::WitnessMark::load(&*host.disk, path),
             host,
             dir: path.to_owned(),
             budget: Budget::new(limits.tail_bytes_max),

@@ -3,15 +3,11 @@
 use super::LogDir;
 use crate::context::overhead_bytes;
 use crate::error::StorageError;
-use crate::files::set_marker;
-
-/// An empty file that marks the directory.
-const MARK: &str = "yeoul.witness";
 
 impl LogDir {
-    /// Whether a witness has written the logs. Blocks on disk I/O.
+    /// Whether a witness has written the logs.
     pub fn is_of_witness(&self) -> bool {
-        self.context.host.disk.exists(&self.context.dir.join(MARK))
+        self.context.witness_mark.is_set()
     }
 
     /// Changes [`is_of_witness`](LogDir::is_of_witness) durably. The directory must have no partitions.
@@ -20,7 +16,7 @@ impl LogDir {
     /// # Errors
     /// A disk error.
     pub fn set_of_witness(&self, is_of_witness: bool) -> Result<(), StorageError> {
-        Ok(set_marker(&*self.context.host.disk, &self.context.dir.join(MARK), is_of_witness)?)
+        Ok(self.context.witness_mark.store(&*self.context.host.disk, is_of_witness)?)
     }
 
     /// Returns the bytes that a witness can still use for records. The rest lets the journal grow and empty, so that

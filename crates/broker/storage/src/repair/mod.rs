@@ -81,7 +81,7 @@ impl Repair {
 
     fn new(log: &Arc<Log>, ranges: Vec<CorruptRange>, segment: Option<Arc<Segment>>, version: LogVersion) -> Repair {
         let segments = log.segments();
-        let is_of_witness = log.config().is_of_witness;
+        let is_of_witness = segments.is_of_witness();
         let has_gaps = segment.as_ref().and_then(|segment| segment.findings()).is_some_and(|found| found.has_gaps);
         let is_compacted = !is_of_witness && (segments.may_be_compacted() || has_gaps);
         // A broker would adopt a higher log start offset of the witness, and delete the history.

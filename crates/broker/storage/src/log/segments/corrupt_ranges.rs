@@ -19,7 +19,11 @@ use crate::segment::{CorruptRange, CorruptionScan, Findings, Segment, SegmentErr
 impl LogSegments {
     /// Returns the offset from which a missing record is a corrupt range.
     pub(crate) fn first_expected_offset(&self) -> i64 {
-        if self.state.config.load().is_of_witness { self.state.epochs_start() } else { self.state.offsets.log_start() }
+        if self.is_of_witness() { self.state.epochs_start() } else { self.state.offsets.log_start() }
+    }
+
+    pub(crate) fn is_of_witness(&self) -> bool {
+        self.state.context.witness_mark.is_set()
     }
 
     pub(crate) fn damaged(&self) -> impl Iterator<Item = Arc<Segment>> {

@@ -51,8 +51,6 @@ pub struct LogConfig {
     pub timestamp_after_max_ms: i64,
     /// Whether consumers can read records before they are on disk, because `yeoul.acks.flush` is false.
     pub ack_from_memory: bool,
-    /// Whether the log belongs to a witness, and so lacks the records before its oldest leader epoch.
-    pub is_of_witness: bool,
 }
 
 impl Default for LogConfig {
@@ -76,7 +74,6 @@ impl Default for LogConfig {
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 60 * 60 * 1000,
             ack_from_memory: false,
-            is_of_witness: false,
         }
     }
 }
