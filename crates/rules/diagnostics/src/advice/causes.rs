@@ -19,20 +19,11 @@ impl Case<'_> {
                 since_ms,
                 expires_ms,
             } => {
-                let id = transactional_id.as_deref();
-                self.open_transaction(topic, *partition, *offset, *producer_id, id)
-                    .because(
-                        since_ms.map(|ms| say!("The transaction has been open for {time}.", time = self.since(ms))),
-                    )
-                    .because(expires_ms.map(|ms| say!("Its coordinator aborts it in {time}.", time = self.until(ms))))
-                    .then_all(self.end_transaction(id, expires_ms.is_some(), (topic, *partition, *offset)))
+                let at = (topic, *partition, *offset);
+                self.open_transaction(at, *producer_id, transactional_id.as_deref(), [*since_ms, *expires_ms])
             }
             Diagnosis::Rewind { author, by_member, at_ms, messages, messages_left, partitions } => {
-                let undo = say!(
-                    "To undo the rewind, stop all members, and return to the earlier offsets. Then start the members:"
-                );
-                self.rewind(author, *by_member, *at_ms, [*messages, *messages_left])
-                    .then(undo.preview(self.undo_rewind(partitions)))
+                self.rewind(author, *by_member, *at_ms, [*messages, *messages_left]).or([self.undo_rewind(partitions)])
             }
             Diagnosis::Rebalancing { since_ms, last } => self.rebalancing(*since_ms, last.as_ref()),
             Diagnosis::RebalanceLoop { dropouts, since_ms, last, exceeds_poll_interval } => {
@@ -59,12 +50,10 @@ impl Case<'_> {
                 offset,
                 committed_ms,
                 stalled_partitions,
-                partitions,
                 ..
             } => {
                 let member = Client { client_id: client_id.clone(), host: host.clone() };
-                self.stalled_member(&member, (topic, *partition, *offset), [*stalled_partitions, *partitions])
-                    .because(self.last_advance(*committed_ms))
+                self.stalled_member(&member, (topic, *partition, *offset), *stalled_partitions, *committed_ms)
             }
             Diagnosis::Throttled { member, broker, time_share, quota } => {
                 self.throttled(member, *broker, *time_share, quota.as_ref())
@@ -75,31 +64,9 @@ impl Case<'_> {
             Diagnosis::HotPartition { topic, partition, share, key } => {
                 self.hot_partition(topic, *partition, *share, key.as_ref())
             }
-            Diagnosis::SerialKey { topic, partition, key } => {
-                let cause = say!(
-                    "With `yeoul.share.order=key`, a single member at a time works on a key, so more members do not help."
-                );
-                self.hot_key(cause, topic, *partition, key)
-            }
-            Diagnosis::TooSlow {
-                consumed_per_second,
-                produced_per_second,
-                member_per_second,
-                members,
-                topic,
-                capacity,
-                ..
-            } => {
-                let headline = say!(
-                    "{group} is too slow: it reads {consumed} of {produced} messages a second",
-                    group = self.name(),
-                    consumed = Value::Rate(*consumed_per_second),
-                    produced = Value::Rate(*produced_per_second)
-                );
-                let speed =
-                    say!("A busy member reads {rate} messages a second.", rate = Value::Rate(*member_per_second));
-                self.add_capacity(Advice::new(headline).because(speed), topic, *members, *capacity)
-                    .then_all(self.skip_backlog(topic))
+            Diagnosis::SerialKey { topic, partition, key } => self.serial_key(topic, *partition, key),
+            Diagnosis::TooSlow { member_per_second, topic, capacity, .. } => {
+                self.too_slow(topic, *member_per_second, *capacity)
             }
             Diagnosis::Measuring => self.measuring(),
         }
@@ -130,10 +97,16 @@ impl Case<'_> {
             .summary(say!("no members"), "start the application")
             .because(committed_ms.map(|ms| say!("The last commit was {time} ago.", time = self.since(ms))))
             .then(start)
-            .then(delete.run(self.on_group("--delete")))
+            .or([delete.run(self.on_group("--delete"))])
     }
 
-    fn open_transaction(self, read: &Arc<str>, partition: i32, offset: i64, producer: i64, id: Option<&str>) -> Advice {
+    fn open_transaction(
+        self,
+        (read, partition, offset): (&Arc<str>, i32, i64),
+        producer: i64,
+        id: Option<&str>,
+        [since_ms, expires_ms]: [Option<i64>; 2],
+    ) -> Advice {
         let headline = say!(
             "{group} waits for an open transaction at offset {offset} of partition {partition}",
             group = self.name(),
@@ -145,7 +118,12 @@ impl Case<'_> {
             producer = id.map_or(number(producer), name),
             topic = topic(read)
         );
-        Advice::new(headline).summary(say!("open transaction"), "end the transaction").because(cause)
+        Advice::new(headline)
+            .summary(say!("open transaction"), "end the transaction")
+            .because(cause)
+            .because(since_ms.map(|ms| say!("The transaction has been open for {time}.", time = self.since(ms))))
+            .because(expires_ms.map(|ms| say!("Its coordinator aborts it in {time}.", time = self.until(ms))))
+            .then_all(self.end_transaction(id, expires_ms.is_some(), (read, partition, offset)))
     }
 
     fn rewind(self, author: &Client, by_member: bool, at_ms: i64, [messages, left]: [u64; 2]) -> Advice {
@@ -220,7 +198,7 @@ impl Case<'_> {
         ))
         .summary(say!("unread topic"), format!("subscribe to {read}, or delete its offsets"))
         .then(say!("If the application needs this topic, add the topic to its subscription."))
-        .then(delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read)))
+        .or([delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read))])
     }
 
     fn withheld(self, read: &Arc<str>, partition: i32, waits_for: Option<i32>, until_ms: Option<i64>) -> Advice {
@@ -301,8 +279,8 @@ impl Case<'_> {
             .summary(say!("last record uncommitted"), "read the consumer's log")
             .because(say!("Either the consumer commits the offset of its last message instead of the next offset, or it hangs or fails on that message."))
             .then(check)
-            .then(say!("If the consumer hangs, restart it."))
-            .then_all(self.skip_record(read, partition, offset))
+            .or([say!("If the consumer hangs, restart it.")])
+            .or(self.skip_record(read, partition, offset))
     }
 
     /// The advice for the lost messages adds the reset, which helps in both cases.
@@ -342,7 +320,13 @@ impl Case<'_> {
             .then_all(self.skip_record(read, partition, offset))
     }
 
-    fn stalled_member(self, member: &Client, at: (&Arc<str>, i32, Option<i64>), [stalled, all]: [usize; 2]) -> Advice {
+    fn stalled_member(
+        self,
+        member: &Client,
+        at: (&Arc<str>, i32, Option<i64>),
+        stalled: usize,
+        since_ms: Option<i64>,
+    ) -> Advice {
         let (read, partition, offset) = at;
         let headline = say!(
             "{group} waits for its stalled member {member}",
@@ -353,7 +337,7 @@ impl Case<'_> {
             "Member {member} makes no progress in {stalled} of {partitions} partitions.",
             member = client(member),
             stalled = count(stalled),
-            partitions = count(all)
+            partitions = count(self.group.partitions().count())
         );
         let place = |offset| {
             say!(
@@ -371,8 +355,9 @@ impl Case<'_> {
             .because(cause)
             .because(offset.map(place))
             .because((self.group.members.len() > 1).then(|| say!("If the member belongs to another application that never commits, that application needs its own `group.id`.")))
+            .because(self.last_advance(since_ms))
             .then(say!("Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record."))
-            .then_all(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
+            .or(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
     }
 
     fn throttled(self, member: &Client, broker: i32, time_share: f64, quota: Option<&Quota>) -> Advice {
@@ -406,7 +391,7 @@ impl Case<'_> {
                 say!("Find the other consumers that read from the disk, and pause those that can wait:")
                     .run(self.command("cache")),
             )
-            .then(say!("If other brokers have less to do, move partitions to them:").preview(self.command("rebalance")))
+            .or([say!("If other brokers have less to do, move partitions to them:").preview(self.command("rebalance"))])
     }
 
     fn hot_partition(self, read: &Arc<str>, partition: i32, share: f64, key: Option<&HotKey>) -> Advice {
@@ -424,7 +409,7 @@ impl Case<'_> {
             );
             let advice =
                 Advice::new(headline).summary(say!("hot partition"), "spread the messages, or use a share group");
-            return advice.because(cause).then(spread(read, partition)).then_all(self.ordered_share_group());
+            return advice.because(cause).then(spread(read, partition)).or(self.ordered_share_group());
         };
         self.hot_key(cause, read, partition, hot)
     }
@@ -456,7 +441,25 @@ impl Case<'_> {
         .then(spread(read, partition))
     }
 
-    fn add_capacity(self, advice: Advice, read: &Arc<str>, members: usize, capacity: Capacity) -> Advice {
+    fn serial_key(self, read: &Arc<str>, partition: i32, hot: &HotKey) -> Advice {
+        let cause = say!(
+            "With `yeoul.share.order=key`, a single member at a time works on a key, so more members do not help."
+        );
+        self.hot_key(cause, read, partition, hot)
+    }
+
+    fn too_slow(self, read: &Arc<str>, member_per_second: f64, capacity: Capacity) -> Advice {
+        let headline = say!(
+            "{group} is too slow: it reads {consumed} of {produced} messages a second",
+            group = self.name(),
+            consumed = Value::Rate(self.group.progress.consumed_per_second.unwrap_or_default()),
+            produced = Value::Rate(self.group.progress.produced_per_second.unwrap_or_default())
+        );
+        let speed = say!("A busy member reads {rate} messages a second.", rate = Value::Rate(member_per_second));
+        self.add_capacity(Advice::new(headline).because(speed), read, capacity).or(self.skip_backlog(read))
+    }
+
+    fn add_capacity(self, advice: Advice, read: &Arc<str>, capacity: Capacity) -> Advice {
         match capacity {
             Capacity::Members { needed } => {
                 let whole =
@@ -467,7 +470,7 @@ impl Case<'_> {
                     .then(say!(
                         "Run {needed} members instead of {members}.",
                         needed = count(needed),
-                        members = count(members)
+                        members = count(self.group.members.len())
                     ))
             }
             Capacity::Partitions { needed, .. } => {
@@ -483,8 +486,8 @@ impl Case<'_> {
                         topic = topic(read)
                     ))
                     .then_all(self.ordered_share_group())
-                    .then_all(self.grow(read, needed))
-                    .then(say!("If you can, make the consumer faster."))
+                    .or([say!("If you can, make the consumer faster.")])
+                    .or(self.grow(read, needed))
             }
         }
     }

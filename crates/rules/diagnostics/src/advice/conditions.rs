@@ -143,7 +143,7 @@ impl Case<'_> {
                         retention_ms
                             .map(|ms| say!("The topic deletes messages after {time}.", time = Value::Duration(ms))),
                     )
-                    .then_all(limit.map(|(setting, limit)| self.gain_time(topic, setting, limit)))
+                    .or(limit.map(|(setting, limit)| self.gain_time(topic, setting, limit)))
             }
             Problem::LostMessages { topic, messages, .. } => self.with_loss(advice, topic, *messages),
             Problem::GroupIdCollision { .. } if !matches!(diagnosis, Some(Diagnosis::OtherApplication { .. })) => {
@@ -175,7 +175,7 @@ impl Case<'_> {
             if advice.cause.is_some() { advice } else { advice.summary(say!("lost messages"), "raise the retention") };
         Advice { headline, ..advice }
             .because(say!("Topic {topic} deleted messages before the group read them.", topic = topic(lost)))
-            .then_all(retention_ms.map(|ms| self.gain_time(lost, "retention.ms", ms)))
+            .or(retention_ms.map(|ms| self.gain_time(lost, "retention.ms", ms)))
     }
 
     pub(super) fn second_application(self) -> Advice {

@@ -44,8 +44,10 @@ pub struct Advice {
     pub remedy: Option<String>,
     /// The facts that show the cause.
     pub evidence: Vec<Sentence>,
-    /// The remedies, best first.
+    /// The steps of the recommended remedy, in their order.
     pub steps: Vec<Step>,
+    /// Other remedies, best first. Each has its own steps, and needs no other remedy. Empty if `steps` is empty.
+    pub alternatives: Vec<Vec<Step>>,
 }
 
 /// A thing to do.
@@ -61,7 +63,14 @@ pub struct Step {
 
 impl Advice {
     fn new(headline: Sentence) -> Advice {
-        Advice { headline, cause: None, remedy: None, evidence: Vec::new(), steps: Vec::new() }
+        Advice {
+            headline,
+            cause: None,
+            remedy: None,
+            evidence: Vec::new(),
+            steps: Vec::new(),
+            alternatives: Vec::new(),
+        }
     }
 
     fn summary(self, cause: Sentence, remedy: impl Into<String>) -> Advice {
@@ -79,6 +88,17 @@ impl Advice {
 
     fn then_all(mut self, steps: impl IntoIterator<Item = Step>) -> Advice {
         self.steps.extend(steps);
+        self
+    }
+
+    /// Adds a whole remedy. The first remedy with a step is the recommendation.
+    fn or(mut self, remedy: impl IntoIterator<Item = impl Into<Step>>) -> Advice {
+        let steps: Vec<Step> = remedy.into_iter().map(Into::into).collect();
+        if self.steps.is_empty() {
+            self.steps = steps;
+        } else if !steps.is_empty() {
+            self.alternatives.push(steps);
+        }
         self
     }
 }

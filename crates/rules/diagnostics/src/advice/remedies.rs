@@ -51,12 +51,14 @@ impl Case<'_> {
         self.on_group("--reset-offsets").option(self.topic_flag(), format!("{read}:{}", numbers.join(",")))
     }
 
-    pub(super) fn undo_rewind(self, partitions: &[RewoundPartition]) -> Command {
+    pub(super) fn undo_rewind(self, partitions: &[RewoundPartition]) -> Step {
+        let text =
+            say!("To undo the rewind, stop all members, and return to the earlier offsets. Then start the members:");
         if let [only] = partitions {
-            return self.reset(&only.topic, &[only.partition]).option("--to-offset", only.from_offset);
+            return text.preview(self.reset(&only.topic, &[only.partition]).option("--to-offset", only.from_offset));
         }
         let lines = partitions.iter().map(|it| format!("{},{},{}", it.topic, it.partition, it.from_offset));
-        self.on_group("--reset-offsets").option("--from-file", "/dev/stdin").reading(lines)
+        text.preview(self.on_group("--reset-offsets").option("--from-file", "/dev/stdin").reading(lines))
     }
 
     pub(super) fn topic_flag(self) -> &'static str {

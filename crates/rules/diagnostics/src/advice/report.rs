@@ -62,7 +62,7 @@ pub struct GroupLag {
     pub trend: Trend,
     /// Whether a report in a few seconds can say more.
     pub is_measuring: bool,
-    /// See [`Advice`](super::Advice) for this field and the next four.
+    /// See [`Advice`](super::Advice) for this field and the next five.
     pub headline: String,
     /// The cause in a few words.
     pub cause: Option<String>,
@@ -72,6 +72,9 @@ pub struct GroupLag {
     pub evidence: Vec<String>,
     /// Empty in a list.
     pub steps: Vec<ReportedStep>,
+    /// Empty in a list.
+    #[serde(default)]
+    pub alternatives: Vec<Vec<ReportedStep>>,
     /// The 1,000 partitions with the largest lag. Empty in a list.
     pub partitions: Vec<PartitionLag>,
 }
@@ -145,7 +148,7 @@ impl Sample {
         };
         let entry = |group: &Group| {
             let entry = Case { sample: self, group, connection: &[] }.entry(problems.get(&*group.id).copied());
-            GroupLag { evidence: Vec::new(), steps: Vec::new(), ..entry }
+            GroupLag { evidence: Vec::new(), steps: Vec::new(), alternatives: Vec::new(), ..entry }
         };
         let mut entries: Vec<GroupLag> = groups.into_iter().take_while(fits).map(entry).collect();
         entries.sort_by_key(|entry| entry.cause.is_none());
@@ -193,6 +196,7 @@ impl Case<'_> {
                 .chain(group.collision.as_deref().map(sides).into_iter().flatten())
                 .collect(),
             steps: advice.steps.iter().map(step).collect(),
+            alternatives: advice.alternatives.iter().map(|steps| steps.iter().map(step).collect()).collect(),
             partitions: Vec::new(),
         }
     }

@@ -51,9 +51,9 @@ pub fn group(group: &GroupLag) -> String {
         text += "… and more partitions with less lag\n";
     }
     if !group.steps.is_empty() {
-        text += "\nWhat to do\n";
-        text.extend(group.steps.iter().zip(1..).map(step));
+        text += &remedy("What to do", &group.steps);
     }
+    text.extend(group.alternatives.iter().map(|steps| remedy("Alternative", steps)));
     text
 }
 
@@ -65,10 +65,16 @@ fn partition(row: &PartitionLag) -> Vec<String> {
     vec![row.topic.clone(), row.partition.to_string(), offset, count(row.lag), time(row.lag_ms), read, written, member]
 }
 
-fn step((step, number): (&ReportedStep, usize)) -> String {
-    let command = step.command.iter().map(|command| format!("     {command}\n"));
-    let note = step.note.iter().map(|note| format!("   {note}\n"));
-    [format!("{number}. {}\n", step.text)].into_iter().chain(command).chain(note).collect()
+/// Only the steps of a sequence have numbers.
+fn remedy(title: &str, steps: &[ReportedStep]) -> String {
+    let mut text = format!("\n{title}\n");
+    for (step, number) in steps.iter().zip(1..) {
+        let label = if steps.len() > 1 { format!("{number}.") } else { String::new() };
+        text += &format!("{label:2} {}\n", step.text);
+        text.extend(step.command.iter().map(|command| format!("     {command}\n")));
+        text.extend(step.note.iter().map(|note| format!("   {note}\n")));
+    }
+    text
 }
 
 fn count(count: Option<u64>) -> String {

@@ -20,7 +20,8 @@ fn cause(sample: &Sample) -> String {
 }
 
 fn commands(sample: &Sample) -> String {
-    let steps = sample.advice(&sample.groups[0], &[]).steps;
+    let advice = sample.advice(&sample.groups[0], &[]);
+    let steps = [advice.steps, advice.alternatives.concat()].concat();
     steps.iter().filter_map(|step| Some(step.command.as_ref()?.to_string())).collect()
 }
 
