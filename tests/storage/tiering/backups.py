@@ -81,7 +81,7 @@ def pending_erasures(cluster):
     ids = [erase_offsets(cluster[1], topic.name, [offset])[0] for topic, offset in zip(topics, offsets)]
     cluster.until(lambda: "brokers must confirm" in tier_of(cluster[1], ids[0]).get("obstacle", ""), "the tier waits for broker 3")
     topics[0].delete()
-    topics[1].configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    topics[1].configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true", "yeoul.backup.enable": "false"})
     topics[2].configure({"remote.storage.enable": "true"})
     topics[2].wait_until_only_in_tier().check_records()
     cluster.start()

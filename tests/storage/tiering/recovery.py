@@ -57,7 +57,7 @@ def committed(cluster, topic):
 def rehearsal(cluster):
     """a single node restores a live cluster, ends its open transaction, and repeats without undoing anything"""
     old, recent = History(cluster, "old").add().wait_until_only_in_tier(), History(cluster, "recent", configs=ONLY_TAIL_BACKUPS)
-    cluster.create_topic("taken", partitions=1)
+    cluster.create_topic("taken", partitions=1, configs={"yeoul.backup.enable": "false"})
     producer = cluster.transactional_producer("open")
     producer.begin_transaction()
     recent.send(producer, 5)

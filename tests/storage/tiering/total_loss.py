@@ -92,7 +92,7 @@ def described(cluster):
 
 def prepare(cluster):
     """Returns a topic without load."""
-    cluster.create_topic("untiered", partitions=2, configs={"cleanup.policy": "compact"})
+    cluster.create_topic("untiered", partitions=2, configs={"cleanup.policy": "compact", "yeoul.backup.enable": "false"})
     cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--producer", "--topic", "orders")
     small = {"remote.storage.enable": "true", "local.retention.bytes": 1, "segment.index.bytes": 240, "index.interval.bytes": 1}
     cluster.create_topic("orders", partitions=3, configs=small)

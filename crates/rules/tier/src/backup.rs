@@ -15,6 +15,8 @@ use protocol::{EncodeError, Uuid, metadata_record};
 const KEPT: usize = 2;
 /// The name of a user or of a setting alone can fill a string of the protocol.
 const OMITTED_BYTES_MAX: usize = 1000;
+/// In `TierMetadata::omitted`, the name of a user follows this text.
+pub const OMITTED_PASSWORD: &str = "the password of user ";
 
 /// What a backup contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +104,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     for record in image.records() {
         match &record {
             MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}
-            MetadataRecord::UserScramCredential(it) => backup.omitted.push(format!("the password of user {}", it.name)),
+            MetadataRecord::UserScramCredential(it) => backup.omitted.push(format!("{OMITTED_PASSWORD}{}", it.name)),
             MetadataRecord::DelegationToken(_) => backup.omitted.push("delegation tokens".to_owned()),
             MetadataRecord::Config(it) if is_default_minimum(image, it) => {}
             MetadataRecord::Config(it) if is_secret(it) => backup.omitted.push(format!("the setting {}", it.name)),

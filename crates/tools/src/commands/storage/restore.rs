@@ -1,12 +1,13 @@
-//! `yeoul storage restore`: fills a new cluster from the tier of a lost one.
+//! `yeoul storage restore`: fills a new cluster from the store of a lost one.
 //!
 //! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the cluster-wide
-//!    settings.
+//!    settings if its disks are large enough (`space`).
 //! 2. `schemas` restores the registry, before any record that needs it.
 //! 3. `partition` copies the objects of each partition, and `tail_backups` joins its newest records.
 //!    Then one request creates the topic.
 //! 4. When the leaders answer, the groups get their offsets.
 //!    The ACLs come last, because they can lock this command out.
+//! 5. The report tells the operator what remains to do (`steps`).
 //!
 //! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
@@ -14,10 +15,13 @@ mod partition;
 mod report;
 mod schemas;
 mod source;
+mod space;
+mod steps;
 mod tail_backups;
 pub(super) mod target;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -26,11 +30,12 @@ use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use host::Host;
 use metadata::Topic;
-use protocol::messages::{RestoreTierRequest, RestoredPartition};
+use protocol::messages::{RestoreTierRequest, RestoredPartition, TierGroup};
 use tokio::sync::Semaphore;
 
 use self::report::{PartitionEnd, Report};
 use self::source::Source;
+use self::steps::Application;
 use self::target::Target;
 use super::connect;
 use crate::commands::HELP;
@@ -67,7 +72,8 @@ pub struct RestoreArgs {
     /// [default: as for --from]
     #[arg(long, value_name = "FILE")]
     to_config: Option<PathBuf>,
-    /// If objects are damaged or missing, restore the longest intact range of their partition
+    /// Accept topics without a copy, and restore the longest intact range of a damaged or unfinished copy. A compacted
+    /// topic can then lack keys, and have old values or deleted keys
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
@@ -97,17 +103,19 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
         let restore = Restore { host, source, target, accepts_loss: args.accept_loss, copies, read_bytes, report };
         let topics = restore.source.topics().count();
         let describe = || {
+            let loaded = restore.target.as_ref().map(|it| format!(", {} on the brokers", size(it.log_bytes.get())));
             format!(
-                "{} of {topics} topics, {} verified",
+                "{} of {topics} topics, {} verified{}",
                 restore.report.borrow().topics,
-                size(restore.read_bytes.get())
+                size(restore.read_bytes.get()),
+                loaded.unwrap_or_default()
             )
         };
-        Work::new(describe()).follow(restore.all(args.form), describe).await?;
+        Work::new(describe()).follow(restore.all(args.form, &args.brokers.flags()), describe).await?;
         Ok(restore.report.into_inner())
     })
     .map_err(with_flags)?;
-    report.print(args.form.output, out)
+    report.print(args.form.output, args.accept_loss, out)
 }
 
 async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
@@ -145,43 +153,42 @@ fn store_settings(file: Option<&Path>) -> Result<Vec<(String, String)>, Failure>
 }
 
 impl Restore<'_> {
-    async fn all(&self, form: Form) -> Result<(), Failure> {
-        let Some(target) = &self.target else { return self.topics_and_groups().await };
+    /// `flags` connect the printed commands to the new cluster.
+    async fn all(&self, form: Form, flags: &str) -> Result<(), Failure> {
+        // The commands of a dry run must not reach the running source.
+        let Some(target) = &self.target else { return self.topics_and_groups(" --bootstrap-server NEW_BROKER").await };
         if let Some(report) = target.receipt("report").await? {
             self.report.replace(report);
             return Ok(form.remark("This backup was restored before, so nothing has changed. The report was:")?);
         }
-        self.schemas().await?;
-        let has_settings = self.once(target, "settings", target.restore_settings(&self.source.image)).await?;
-        self.topics_and_groups().await?;
-        let has_acls = self.once(target, "acls", target.restore_acls(&self.source.image)).await?;
-        self.report.borrow_mut().acls *= usize::from(has_acls);
-        let report = self.report.borrow().clone();
-        if has_settings && has_acls && report.problems.is_empty() {
-            target.store_receipt("report", &report).await?;
+        // The operator can have reset an application since. Its old state and offsets must not return then.
+        let finished = target.receipt::<Report>("topics").await?;
+        if finished.is_none() {
+            space::check(&self.source, &target.cluster).await?;
+            self.schemas().await?;
         }
+        let settings = target.once("settings", target.restore_settings(&self.source.image)).await?;
+        match finished {
+            Some(report) => *self.report.borrow_mut() = report,
+            None => self.topics_and_groups(flags).await?,
+        }
+        self.store_if_complete(target, "topics").await?;
+        let acls = target.once("acls", target.restore_acls(&self.source.image)).await?;
+        if settings.is_empty() && acls.is_empty() {
+            return self.store_if_complete(target, "report").await;
+        }
+        let mut report = self.report.borrow_mut();
+        report.acls *= usize::from(acls.is_empty());
+        report.missing.extend(settings.into_iter().chain(acls));
         Ok(())
     }
 
-    /// Runs a step unless it has a receipt. The step yields what stays missing. Returns whether it is complete.
-    async fn once(
-        &self,
-        target: &Target,
-        name: &str,
-        step: impl Future<Output = Result<Vec<String>, Failure>>,
-    ) -> Result<bool, Failure> {
-        if target.receipt::<bool>(name).await?.is_some() {
-            return Ok(true);
-        }
-        let missing = step.await?;
-        if missing.is_empty() {
-            return target.store_receipt(name, &true).await.map(|()| true);
-        }
-        self.report.borrow_mut().missing.extend(missing);
-        Ok(false)
+    async fn store_if_complete(&self, target: &Target, receipt: &str) -> Result<(), Failure> {
+        let report = self.report.borrow().clone();
+        if report.problems.is_empty() { target.store_receipt(receipt, &report).await } else { Ok(()) }
     }
 
-    async fn topics_and_groups(&self) -> Result<(), Failure> {
+    async fn topics_and_groups(&self, flags: &str) -> Result<(), Failure> {
         // The offsets are read first, so that those of a live source are not ahead of the records.
         let (groups, damage) = self.source.groups().await?;
         self.note_damage(self.source.damage.iter().cloned().chain(damage));
@@ -197,9 +204,44 @@ impl Restore<'_> {
             self.report.borrow_mut().add_registry(topic);
         }
         self.report.borrow_mut().partitions.sort();
+        let names = BTreeSet::from_iter(self.source.topics().map(|it| &*it.name));
+        let applications = self.groups(groups, &names).await;
+        let recreated = self.recreated().await?;
+        let mut report = self.report.borrow_mut();
+        if recreated.is_empty() {
+            report.steps = steps::for_streams(&applications, &names, |topic| report.is_whole(topic), flags);
+            report.steps.extend(steps::for_connect(&names));
+            report.steps.extend(steps::for_passwords(&self.source.backup.omitted, flags));
+        } else {
+            report.steps = steps::for_recreated(&recreated, flags);
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the backup's topics that other topics have in the new cluster.
+    async fn recreated(&self) -> Result<BTreeSet<String>, Failure> {
+        let Some(target) = &self.target else { return Ok(BTreeSet::new()) };
+        let present = target::retry(&target.cluster, async |cluster| cluster.topics().await).await?;
+        let is_taken =
+            |old: &&Topic| present.iter().any(|it| it.topic_id != old.id && it.name.as_deref() == Some(&*old.name));
+        let topics = self.source.topics().filter(|it| !self.source.is_registry(it));
+        Ok(topics.filter(is_taken).map(|it| it.name.to_string()).collect())
+    }
+
+    /// Restores the offsets, but never without the state that belongs to them. Returns the groups that have state.
+    async fn groups(&self, groups: Vec<TierGroup>, topics: &BTreeSet<&str>) -> Vec<Application> {
+        let mut applications = Vec::new();
         for group in groups {
+            let application = Application::of(&group, topics);
+            let state = application.iter().flat_map(|it| &it.internal_topics);
+            let lost_state = steps::listed(state.filter(|topic| !self.report.borrow().is_intact(topic)));
+            applications.extend(application);
             let group = self.report.borrow_mut().limit(group, &self.source.image);
             match &self.target {
+                _ if !lost_state.is_empty() => self.report.borrow_mut().add_loss(format!(
+                    "the offsets of group `{}`, because its state in {lost_state} is not restored",
+                    group.group_id
+                )),
                 _ if group.offsets.is_empty() => {}
                 Some(target) if let Err(reason) = target.restore_group(&group).await => {
                     self.note_problem(format!("group `{}`: {reason}. Its consumers must be stopped", group.group_id));
@@ -207,7 +249,7 @@ impl Restore<'_> {
                 _ => self.report.borrow_mut().groups += 1,
             }
         }
-        Ok(())
+        applications
     }
 
     async fn topic(&self, topic: &Topic) -> Result<Vec<PartitionEnd>, Failure> {
@@ -237,7 +279,7 @@ impl Restore<'_> {
         target.await_leaders(topic, &ends).await.map(|()| ends)
     }
 
-    /// Copies the records of a topic. An untiered topic has no ends.
+    /// Copies the records of a topic. A topic without a copy has no ends.
     async fn partitions(&self, topic: &Topic) -> Result<(Vec<RestoredPartition>, Vec<PartitionEnd>), Failure> {
         let Some(generation) = self.source.image.tiers.generation(topic.id) else {
             return Ok((self.source.request(topic).partitions, Vec::new()));
@@ -254,7 +296,8 @@ impl Restore<'_> {
         }
         if self.target.is_some() && !self.accepts_loss && copies.iter().any(|it| !it.damage.is_empty()) {
             return Err(Failure::failed(
-                "it has damage, so it was not created. Repair the store, or add --accept-loss",
+                "its copy is damaged or unfinished, so it was not created. Repair the store, or add --accept-loss. A \
+                 compacted topic can then lack keys, and have old values or deleted keys",
             ));
         }
         Ok(copies.into_iter().map(|it| (it.partition, it.end)).unzip())

@@ -9,12 +9,13 @@ use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject,
 use protocol::records::ErasedRecords;
 use storage::files::producer_snapshot;
 use store::{Store, Upload};
-use tier::restore::{Plan, longest_run, next_name};
+use tier::restore::{Plan, end_of, longest_run, next_name};
 use tier::tail_backups::TailBackupName;
 use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::Restore;
 use super::report::PartitionEnd;
+use super::source::Source;
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
 
 /// A live source deletes tail backups and objects during the copy. Each attempt continues with a new listing.
@@ -67,6 +68,21 @@ pub(super) async fn copy(
     }
 }
 
+/// Estimates the size of a restored partition. The pointer in the backup of the metadata can be much older.
+pub(super) async fn stored_bytes(source: &Source, topic: &Topic, partition: i32) -> Result<u64, Fault> {
+    let generation = source.image.tiers.generation(topic.id).unwrap_or_default();
+    let folder = Folder::new(&source.cluster_id, topic.id, generation, partition);
+    let listing = list(&*source.store, &folder).await?;
+    let newest = listing.keys().filter_map(|key| ManifestName::parse(folder.file(key)?)).max_by_key(|it| it.number);
+    let Some(newest) = newest else { return Ok(0) };
+    // The copy reports the damage.
+    let manifest = unless_damaged(load(&*source.store, &folder.key(newest)).await, &mut Vec::new())?;
+    let manifest: TierManifest = manifest.unwrap_or_default();
+    let is_needed = |key: &str| TailBackupName::parse(key).is_some_and(|it| it.end_offset > end_of(&manifest));
+    let tail = listing.iter().filter(|(key, _)| is_needed(key)).map(|(_, bytes)| *bytes);
+    Ok(manifest.objects.iter().map(|it| it.bytes as u64).chain(tail).fold(0, u64::saturating_add))
+}
+
 async fn list(store: &dyn Store, folder: &Folder) -> Result<Listing, Fault> {
     Ok(store.list(folder.as_str()).await?.into_iter().map(|it| (it.key, it.bytes)).collect())
 }
@@ -82,10 +98,24 @@ impl Copier<'_> {
         let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
         self.copy_objects(listing, &mut plan.manifest).await?;
         let end_offset = self.join_tail_backups(&mut plan).await?;
-        let Plan { name, manifest, stored_end, .. } = plan;
+        let Plan { name, mut manifest, stored_end, .. } = plan;
         if end_offset < stored_end {
             self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
         }
+        let stored = listing.keys().find(|key| self.from.file(key).and_then(ManifestName::parse).is_some());
+        let stored = TierPointer {
+            manifest: stored.cloned().unwrap_or_default(),
+            end: end_offset,
+            first_copy_end: manifest.first_copy_end,
+            ..Default::default()
+        };
+        let tiers = &self.restore.source.image.tiers;
+        let generation = tiers.generation(topic.id).unwrap_or_default();
+        if tiers.is_backed_up(topic.id) && tier::copy::is_first_copy_unfinished(generation, &stored) {
+            self.damage.push(format!("the first copy is unfinished, and ends at offset {end_offset}"));
+        }
+        // The new copy has all that the new log has.
+        manifest.first_copy_end = 0;
         let pointer = tier::manifests::pointer_to(&manifest, name, manifest.log_start_offset);
         let mut end = PartitionEnd {
             topic: topic.name.to_string(),
@@ -95,6 +125,7 @@ impl Copier<'_> {
             bytes: pointer.bytes,
             last_upload_ms: Some(manifest.time_ms).filter(|ms| *ms > 0),
             highest_lost_offset: None,
+            is_damaged: !self.damage.is_empty(),
         };
         end.note_end(manifest.high_watermark.max(stored_end));
         if let Some((store, folder)) = &self.to {

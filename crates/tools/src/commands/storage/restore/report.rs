@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
+use config::keys::topic::{REMOTE_LOG_COPY_DISABLE, YEOUL_BACKUP_ENABLE};
 use metadata::{Image, ResourceType, Topic};
 use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::source::Source;
+use super::steps::Step;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::{Output, Table};
 use crate::terminal::units::{counted, size};
@@ -31,6 +32,11 @@ pub(super) struct Report {
     pub(super) missing: Vec<String>,
     /// What the operator must solve before a repetition.
     pub(super) problems: Vec<String>,
+    /// The part of `missing` that fails the command, unless the operator accepts it.
+    #[serde(default)]
+    losses: Vec<String>,
+    #[serde(default)]
+    pub(super) steps: Vec<Step>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,6 +50,9 @@ pub(super) struct PartitionEnd {
     pub(super) last_upload_ms: Option<i64>,
     /// Known from a high watermark or a group's offset. Later records can be lost too.
     pub(super) highest_lost_offset: Option<i64>,
+    /// Whether the copy was damaged or unfinished.
+    #[serde(default)]
+    pub(super) is_damaged: bool,
 }
 
 impl PartitionEnd {
@@ -70,16 +79,45 @@ impl Report {
 
     pub(super) fn add_topic(&mut self, source: &Source, topic: &Topic, ends: Vec<PartitionEnd>) {
         if ends.is_empty() {
-            self.missing.push(format!("the records of topic `{}`, which was not tiered", topic.name));
+            let records = format!("the records of topic `{}`, which had no backup and no tier", topic.name);
+            let is_excluded = source.image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_ENABLE) == Some(false);
+            if is_excluded {
+                self.missing.push(records)
+            } else {
+                self.add_loss(records)
+            }
             self.empty_topics.insert(topic.name.to_string());
         }
         if !ends.is_empty() && source.image.configs.of_topic(&topic.name).get(REMOTE_LOG_COPY_DISABLE) == Some(true) {
             self.missing
                 .push(format!("the records of topic `{}` since `{REMOTE_LOG_COPY_DISABLE}` was set", topic.name));
         }
+        if source.image.tiers.is_backed_up(topic.id) && ends.iter().any(|it| it.is_damaged) {
+            let effect = "If it is compacted, it can lack keys, and have old values or deleted keys";
+            self.missing.push(format!("a part of topic `{}`. {effect}", topic.name));
+        }
         self.topics += 1;
         self.erasures += source.erasures(topic).count();
         self.partitions.extend(ends);
+    }
+
+    pub(super) fn add_loss(&mut self, loss: String) {
+        self.missing.push(loss.clone());
+        self.losses.push(loss);
+    }
+
+    fn ends(&self, topic: &str) -> impl Iterator<Item = &PartitionEnd> {
+        self.partitions.iter().filter(move |it| it.topic == topic)
+    }
+
+    /// Whether a topic was restored from a copy without damage.
+    pub(super) fn is_intact(&self, topic: &str) -> bool {
+        self.ends(topic).next().is_some() && self.ends(topic).all(|it| !it.is_damaged)
+    }
+
+    /// Whether an intact topic also has its oldest records.
+    pub(super) fn is_whole(&self, topic: &str) -> bool {
+        self.is_intact(topic) && self.ends(topic).all(|it| it.start_offset == 0)
     }
 
     pub(super) fn add_registry(&mut self, topic: &Topic) {
@@ -110,10 +148,19 @@ impl Report {
         group
     }
 
-    pub(super) fn print(&self, output: Output, out: &mut impl Write) -> Result<(), Failure> {
+    pub(super) fn print(&self, output: Output, accepts_loss: bool, out: &mut impl Write) -> Result<(), Failure> {
         match output {
             Output::Json => writeln!(out, "{}", json!(self))?,
-            Output::Text => write!(out, "{}", self.text())?,
+            Output::Text => write!(out, "{}{}", self.text(), self.steps_text())?,
+        }
+        if self.problems.is_empty() && !self.losses.is_empty() && !accepts_loss {
+            let remedy = match self.executed {
+                true => "All else is restored. With --accept-loss, this counts as a success",
+                false => {
+                    "Set `yeoul.backup.enable=true` for the cluster, and `false` for each topic that needs no copy"
+                }
+            };
+            return Err(Failure::Failed(format!("The backup lacks:\n  {}\n{remedy}", self.losses.join("\n  "))));
         }
         let title = match self.executed {
             _ if self.problems.is_empty() => return Ok(()),
@@ -121,6 +168,20 @@ impl Report {
             false => "The backup has problems:",
         };
         Err(Failure::Failed(format!("{title}\n  {}", self.problems.join("\n  "))))
+    }
+
+    fn steps_text(&self) -> String {
+        let title = match self.executed {
+            _ if self.steps.is_empty() => "",
+            true => "\nBefore the clients start:\n",
+            false => "\nAfter a restore, and only in the new cluster:\n",
+        };
+        let mut text = title.to_owned();
+        for (number, step) in (1..).zip(&self.steps) {
+            text += &format!("  {number}. {}\n", step.text);
+            text.extend(step.commands.iter().map(|command| format!("       {command}\n")));
+        }
+        text
     }
 
     fn text(&self) -> String {

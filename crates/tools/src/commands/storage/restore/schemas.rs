@@ -26,7 +26,7 @@ impl Restore<'_> {
         let Some(target) = &self.target else { return Ok(damage) };
         let step =
             restore(target, topic, &schemas, highest_lost_id(backup.highest_id.max(self.saved_id().unwrap_or(0))));
-        self.once(target, &format!("schemas-{}", backup.time_ms), async { step.await.map(|()| Vec::new()) }).await?;
+        target.once(&format!("schemas-{}", backup.time_ms), async { step.await.map(|()| Vec::new()) }).await?;
         Ok(damage)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::keys::topic::{
     FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS, RETENTION_BYTES, RETENTION_MS,
-    YEOUL_GROWTH_ENDS,
+    YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_ENDS,
 };
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
@@ -60,7 +60,7 @@ impl Source {
         let whose = if own_id.is_some_and(|id| !id.is_zero()) { " of another cluster" } else { "" };
         found.pop().ok_or_else(|| {
             Failure::Failed(format!(
-                "{url} has no backup{which}{whose}. --from takes the `rsm.config.url` of a cluster that had a tiered topic"
+                "{url} has no backup{which}{whose}. --from takes the `rsm.config.url` of a cluster that had the backup on, or a tiered topic"
             ))
         })
     }
@@ -153,7 +153,7 @@ impl Source {
             && self.image.tiers.generation(topic.id).is_none()
     }
 
-    /// Returns the erasures of a tiered topic. An untiered topic starts again at offset 0, so its erasures name
+    /// Returns the erasures of a topic with a copy. Any other topic starts again at offset 0, so its erasures name
     /// nothing.
     pub(super) fn erasures(&self, topic: &Topic) -> impl Iterator<Item = ErasureRecord> {
         let is_tiered = self.image.tiers.generation(topic.id).is_some();
@@ -193,7 +193,11 @@ impl Source {
             value: value.to_string(),
             is_inherited: true,
         });
-        inherited.into_iter().chain(own).collect()
+        // Without the backup, the replicas would not load the copy.
+        let backup =
+            RestoredSetting { name: YEOUL_BACKUP_ENABLE.name.into(), value: "true".into(), is_inherited: true };
+        let backup = self.image.tiers.is_backed_up(topic.id).then_some(backup);
+        inherited.into_iter().chain(backup).chain(own).collect()
     }
 }
 

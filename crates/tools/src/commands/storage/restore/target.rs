@@ -1,5 +1,6 @@
 //! The new cluster and its store.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +20,13 @@ use tokio::time::{Instant, sleep};
 
 use super::report::PartitionEnd;
 use super::source::Source;
+use super::space::disks;
 use crate::terminal::failure::Failure;
 
 const POLL: Duration = Duration::from_millis(100);
+const PROGRESS_POLL: Duration = Duration::from_secs(1);
+/// The internal topics grow a little without any loading.
+const PROGRESS_BYTES_MIN: u64 = 1 << 20;
 /// The last version of OffsetCommit with topic names.
 const COMMIT_BY_NAME_MAX: i16 = 9;
 const ACLS_PER_REQUEST: usize = 5000;
@@ -31,6 +36,8 @@ pub(super) struct Target {
     pub(super) store: Arc<dyn Store>,
     described: RestoreTierResponse,
     backup_id: Uuid,
+    /// The size of all logs in the cluster at the last look. It grows while replicas load their copies.
+    pub(super) log_bytes: Cell<u64>,
 }
 
 /// Checks that a cluster can take a restore, and changes nothing.
@@ -84,7 +91,7 @@ impl Target {
         let described = describe(&cluster).await?;
         let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
         let store = store::open(url.as_ref().unwrap_or(&described.url), &options)?;
-        Ok(Target { cluster, store, described, backup_id })
+        Ok(Target { cluster, store, described, backup_id, log_bytes: Cell::new(0) })
     }
 
     pub(super) async fn send(&self, request: RestoreTierRequest) -> Result<RestoreTierResponse, Failure> {
@@ -118,21 +125,61 @@ impl Target {
         Ok(self.store.put(&self.receipt_key(name), serde_json::json!(receipt).to_string().into()).await?)
     }
 
+    /// Runs a step unless it has a receipt. Returns what stays missing, as the step does.
+    pub(super) async fn once(
+        &self,
+        name: &str,
+        step: impl Future<Output = Result<Vec<String>, Failure>>,
+    ) -> Result<Vec<String>, Failure> {
+        if self.receipt::<bool>(name).await?.is_some() {
+            return Ok(Vec::new());
+        }
+        let missing = step.await?;
+        if missing.is_empty() {
+            self.store_receipt(name, &true).await?;
+        }
+        Ok(missing)
+    }
+
     /// Waits until a `read_committed` consumer can read each partition to its end.
+    /// Loading can take hours, so only the time without progress has a limit.
     pub(super) async fn await_leaders(&self, topic: &Topic, ends: &[PartitionEnd]) -> Result<(), Failure> {
         let wanted = || topic.partitions().map(|(number, _)| ((topic.name.to_string(), number), OffsetSpec::Latest));
-        let readable = retry(&self.cluster, async |cluster| {
-            for it in cluster.metadata(Some(&[topic.name.to_string()]), false).await?.topics.iter() {
-                check(it.error_code, None)?;
+        loop {
+            let before = self.log_bytes.get();
+            let readable = retry(&self.cluster, async |cluster| {
+                for it in cluster.metadata(Some(&[topic.name.to_string()]), false).await?.topics.iter() {
+                    check(it.error_code, None)?;
+                }
+                for ((_, number), found) in cluster.list_offsets(wanted().collect(), true).await? {
+                    if found?.offset < ends.get(number as usize).map_or(0, |it| it.end_offset) {
+                        return check(ErrorCode::OffsetNotAvailable.code(), None);
+                    }
+                }
+                Ok(())
+            });
+            let Err(error) = self.while_watching_logs(readable).await else { return Ok(()) };
+            if !error.is_retriable() || self.log_bytes.get() < before.saturating_add(PROGRESS_BYTES_MIN) {
+                return Err(Failure::Failed(format!(
+                    "it was created, but is not readable yet: {error}. `yeoul status` shows what the brokers wait for"
+                )));
             }
-            for ((_, number), found) in cluster.list_offsets(wanted().collect(), true).await? {
-                if found?.offset < ends.get(number as usize).map_or(0, |it| it.end_offset) {
-                    return check(ErrorCode::OffsetNotAvailable.code(), None);
+        }
+    }
+
+    async fn while_watching_logs<T>(&self, work: impl Future<Output = T>) -> T {
+        let watch = async {
+            loop {
+                sleep(PROGRESS_POLL).await;
+                if let Ok(disks) = disks(&mut self.cluster.share_connections()).await {
+                    self.log_bytes.set(disks.values().map(|it| it.log_bytes).fold(0, u64::saturating_add));
                 }
             }
-            Ok(())
-        });
-        readable.await.map_err(|error| Failure::Failed(format!("it was created, but is not readable yet: {error}")))
+        };
+        tokio::select! {
+            result = work => result,
+            never = watch => never,
+        }
     }
 
     /// Commits only the offsets that the group lacks.

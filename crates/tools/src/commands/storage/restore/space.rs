@@ -1,0 +1,89 @@
+//! The disks of the new cluster. Each replica of a backed-up topic loads its whole copy.
+
+use std::collections::BTreeMap;
+
+use client::{ClientError, Cluster};
+use futures::{StreamExt, TryStreamExt, stream};
+use metadata::Topic;
+
+use super::source::Source;
+use super::target::retry;
+use super::{PARALLEL_COPIES, partition};
+use crate::terminal::failure::Failure;
+use crate::terminal::units::size;
+
+/// The sums of a broker's log directories.
+#[derive(Default)]
+pub(super) struct Disk {
+    free_bytes: u64,
+    pub(super) log_bytes: u64,
+}
+
+/// A partition to load.
+#[derive(Clone, Copy)]
+struct Need {
+    bytes: u64,
+    replicas: usize,
+}
+
+/// Returns the disks by broker id.
+pub(super) async fn disks(cluster: &mut Cluster) -> Result<BTreeMap<i32, Disk>, ClientError> {
+    let mut disks = BTreeMap::<i32, Disk>::new();
+    for broker in cluster.metadata(Some(&[]), false).await?.brokers {
+        for directory in cluster.describe_log_dirs(broker.node_id).await?.iter().filter(|it| !it.is_cordoned) {
+            let disk = disks.entry(broker.node_id).or_default();
+            disk.free_bytes = disk.free_bytes.saturating_add(directory.usable_bytes.max(0) as u64);
+            let sizes = directory.topics.iter().flat_map(|it| &it.partitions).map(|it| it.partition_size.max(0) as u64);
+            disk.log_bytes = sizes.fold(disk.log_bytes, u64::saturating_add);
+        }
+    }
+    Ok(disks)
+}
+
+/// Fails if a broker lacks the space for its share of the topics that the cluster does not have yet.
+pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Failure> {
+    let present = retry(cluster, async |cluster| cluster.topics().await).await?;
+    let is_wanted =
+        |topic: &&Topic| source.image.tiers.is_backed_up(topic.id) && present.iter().all(|it| it.topic_id != topic.id);
+    let mut needs = Vec::new();
+    for topic in source.topics().filter(is_wanted) {
+        needs.extend(topic.partitions().map(move |(number, it)| async move {
+            let replicas = it.target_replicas().len();
+            partition::stored_bytes(source, topic, number).await.map(|bytes| Need { bytes, replicas })
+        }));
+    }
+    if needs.is_empty() {
+        return Ok(());
+    }
+    let needs: Vec<Need> = stream::iter(needs).buffer_unordered(PARALLEL_COPIES).try_collect().await?;
+    let disks = retry(cluster, async |cluster| disks(cluster).await).await;
+    let disks = disks.map_err(|error| Failure::Failed(format!("cannot check the brokers' free space: {error}")))?;
+    let needed = share(&needs, disks.len().max(1));
+    match disks.iter().find(|(_, disk)| disk.free_bytes < needed) {
+        None => Ok(()),
+        Some((broker, disk)) => Err(Failure::Failed(format!(
+            "the disk of broker {broker} is too small: it has {} free, and each broker needs about {} for the \
+             backed-up topics. No record was copied. Add disk space or brokers, and repeat the command",
+            size(disk.free_bytes),
+            size(needed)
+        ))),
+    }
+}
+
+/// Returns the bytes for one broker. The controller spreads replicas evenly, and any broker can get the largest one.
+fn share(needs: &[Need], brokers: usize) -> u64 {
+    let copies = needs.iter().map(|it| it.bytes.saturating_mul(it.replicas.min(brokers) as u64));
+    let average = copies.fold(0, u64::saturating_add) / brokers as u64;
+    needs.iter().map(|it| it.bytes).fold(average, u64::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_needs_its_share_of_the_replicas_and_at_least_the_largest() {
+        let needs = [Need { bytes: 100, replicas: 3 }; 4];
+        assert_eq!([1, 3, 6, 24].map(|brokers| share(&needs, brokers)), [400, 400, 200, 100]);
+    }
+}

@@ -1,0 +1,169 @@
+//! What the operator must do after a restore (pure).
+//!
+//! The backup does not say which program has used a group or a topic. So these rules go by names, as Kafka's reset
+//! tool does. They hold for both group protocols of Kafka Streams.
+
+use std::collections::BTreeSet;
+
+use config::shell_word;
+use protocol::messages::TierGroup;
+use serde::{Deserialize, Serialize};
+
+use crate::commands::streams_groups::topology::is_internal_name;
+
+/// An instruction. A word in capitals in a command is for the operator to replace.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Step {
+    pub(super) text: String,
+    pub(super) commands: Vec<String>,
+}
+
+fn step(text: impl Into<String>, commands: impl IntoIterator<Item = String>) -> Step {
+    Step { text: text.into(), commands: commands.into_iter().collect() }
+}
+
+pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
+}
+
+/// A group with internal topics of Kafka Streams.
+pub(super) struct Application {
+    id: String,
+    inputs: BTreeSet<String>,
+    pub(super) internal_topics: Vec<String>,
+}
+
+impl Application {
+    /// A topic can match several groups, such as `shop` and `shop-stock`. Each counts, because each can be its owner.
+    pub(super) fn of(group: &TierGroup, topics: &BTreeSet<&str>) -> Option<Application> {
+        let id = group.group_id.clone();
+        let is_internal = |topic: &&str| is_internal_name(topic, &id);
+        let internal_topics = Vec::from_iter(topics.iter().copied().filter(is_internal).map(String::from));
+        let read = group.offsets.iter().map(|it| it.topic.as_str());
+        let inputs = read.filter(|it| topics.contains(it) && !is_internal(it)).map(String::from).collect();
+        (!internal_topics.is_empty()).then_some(Application { id, inputs, internal_topics })
+    }
+
+    fn reset(&self, all: &[Application], is_whole: impl Fn(&str) -> bool, flags: &str) -> Step {
+        let mut text = format!("Reset the application `{}`. This deletes {}.", self.id, listed(&self.internal_topics));
+        let shares_topics = |other: &&Application| {
+            other.id != self.id && other.internal_topics.iter().any(|it| is_internal_name(it, &self.id))
+        };
+        let others = listed(all.iter().filter(shares_topics).map(|it| &it.id));
+        if !others.is_empty() {
+            text += &format!(" These names also match {others}. Reset all that run Kafka Streams, and no other group.");
+        }
+        let partial = listed(self.inputs.iter().filter(|it| !is_whole(it)));
+        if !partial.is_empty() {
+            text += &format!(" Warning: older records of {partial} are gone, so the new state will lack them.");
+        }
+        let mut command = format!("yeoul streams-application-reset{flags} --application-id={}", shell_word(&self.id));
+        if !self.inputs.is_empty() {
+            command += &format!(" --input-topics={}", Vec::from_iter(self.inputs.iter().cloned()).join(","));
+        }
+        step(text, [command])
+    }
+}
+
+/// `is_whole` tells whether a topic was restored from offset 0. `flags` connect a command to the new cluster.
+pub(super) fn for_streams(
+    applications: &[Application],
+    topics: &BTreeSet<&str>,
+    is_whole: impl Fn(&str) -> bool,
+    flags: &str,
+) -> Vec<Step> {
+    let mut steps = Vec::from_iter(applications.iter().map(|it| it.reset(applications, &is_whole, flags)));
+    let has_owner = |topic: &str| applications.iter().any(|it| is_internal_name(topic, &it.id));
+    let unowned = listed(topics.iter().filter(|it| it.ends_with("-changelog") && !has_owner(it)));
+    if !unowned.is_empty() {
+        let text = format!("The backup has no offsets for the application of {unowned}. Reset it.");
+        steps.push(step(text, [format!("yeoul streams-application-reset{flags} --application-id ID")]));
+    }
+    let preparation = "Keep Kafka Streams stopped. Its state and its offsets are from different moments, so it would \
+        count wrongly. Delete `state.dir` on each instance. A reset repeats all output, so first delete and create the \
+        output topics, and empty the databases that they fill. An application needs none of this if it had stopped \
+        two minutes before the last upload, and its offsets were restored.";
+    if !steps.is_empty() {
+        steps.insert(0, step(preparation, []));
+    }
+    steps
+}
+
+pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
+    let found = listed(topics.iter().filter(|it| it.to_lowercase().contains("offset")));
+    let text = format!(
+        "If Kafka Connect keeps its offsets in {found}, they can be ahead of the restored records, and source \
+         connectors would skip rows. Let each source connector start again. It then repeats rows."
+    );
+    let calls = [("PUT", "stop"), ("DELETE", "offsets"), ("PUT", "resume")];
+    let commands = calls.map(|(method, path)| format!("curl -X {method} http://WORKER:8083/connectors/NAME/{path}"));
+    (!found.is_empty()).then(|| step(text, commands))
+}
+
+/// `omitted` is the list in the backup of the metadata.
+pub(super) fn for_passwords(omitted: &[String], flags: &str) -> Option<Step> {
+    let users = omitted.iter().filter_map(|it| it.strip_prefix(tier::backup::OMITTED_PASSWORD)).map(shell_word);
+    let setting = "--add-config 'SCRAM-SHA-512=[password=PASSWORD]'";
+    let commands = Vec::from_iter(users.map(|user| format!("yeoul configs{flags} --alter --user={user} {setting}")));
+    let text = "The backup has no passwords. Set them again, with the mechanism that each user's clients have.";
+    (!commands.is_empty()).then(|| step(text, commands))
+}
+
+/// For the topics that clients have created before the restore could.
+pub(super) fn for_recreated(topics: &BTreeSet<String>, flags: &str) -> Vec<Step> {
+    let keep_out = "Keep the clients out, or they create the topics again. Stop them, or block the brokers' port in a \
+        firewall, or restart the brokers with another port in `listeners` and `advertised.listeners`. \
+        `auto.create.topics.enable=false` is not enough for Kafka Streams and Connect.";
+    let reading = "--from-beginning --timeout-ms 10000 --formatter-property print.key=true";
+    let save = |topic: &String| format!("yeoul consume{flags} --topic={topic} {reading} > {topic}.txt");
+    // The flag takes a regular expression.
+    let delete =
+        |topic: &String| format!("yeoul topics{flags} --delete --topic={}", shell_word(&topic.replace('.', r"\.")));
+    vec![
+        step(keep_out, []),
+        step("Save the new records, if you need them. These commands suit text.", topics.iter().map(save)),
+        step("Delete the new topics.", topics.iter().map(delete)),
+        step("Repeat the restore, and follow its steps. Only then let the clients in, and restart them.", []),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::TierGroupOffset;
+
+    use super::*;
+
+    fn steps_of(groups: &[&str], is_whole: bool) -> Vec<Step> {
+        let topics = BTreeSet::from(["orders", "shop-stock-sums-changelog", "shop-stock-keys-repartition"]);
+        let offsets = ["orders", "deleted", "shop-stock-keys-repartition"]
+            .map(|topic| TierGroupOffset { topic: topic.into(), ..Default::default() });
+        let groups = groups.iter().map(|id| TierGroup { group_id: id.to_string(), offsets: offsets.to_vec() });
+        let applications = Vec::from_iter(groups.filter_map(|group| Application::of(&group, &topics)));
+        for_streams(&applications, &topics, |_| is_whole, "")
+    }
+
+    #[test]
+    fn a_reset_names_only_the_existing_input_topics() {
+        let steps = steps_of(&["shop-stock", "sho"], true);
+        let expected = "yeoul streams-application-reset --application-id=shop-stock --input-topics=orders";
+        assert_eq!(Vec::from_iter(steps.iter().flat_map(|it| it.commands.clone())), [expected]);
+        assert!(!steps[1].text.contains("Warning"));
+    }
+
+    #[test]
+    fn a_reset_warns_of_lost_input_and_of_similar_groups() {
+        let text = &steps_of(&["shop", "shop-stock"], false)[1].text;
+        assert!(text.contains("also match `shop-stock`") && text.contains("records of `orders` are gone"));
+    }
+
+    #[test]
+    fn state_without_offsets_needs_a_reset_too() {
+        assert!(steps_of(&[], true)[1].text.contains("`shop-stock-sums-changelog`"));
+    }
+
+    #[test]
+    fn a_deletion_matches_no_other_topic() {
+        let steps = for_recreated(&BTreeSet::from(["a.b".to_owned()]), "");
+        assert_eq!(steps[2].commands, [r"yeoul topics --delete --topic='a\.b'"]);
+    }
+}
