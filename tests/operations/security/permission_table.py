@@ -332,6 +332,7 @@ class Table:
         if self.broker.kind == "yeoul":
             self.probes += erasure_probes(admin, topic_id) + registry_probes()
             self.probes.append(Probe("RestoreTier", "CLUSTER", (0,), {"validate_only": True}))
+            self.probes.append(Probe("RestoreTier", "KEPT", (0,), {"lists_kept": True}))
             self.probes.append(Probe("CommitTier", "CLUSTER", (0,), {"broker_id": 99}, listeners=(CONTROLLER,)))
         sets = dict.fromkeys(grants for probe in self.probes for grants in grant_sets(lines_of(probe)))
         self.addresses = {grants: f"127.1.{number // 200}.{number % 200 + 1}" for number, grants in enumerate(sets)}

@@ -136,17 +136,34 @@ impl Cluster {
     /// The error of the first topic that fails, such as UNKNOWN_TOPIC_OR_PARTITION. The other topics may be deleted.
     /// It sends the request once.
     pub async fn delete_topics(&mut self, names: &[String]) -> Result<(), ClientError> {
+        self.delete_topics_noting_copies(names, |_, _| ()).await
+    }
+
+    /// Like [`delete_topics`](Self::delete_topics). Calls `note` for each topic whose copy stays in Yeoul's store, with
+    /// its name and the deadline in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// Those of [`delete_topics`](Self::delete_topics).
+    pub async fn delete_topics_noting_copies(
+        &mut self,
+        names: &[String],
+        note: impl Fn(&str, i64),
+    ) -> Result<(), ClientError> {
         let connection = self.current_connection().await?;
         let by_state = connection.version::<DeleteTopicsRequest>(i16::MAX)? >= 6;
         let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() };
         let request = DeleteTopicsRequest {
             topics: if by_state { names.iter().map(state).collect() } else { Vec::new() },
             topic_names: if by_state { Vec::new() } else { names.to_vec() },
+            include_deadlines: true,
             timeout_ms: millis(self.options().request_timeout),
         };
         let response = connection.call(&request).await?;
         for name in names.iter() {
             self.forget(name);
+        }
+        for topic in response.responses.iter().filter(|topic| topic.kept_until_ms > 0) {
+            note(topic.name.as_deref().unwrap_or_default(), topic.kept_until_ms);
         }
         response.responses.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_deref()))
     }

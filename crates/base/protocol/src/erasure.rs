@@ -40,6 +40,8 @@ impl ErasurePlace {
     pub const TABLE: i32 = -1;
     /// The `node_id` of the tier. The leaders confirm its `pending_partitions`, and then one broker confirms the place.
     pub const TIER: i32 = -2;
+    /// The `node_id` of the topics that were restored from kept copies which the erasure's selection has not seen.
+    pub const RESTORED: i32 = -3;
 
     /// The `state` of a place that can still have the records.
     pub const PENDING: i8 = 0;

@@ -225,6 +225,7 @@ fn precheck(
 /// Returns the records for one resource.
 fn of_resource(context: &mut Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
     let records = change::records(&context.image.configs, requested)?;
+    crate::protection::check_change(context.image, &requested.resource, &records)?;
     let tier = validate::check(context, &requested.resource, &records)?;
     Ok(records.into_iter().map(Into::into).chain(tier).collect())
 }

@@ -86,7 +86,7 @@ pub(crate) fn remaining_copies(image: &Image, request: &EraseRecordsRequest) -> 
     topics.into_iter().collect()
 }
 
-fn covers(stored: &str, topic: &str) -> bool {
+pub(crate) fn covers(stored: &str, topic: &str) -> bool {
     stored.strip_suffix('*').map_or(stored == topic, |prefix| topic.starts_with(prefix))
 }
 

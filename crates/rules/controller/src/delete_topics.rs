@@ -9,7 +9,7 @@ use protocol::messages::{DeleteTopicsRequest, RemoveTopicRecord};
 use protocol::{ErrorCode, Uuid};
 
 use crate::create_topics::config_record;
-use crate::{Context, Decision, Refusal, coordinator_topics};
+use crate::{Context, Decision, Refusal, coordinator_topics, protection};
 
 /// A topic in a request: a name up to version 5, a name or an id in later versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +45,11 @@ pub fn delete_topics(
                 if matches!(topic, TopicReference::Id(_)) {
                     responses.push(duplicate_result(found));
                 }
+            }
+            Ok(found) if protection::is_protected(context.image, &found.name) => {
+                // A user who deletes by id may lack the permission to learn the name.
+                let name = if matches!(topic, TopicReference::Name(_)) { &*found.name } else { "TOPIC" };
+                responses.push(refused(topic, &protection::refusal(name, "it cannot be deleted")));
             }
             Ok(found) => {
                 records.push(RemoveTopicRecord { topic_id: found.id }.into());
@@ -137,5 +142,5 @@ fn refused(reference: &TopicReference, refusal: &Refusal) -> DeletableTopicResul
         TopicReference::Both(name, id) => (Some(name), id),
     };
     let error_message = Some(refusal.message.clone());
-    DeletableTopicResult { name, topic_id, error_code: refusal.error.code(), error_message }
+    DeletableTopicResult { name, topic_id, error_code: refusal.error.code(), error_message, ..Default::default() }
 }

@@ -20,7 +20,7 @@ use protocol::{ErrorCode, Uuid};
 pub use self::dropping::drop_erasures;
 pub use self::room::Requester;
 use crate::brokers::check_epoch;
-use crate::{Context, Decision, Refusal, coordinator_topics};
+use crate::{Context, Decision, Refusal, coordinator_topics, kept};
 
 /// So long after the completion, a broker that returns from a backup still erases the records again.
 const RETENTION_MS: i64 = 30 * 24 * 3_600_000;
@@ -372,13 +372,16 @@ fn first_places(image: &Image, record: &ErasureRecord) -> Vec<ErasurePlace> {
     awaited
         .map(|id| place(id, ErasurePlace::PENDING))
         .chain(gone.map(|id| place(id, ErasurePlace::NOT_CHECKED)))
-        .chain(has_folder(image, record.topic_id).then(|| tier_place(record)))
+        .chain(has_folder(image, record).then(|| tier_place(record)))
         .collect()
 }
 
 /// A later folder cannot get the records, because each broker that learns of it already knows the erasure.
-fn has_folder(image: &Image, topic_id: Uuid) -> bool {
-    image.tiers.generation(topic_id).is_some() || image.tiers.deletions().any(|it| it.topic_id == topic_id)
+fn has_folder(image: &Image, record: &ErasureRecord) -> bool {
+    let topic_id = record.topic_id;
+    kept::copies_of(image, &record.topic_name).next().is_some()
+        || image.tiers.generation(topic_id).is_some()
+        || image.tiers.deletions().any(|it| it.topic_id == topic_id)
 }
 
 fn tier_place(record: &ErasureRecord) -> ErasurePlace {
@@ -389,12 +392,15 @@ fn tier_place(record: &ErasureRecord) -> ErasurePlace {
 /// Returns the partitions whose leaders must still erase in the tier.
 /// If there is none, the caretaker of the store must confirm.
 ///
-/// `None` if the erasure does not wait for the tier, or while a broker can still upload the records.
+/// `None` if the erasure does not wait for the tier, while a broker can still upload the records, or while only a
+/// kept copy remains.
 pub fn partitions_to_rewrite<'a>(image: &Image, erasure: &'a Erasure) -> Option<&'a [i32]> {
     let tier = erasure.places.get(&ErasurePlace::TIER).filter(|place| place.is_pending())?;
     let can_upload = erasure.places.range(0..).any(|(_, place)| place.is_pending() && !place.is_witness);
     let is_tiered = image.tiers.generation(erasure.request.topic_id).is_some();
-    (!can_upload).then_some(if is_tiered { &tier.pending_partitions } else { &[] })
+    let open: &[i32] = if is_tiered { &tier.pending_partitions } else { &[] };
+    let awaits_purge = open.is_empty() && kept::copies_of(image, &erasure.request.topic_name).next().is_some();
+    (!can_upload && !awaits_purge).then_some(open)
 }
 
 /// Returns the tier's place after a report, if it changes.
@@ -585,7 +591,9 @@ pub fn settle_erasures(image: &Image, now_ms: i64) -> Decision<Vec<Arc<ErasureRe
                 decision.reply.push(Arc::clone(&erasure.request));
             }
             Some(at_ms)
-                if now_ms.saturating_sub(at_ms) >= RETENTION_MS && unchecked_replica(image, erasure).is_none() =>
+                if now_ms.saturating_sub(at_ms) >= RETENTION_MS
+                    && !kept::needs(image, erasure)
+                    && unchecked_replica(image, erasure).is_none() =>
             {
                 decision.records.push(RemoveErasureRecord { erasure_id: erasure.request.erasure_id }.into());
             }
@@ -609,6 +617,9 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
             return Some(format!(
                 "Erasure {id} is pending. `yeoul erase --bootstrap-server BROKER --status {id}` says why."
             ));
+        }
+        if kept::needs(image, erasure) {
+            return Some(format!("A restore of a kept copy needs erasure {id}. See `yeoul storage deleted`."));
         }
         let broker = unchecked_replica(image, erasure).filter(|_| !is_unsafe)?;
         Some(format!(
@@ -686,6 +697,7 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
 
 fn tier_obstacle(image: &Image, erasure: &Erasure, place: &ErasurePlace) -> String {
     match partitions_to_rewrite(image, erasure) {
+        None if let Some(obstacle) = kept::obstacle(image, &erasure.request.topic_name) => obstacle,
         None => "The brokers must confirm first, because they can still upload the records.".to_owned(),
         Some(_) if image.cluster.tier_caretaker().is_none() => {
             "No running broker has a store. Start one with remote.log.storage.system.enable=true and rsm.config.url."

@@ -22,6 +22,7 @@
 //!
 //! The shell must guarantee:
 //! - It makes one decision at a time, on an image with the records of all earlier decisions.
+//! - It passes the records of each decision through [`keep_copies`].
 //! - The records of a decision are one batch or one transaction. If the log rejects them, the shell answers with an
 //!   error and pauses before the next tick.
 //! - It sends a reply only after all earlier records are committed, even if the decision has no records.
@@ -78,12 +79,14 @@ mod draft;
 mod elections;
 mod erasures;
 mod failure_detector;
+mod kept;
 mod leader_moves;
 mod lifecycle;
 mod mutation_quota;
 mod partition_change;
 mod placement;
 mod producer_ids;
+mod protection;
 mod reassignments;
 mod restore;
 mod scram_credentials;
@@ -122,10 +125,12 @@ pub use erasures::{
     partitions_to_rewrite, register_table, settle_erasures,
 };
 pub use failure_detector::{FailureDetector, PING_INTERVAL_MS, ping_feature, uses_pings};
+pub use kept::{expired_copies, keep_copies, kept_retention_ms};
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
+pub use protection::is_protected;
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use restore::{MetadataLog, RESTORED_PRODUCER_ID_STEP, restore_tier, restored_generation, without_shared_defaults};
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};

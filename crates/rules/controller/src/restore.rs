@@ -13,7 +13,7 @@ use crate::create_topics::{PARTITIONS_MAX, config_records};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, validate_topic_name};
-use crate::{Context, Decision, Refusal, coordinator_topics, copies, erasures, tiers};
+use crate::{Context, Decision, Refusal, coordinator_topics, copies, erasures, kept, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
@@ -41,7 +41,9 @@ pub fn without_shared_defaults(request: &RestoreTierRequest, config: &BrokerConf
     request
 }
 
-/// Decides RestoreTier. A repeated request succeeds without records. A request has one of four kinds:
+/// Decides RestoreTier. A repeated request succeeds without records. A request has one of these kinds:
+/// - With `lists_kept`, it only lists the kept copies.
+/// - With `purges_kept` or `restores_kept`, it purges or restores the kept copy whose `new_topic_id` it names.
 /// - With `claims_store`, it lets a barred cluster claim its store again.
 /// - With a topic, it creates that topic with its old id and its pointers.
 /// - With an erasure, it imports that erasure.
@@ -60,12 +62,20 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
         replication_factor: request.replication_factor.min(brokers.try_into().unwrap_or(i16::MAX)).max(1),
         ..Default::default()
     };
-    let decided = tiers::check_nodes(context).and_then(|()| match (&*request.topic_name, request.erasure()) {
+    let reply = kept::describe(image, request, reply);
+    let checked = if request.lists_kept || request.purges_kept { Ok(()) } else { tiers::check_nodes(context) };
+    let decided = checked.and_then(|()| match (&*request.topic_name, request.erasure()) {
+        _ if request.lists_kept => Ok(Vec::new()),
+        _ if request.purges_kept => kept::purge_requested(image, request),
         _ if request.claims_store => Ok(Vec::from_iter(lift_bar(image))),
         ("", None) if request.erasure.is_empty() => prepare(context, request.next_producer_id),
         _ if tier_id.is_zero() => invalid("The restore was not prepared."),
         ("", Some(erasure)) => erasures::import(context, &erasure),
         (_, None) if reply.was_restored => Ok(Vec::new()),
+        (_, None) if request.restores_kept => {
+            let receipts = kept::check_restore(image, request)?;
+            Ok([create(context, request, &reply)?, receipts].concat())
+        }
         (_, None) => create(context, request, &reply),
         _ => invalid("A request restores one topic or one erasure."),
     });

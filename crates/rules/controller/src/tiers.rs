@@ -142,6 +142,12 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
              `yeoul storage download --help`."
         ));
     }
+    if let Some((_, kept)) = image.tiers.restorable().next() {
+        let name = &kept.name;
+        return Some(format!(
+            "The store keeps a copy of topic {name}. Run `yeoul storage purge --topic {name}` first."
+        ));
+    }
     let pending =
         "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
     (!is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0)).then(|| pending.to_owned())
@@ -151,12 +157,14 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
 /// The time is in milliseconds since 1970.
 pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
     let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
-    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, ..*it })
+    let due = due.filter(|it| it.kept.as_ref().is_none_or(|kept| kept.is_purged));
+    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, kept: None, ..*it })
 }
 
 /// Decides CommitTier. A repeated request succeeds without records. A request has one of these kinds:
 /// - With a `store_id`, any broker reports that the store has this identity, or also another owner.
-/// - With `deletions`, any broker reports that it has deleted these folders.
+/// - With `deletions`, any broker reports that it has deleted these folders, or that they have
+///   [expired](crate::expired_copies).
 /// - With a manifest, the leader replaces the pointer. A higher start of the old pointer stays.
 /// - Without a manifest, the leader only raises the start. It need not know the outcome of a running upload.
 ///
@@ -190,10 +198,15 @@ fn commit_store(image: &Image, request: &CommitTierRequest) -> Option<MetadataRe
 
 /// A report only advances a known deletion by one step. It can never start one.
 fn commit_deletions(image: &Image, deletions: &[TierDeletionRecord]) -> Vec<MetadataRecord> {
-    let advances = |new: &&TierDeletionRecord| {
-        image.tiers.deletion(new.topic_id, new.generation).is_some_and(|old| new.is_complete == (old.swept_ms >= 0))
+    let advance = |new: &TierDeletionRecord| {
+        let old = image.tiers.deletion(new.topic_id, new.generation)?;
+        match (old.kept.as_ref().filter(|kept| !kept.is_purged), &new.kept) {
+            (Some(kept), Some(_)) if new.swept_ms >= kept.deadline_ms => Some(crate::kept::purge(image, old, kept)),
+            (None, None) if new.is_complete == (old.swept_ms >= 0) => Some(vec![new.clone().into()]),
+            _ => None,
+        }
     };
-    deletions.iter().filter(advances).take(RECORDS_MAX).cloned().map(MetadataRecord::from).collect()
+    deletions.iter().filter_map(advance).take(RECORDS_MAX / 2).flatten().collect()
 }
 
 fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<MetadataRecord>, ErrorCode> {

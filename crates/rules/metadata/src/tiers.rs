@@ -3,7 +3,7 @@
 
 use protocol::Uuid;
 use protocol::messages::{
-    MetadataRecord, TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
+    KeptTopic, MetadataRecord, TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
 };
 use rpds::RedBlackTreeMapSync;
 
@@ -76,6 +76,22 @@ impl Tiers {
     /// before it.
     pub fn deletions(&self) -> impl Iterator<Item = &TierDeletionRecord> {
         self.deletions.values()
+    }
+
+    /// Returns the copies that the store still has of deleted topics, or after the end of a backup.
+    /// They include purged copies until the first deletion of their folders.
+    pub fn kept(&self) -> impl Iterator<Item = (&TierDeletionRecord, &KeptTopic)> {
+        self.deletions().filter_map(|deletion| Some((deletion, deletion.kept.as_ref()?)))
+    }
+
+    /// Returns the [kept](Tiers::kept) copies that are not purged.
+    pub fn restorable(&self) -> impl Iterator<Item = (&TierDeletionRecord, &KeptTopic)> {
+        self.kept().filter(|(_, kept)| !kept.is_purged)
+    }
+
+    /// Whether a restore could find the records of any topic in the store.
+    pub fn has_copies(&self) -> bool {
+        !self.topics.is_empty() || self.restorable().next().is_some()
     }
 
     /// Returns one of the [deletions](Tiers::deletions).

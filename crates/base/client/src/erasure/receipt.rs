@@ -22,6 +22,7 @@ const UNKNOWN_GROUPS: &str =
 const COPIES: &str =
     "Skipped records and dead letters, which remain in the listed dead letter topics until you erase them there.";
 const UNCHECKED_DISKS: &str = "The places that are not checked: unregistered nodes, or a skipped table.";
+const RESTORED: &str = "Records in the listed restored topics, which no selection has seen.";
 const OLD_VERSIONS: &str =
     "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.";
 const STRAYS: &str = "Other records in the listed stray directories, which no selection has seen.";
@@ -107,9 +108,9 @@ pub struct ReceiptEntry {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Place {
-    /// `broker`, `witness`, `tier` or `table`.
+    /// `broker`, `witness`, `tier`, `table` or `restored topic`.
     pub kind: &'static str,
-    /// `None` for the tier and the table.
+    /// `None` unless the place is a node.
     pub node_id: Option<i32>,
     /// `pending`, `erased` or `disk not checked`.
     pub state: State,
@@ -132,7 +133,11 @@ impl Receipt {
             Some(if places.iter().any(|place| place.kind == "table") { FIELD_NAMES } else { NO_TABLE }),
             (!request.dead_letter_topics.is_empty()).then_some(COPIES),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
-            places.iter().any(|place| place.state == State::NotChecked).then_some(UNCHECKED_DISKS),
+            places
+                .iter()
+                .any(|it| it.state == State::NotChecked && it.kind != "restored topic")
+                .then_some(UNCHECKED_DISKS),
+            places.iter().any(|place| place.kind == "restored topic").then_some(RESTORED),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),
             erasure.places.iter().any(|place| place.keeps_versions).then_some(OLD_VERSIONS),
         ];
@@ -172,6 +177,7 @@ fn place(place: &ErasurePlace, flags: &str) -> Place {
     let kind = match place.node_id {
         ErasurePlace::TABLE => "table",
         ErasurePlace::TIER => "tier",
+        ErasurePlace::RESTORED => "restored topic",
         _ if place.is_witness => "witness",
         _ => "broker",
     };

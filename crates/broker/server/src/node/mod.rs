@@ -147,13 +147,14 @@ impl Node {
         decide: impl FnOnce(&mut Context<'_>, i64) -> Decision<R> + Send,
     ) -> Result<Changed<R>, QuorumError> {
         let config = self.config();
+        let now_ms = self.host.clock.now_ms();
         let random = Arc::clone(&self.host.random);
         self.quorum
             .change(move |image, next_offset| {
                 let mut draw = || random.next_u64();
                 let mut context = Context { image, config: &config, random: &mut draw };
                 let Decision { records, reply } = decide(&mut context, next_offset);
-                (records, reply)
+                (controller::keep_copies(&mut context, records, now_ms), reply)
             })
             .await
     }

@@ -1,5 +1,6 @@
 //! Converts changes of settings to records.
 
+use config::keys::topic::YEOUL_DELETION_PROTECTION;
 use config::{Kind, Preset, Scope, Setting, setting};
 use metadata::{ConfigResource, Configs, ResourceType};
 use protocol::ErrorCode;
@@ -101,6 +102,8 @@ pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> R
         // A tool omits the brokers' state because it does not know it.
         let is_state = |name: &str| setting(Scope::Topic, name).is_some_and(Setting::is_state);
         let removed = configs.of(resource).filter(|(name, _)| !named(name) && !is_state(name));
+        let is_protected = configs.of_topic(&resource.name).get(YEOUL_DELETION_PROTECTION) == Some(true);
+        let removed = removed.filter(|(name, _)| !(is_protected && *name == YEOUL_DELETION_PROTECTION.name));
         records.extend(removed.map(|(name, _)| record(resource, name, None)));
     }
     Ok(records)

@@ -99,9 +99,16 @@ impl Audited for DeleteRecordsRequest {
 
 impl Audited for RestoreTierRequest {
     fn describe(&self, response: &RestoreTierResponse, _: &Before, entries: &mut Entries<'_>) {
+        if self.lists_kept {
+            return;
+        }
         // The command validates first, so a denied attempt never gets further.
         if self.validate_only && response.error_code != ErrorCode::ClusterAuthorizationFailed.code() {
             return;
+        }
+        if self.purges_kept {
+            let topic = Resource::Topic { name: cut(&self.topic_name) };
+            return entries.add(topic, Change::PurgeCopy, Some(response.error_code));
         }
         if self.claims_store {
             return entries.add(Resource::Cluster, Change::ClaimStore, Some(response.error_code));

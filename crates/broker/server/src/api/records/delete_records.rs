@@ -81,6 +81,9 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = partition?;
+    if controller::is_protected(&broker.node.published().image, topic) {
+        return Err(ErrorCode::PolicyViolation);
+    }
     let offset = partition.log.requested_start(offset).map_err(|error| error.code())?;
     if broker.node.published().image.tiers.generation(partition.topic_id).is_some() {
         return Ok(Submitted::Tiered(partition, offset));

@@ -25,7 +25,15 @@ impl Forwardable for DeleteTopicsRequest {
                 controller::limit_deleted_topics(context.image, decision, admit)
             })
         });
-        decided.await
+        let mut response = decided.await?;
+        if self.include_deadlines {
+            let published = broker.node.published();
+            for result in response.responses.iter_mut().filter(|result| result.error_code == 0) {
+                let copies = published.image.tiers.restorable().filter(|(it, _)| it.topic_id == result.topic_id);
+                result.kept_until_ms = copies.map(|(_, kept)| kept.deadline_ms).max().unwrap_or(0);
+            }
+        }
+        Ok(response)
     }
 
     fn take_denied(&mut self, access: &Access, _: &Call) -> Option<DeleteTopicsResponse> {
@@ -41,6 +49,7 @@ impl Forwardable for DeleteTopicsRequest {
             topic_id,
             error_code: error.code(),
             error_message: None,
+            ..Default::default()
         };
         Some(DeleteTopicsResponse { responses: denied.into_iter().map(result).collect(), ..Default::default() })
     }
@@ -57,6 +66,7 @@ impl Forwardable for DeleteTopicsRequest {
             topic_id,
             error_code: error.code(),
             error_message: error_message.clone(),
+            ..Default::default()
         };
         DeleteTopicsResponse { responses: named.chain(states).map(refused).collect(), ..Default::default() }
     }

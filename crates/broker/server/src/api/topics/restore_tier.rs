@@ -19,8 +19,19 @@ const PARALLEL_CHECKS: usize = 16;
 
 impl Guard for RestoreTierRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {
+        if self.lists_kept {
+            let error = access.check_cluster(restore_tier::KEPT).err()?;
+            let message = "The list needs the permission Describe on the cluster.";
+            return Some(self.refused(call.version, error, Some(message.to_owned())));
+        }
         let error = access.check_cluster(restore_tier::CLUSTER).err()?;
-        let action = if self.claims_store { "claim" } else { "restore" };
+        let action = if self.claims_store {
+            "claim"
+        } else if self.purges_kept {
+            "purge"
+        } else {
+            "restore"
+        };
         Some(self.refused(call.version, error, Some(format!("A {action} needs the permission Alter on the cluster."))))
     }
 }
@@ -55,6 +66,9 @@ fn with_store(response: RestoreTierResponse, node: &Node) -> RestoreTierResponse
 
 /// Returns the request for the controller, or the refusal.
 async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTierRequest, RestoreTierResponse> {
+    if request.lists_kept || request.purges_kept {
+        return Ok(request.clone());
+    }
     let image = &node.quorum.image().image;
     if image.cluster.has_tier_store(node.id) && !request.claims_store {
         let refusal =

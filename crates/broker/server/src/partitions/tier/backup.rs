@@ -52,7 +52,8 @@ impl SchemaBackupBarrier {
 
 /// Returns the folder of the backups. `None` without tiered topics, because the cluster then writes none.
 pub(crate) fn folder(node: &Node, image: &Image) -> Option<Folder> {
-    image.tiers.topics().next().and(image.tiers.id()).map(|id| Folder::of_backups(&node.cluster_id, id))
+    let tier_id = image.tiers.id()?;
+    image.tiers.has_copies().then(|| Folder::of_backups(&node.cluster_id, tier_id))
 }
 
 /// Runs until the node stops. Without tiered topics, it has no timer.

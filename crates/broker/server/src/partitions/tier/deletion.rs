@@ -25,6 +25,11 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
         // The writes that also wait for the ownership must end before the listing. The sweep reports any error.
         let _ = async { node.tier_store()?.await_ownership().await }.await;
         tokio::time::sleep(CHECK_INTERVAL).await;
+        let deletions = controller::expired_copies(&seen.image, node.host.clock.now_ms());
+        if !deletions.is_empty() {
+            // The next round repeats a failed commit.
+            let _ = node.commit_tier(CommitTierRequest { deletions, ..Default::default() }).await;
+        }
         for deletion in Vec::from_iter(controller::due_tier_deletions(&seen.image, node.host.clock.now_ms())) {
             match sweep(&node, &seen.image.tiers, &deletion).await {
                 // After a failed commit, the deletion is still due.

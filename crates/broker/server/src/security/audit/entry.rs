@@ -153,6 +153,7 @@ pub enum Change {
     CompleteErasure { id: String },
     Restore { backup: String, erasure: Option<String> },
     ClaimStore,
+    PurgeCopy,
     ChangeSchemas { method: String, path: String, query: String },
     AlterSettings { settings: Vec<Setting> },
     ReplaceSettings { settings: Vec<Setting> },

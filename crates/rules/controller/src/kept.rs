@@ -1,0 +1,237 @@
+//! The copies that outlive their topics. All times are milliseconds since 1970.
+//!
+//! A copy is restorable, then purged, and only then do the brokers delete its folder. So no restore commits a copy
+//! whose objects are vanishing. Each copy reserves the id of its restored topic, so that a restore can be repeated.
+
+use config::BrokerConfig;
+use config::keys::broker;
+use config::keys::topic::{YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE};
+use metadata::{ConfigResource, Delta, Erasure, Image, Topic};
+use protocol::messages::{
+    ErasureChangeRecord, ErasurePlace, ErasureRecord, KeptTopic, MetadataRecord, RestoreTierRequest,
+    RestoreTierResponse, RestoredPartition, RestoredSetting, TierDeletionRecord, TierMetadataRecord,
+};
+use protocol::{ErrorCode, Uuid, metadata_record};
+
+use crate::{Context, Refusal, coordinator_topics, copies, restored_generation};
+
+/// The expired copies in one request.
+const EXPIRIES_MAX: usize = 100;
+
+/// Returns for how many milliseconds the store would keep a topic's copy after its deletion.
+pub fn kept_retention_ms(image: &Image, config: &BrokerConfig, topic: &Topic) -> i64 {
+    retention_ms(image, image, config, topic)
+}
+
+/// The request that ends a backup can also set its retention, which `after` then has.
+fn retention_ms(before: &Image, after: &Image, config: &BrokerConfig, topic: &Topic) -> i64 {
+    let own = |image: &Image| image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_DELETED_RETENTION_MS);
+    match own(after).or(own(before)) {
+        _ if before.tiers.generation(topic.id).is_none() => 0,
+        Some(own) => own,
+        None if has_backup(before, topic) => {
+            let of_cluster = after.configs.of_all_brokers().get(broker::YEOUL_BACKUP_DELETED_RETENTION_MS);
+            of_cluster.unwrap_or_else(|| config.get(broker::YEOUL_BACKUP_DELETED_RETENTION_MS))
+        }
+        None => 0,
+    }
+}
+
+/// The schemas can be in the store although nobody has asked for a backup.
+fn has_backup(image: &Image, topic: &Topic) -> bool {
+    let own = image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_ENABLE);
+    own.or(image.configs.of_all_brokers().get(broker::YEOUL_BACKUP_ENABLE)) == Some(true)
+        || (image.tiers.is_backed_up(topic.id) && &*topic.name != coordinator_topics::SCHEMAS)
+}
+
+/// Adds the records that keep the copies which a decision would delete.
+pub fn keep_copies(context: &mut Context<'_>, mut records: Vec<MetadataRecord>, now_ms: i64) -> Vec<MetadataRecord> {
+    let image = context.image;
+    let ended = Vec::from_iter(records.iter().filter_map(|record| match record {
+        MetadataRecord::RemoveTopic(it) => Some((image.topics.by_id(it.topic_id)?, true)),
+        MetadataRecord::TierTopic(it) if !it.is_tiered => Some((image.topics.by_id(it.topic_id)?, false)),
+        _ => None,
+    }));
+    if ended.is_empty() {
+        return records;
+    }
+    let mut after = image.clone();
+    for record in records.iter().filter(|it| matches!(it, MetadataRecord::Config(_))) {
+        after.apply(record, &mut Delta::default()).expect("a ConfigRecord always applies");
+    }
+    for (topic, is_removed) in ended {
+        // An absent broker can still have the logs of a deleted topic, so no further restore may use its id.
+        if is_removed && let Ok((deletion, origin)) = find(image, topic.id) {
+            records.push(record(deletion, KeptTopic { new_topic_id: context.random_uuid(), ..origin.clone() }));
+        }
+        let retention_ms = retention_ms(image, &after, context.config, topic);
+        if retention_ms > 0
+            && let Some(generation) = image.tiers.generation(topic.id)
+        {
+            let kept = KeptTopic {
+                new_topic_id: context.random_uuid(),
+                deleted_ms: now_ms,
+                deadline_ms: now_ms.saturating_add(retention_ms),
+                ..contents(image, topic)
+            };
+            records.push(record(&TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() }, kept));
+        }
+    }
+    records
+}
+
+fn contents(image: &Image, topic: &Topic) -> KeptTopic {
+    let partitions = Vec::from_iter(topic.partitions().map(|(number, it)| RestoredPartition {
+        leader_epoch: it.leader_epoch,
+        pointer: image.tiers.pointer(topic.id, number).cloned().unwrap_or_default(),
+    }));
+    let own = ConfigResource::topic(&*topic.name);
+    let copy = ConfigResource::copy(topic.id);
+    let sources = image.configs.of(&copy).map(|(source, _)| (ConfigResource::RESTORED_COPY_SOURCE, source));
+    let setting =
+        |(name, value): (&str, &str)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false };
+    let replicas = topic.partitions().map(|(_, it)| it.target_replicas().len()).max().unwrap_or(1);
+    KeptTopic {
+        name: topic.name.to_string(),
+        is_backup: image.tiers.is_backed_up(topic.id),
+        bytes: partitions.iter().map(|it| it.pointer.bytes).fold(0, i64::saturating_add),
+        replication_factor: replicas.try_into().unwrap_or(i16::MAX),
+        settings: image.configs.of(&own).chain(sources).map(setting).collect(),
+        partitions,
+        ..Default::default()
+    }
+}
+
+fn record(deletion: &TierDeletionRecord, kept: KeptTopic) -> MetadataRecord {
+    TierDeletionRecord { kept: Some(kept), ..*deletion }.into()
+}
+
+fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &KeptTopic), Refusal> {
+    let gone = || {
+        Refusal::new(ErrorCode::ResourceNotFound, "The copy has expired or was purged. See `yeoul storage deleted`.")
+    };
+    image.tiers.restorable().find(|(_, kept)| kept.new_topic_id == new_topic_id).ok_or_else(gone)
+}
+
+/// Returns the `deletions` of a CommitTier that purges copies after their deadline.
+/// Unlike the report of a deleted folder, each has a `kept`.
+pub fn expired_copies(image: &Image, now_ms: i64) -> Vec<TierDeletionRecord> {
+    let expired = image.tiers.restorable().filter(|(_, kept)| kept.deadline_ms <= now_ms).take(EXPIRIES_MAX);
+    expired.map(|(it, _)| TierDeletionRecord { swept_ms: now_ms, kept: Some(KeptTopic::default()), ..*it }).collect()
+}
+
+/// Returns the records that give up a copy, and the objects of its unfinished restore.
+pub(crate) fn purge(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTopic) -> Vec<MetadataRecord> {
+    let purged = KeptTopic { is_purged: true, partitions: Vec::new(), ..kept.clone() };
+    let mut records = vec![record(deletion, purged.clone())];
+    if image.topics.by_id(kept.new_topic_id).is_none() {
+        let generation = restored_generation(image.tiers.id().unwrap_or_default());
+        let unfinished = TierDeletionRecord { topic_id: kept.new_topic_id, generation, ..Default::default() };
+        records.push(record(&unfinished, KeptTopic { bytes: 0, ..purged }));
+    }
+    records
+}
+
+/// A repetition finds nothing, and succeeds.
+pub(crate) fn purge_requested(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, Refusal> {
+    match find(image, request.topic_id) {
+        Ok((deletion, kept)) if kept.name == request.topic_name => Ok(purge(image, deletion, kept)),
+        // The audit trail has the name from the request.
+        Ok(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "The copy with this id has another name.")),
+        Err(_) => Ok(Vec::new()),
+    }
+}
+
+/// Adds the list of copies to a reply, or one whole copy with its erasures.
+pub(crate) fn describe(
+    image: &Image,
+    request: &RestoreTierRequest,
+    mut reply: RestoreTierResponse,
+) -> RestoreTierResponse {
+    if request.lists_kept {
+        for (deletion, kept) in image.tiers.kept() {
+            let summary = KeptTopic { name: kept.name.clone(), settings: Vec::new(), partitions: Vec::new(), ..*kept };
+            reply.kept.push(TierDeletionRecord { kept: Some(summary), ..*deletion });
+        }
+    } else if request.restores_kept
+        && request.topic_name.is_empty()
+        && let Ok((deletion, _)) = find(image, request.topic_id)
+    {
+        reply.kept.push(deletion.clone());
+        // `check_restore` refuses a restore that lacks an erasure.
+        let encode = |it: &Erasure| metadata_record::encode(&ErasureRecord::clone(&it.request).into(), 0).ok();
+        let own = image.erasures.iter().filter(|it| it.request.topic_id == deletion.topic_id);
+        reply.erasures = own.filter_map(encode).map(|value| TierMetadataRecord { value }).collect();
+    }
+    reply
+}
+
+/// Checks the creation of a topic from a kept copy.
+/// Returns the records that name the new topic in the receipts of the erasures which have not seen the copy.
+pub(crate) fn check_restore(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, Refusal> {
+    let (deletion, kept) = find(image, request.topic_id)?;
+    if let Some(Topic { name, .. }) = image.topics.by_id(request.topic_id).map(|it| &**it) {
+        let message =
+            format!("An earlier restore of this copy has created topic {name}. Finish it with `--as {name}`.");
+        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+    }
+    if image.topics.by_name(&request.topic_name).is_some() {
+        let message = "A topic has this name, and a restore never overwrites. Choose another name with `--as NAME`.";
+        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+    }
+    let is_own = |it: &Erasure| it.request.topic_id == deletion.topic_id;
+    if image.erasures.iter().any(|it| is_own(it) && !request.applied_erasures.contains(&it.request.erasure_id)) {
+        return Err(Refusal::new(ErrorCode::InvalidRequest, "Records were erased meanwhile. Repeat the command."));
+    }
+    let waiting =
+        image.erasures.iter().filter(|it| it.awaits(ErasurePlace::TIER) && has_records(kept, &it.request.topic_name));
+    let unseen = waiting.filter(|it| !is_own(it) || it.request.time_ms >= kept.deleted_ms);
+    Ok(unseen.map(|it| name_in_receipt(it, request.topic_id)).collect())
+}
+
+/// The receipt has only the id, because its reader may lack the permission for the name.
+fn name_in_receipt(erasure: &Erasure, topic_id: Uuid) -> MetadataRecord {
+    let obstacle = match erasure.places.get(&ErasurePlace::RESTORED) {
+        Some(known) => format!("{}, {topic_id}", known.obstacle),
+        None => format!("A kept copy was restored, so erase its records too. Topic id: {topic_id}"),
+    };
+    let place = ErasurePlace {
+        node_id: ErasurePlace::RESTORED,
+        state: ErasurePlace::NOT_CHECKED,
+        obstacle,
+        ..Default::default()
+    };
+    ErasureChangeRecord { erasure_id: erasure.request.erasure_id, places: vec![place], completed_ms: -1 }.into()
+}
+
+/// Whether a copy is of a topic with this name, or of its dead letters.
+fn has_records(kept: &KeptTopic, topic: &str) -> bool {
+    let mut sources = kept.settings.iter().filter(|it| it.name == ConfigResource::RESTORED_COPY_SOURCE);
+    kept.name == topic || sources.any(|it| copies::covers(&it.value, topic))
+}
+
+/// Returns the copies for which the erasures of a topic wait.
+pub(crate) fn copies_of<'a>(image: &'a Image, topic: &'a str) -> impl Iterator<Item = &'a KeptTopic> {
+    image.tiers.kept().map(|(_, kept)| kept).filter(move |kept| has_records(kept, topic))
+}
+
+/// Whether a restore must still apply an erasure. The store can complete a write even after the confirmation.
+pub(crate) fn needs(image: &Image, erasure: &Erasure) -> bool {
+    image.tiers.restorable().any(|(it, _)| it.topic_id == erasure.request.topic_id)
+}
+
+/// Returns why the erasures of a topic wait for a kept copy.
+pub(crate) fn obstacle(image: &Image, topic: &str) -> Option<String> {
+    Some(match copies_of(image, topic).min_by_key(|kept| kept.is_purged)? {
+        kept if kept.is_purged => "The brokers have not deleted a purged copy yet. Check `yeoul status`.".to_owned(),
+        kept if kept.name == topic => format!(
+            "The store keeps an earlier copy of topic {topic}. Wait for its deadline, or run \
+             `yeoul storage purge --bootstrap-server BROKER --topic {topic}`."
+        ),
+        kept => format!(
+            "The store keeps a deleted topic with copies of this topic's records. Wait for its deadline, or purge it. \
+             `yeoul storage deleted --bootstrap-server BROKER` lists it with the new topic id {}.",
+            kept.new_topic_id
+        ),
+    })
+}

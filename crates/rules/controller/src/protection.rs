@@ -1,0 +1,70 @@
+//! `yeoul.deletion.protection`: refuses the requests that would remove a topic's records.
+
+use config::keys::ValueType;
+use config::keys::topic::{
+    CLEANUP_POLICY, REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS,
+    YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE, YEOUL_DELETION_PROTECTION,
+};
+use config::{Scope, setting};
+use metadata::{ConfigResource, Image, ResourceType};
+use protocol::ErrorCode;
+use protocol::messages::ConfigRecord;
+
+use crate::Refusal;
+
+const FROZEN: [&str; 8] = [
+    CLEANUP_POLICY.name,
+    REMOTE_LOG_COPY_DISABLE.name,
+    REMOTE_STORAGE_ENABLE.name,
+    RETENTION_BYTES.name,
+    RETENTION_MS.name,
+    YEOUL_BACKUP_DELETED_RETENTION_MS.name,
+    YEOUL_BACKUP_ENABLE.name,
+    YEOUL_DELETION_PROTECTION.name,
+];
+
+/// Whether DeleteTopics and DeleteRecords must answer `POLICY_VIOLATION` for a topic.
+pub fn is_protected(image: &Image, topic: &str) -> bool {
+    image.configs.of_topic(topic).get(YEOUL_DELETION_PROTECTION) == Some(true)
+}
+
+pub(crate) fn refusal(topic: &str, consequence: &str) -> Refusal {
+    let message = format!(
+        "Topic {topic} is protected, so {consequence}. To end the protection, run `yeoul configs --alter --topic {topic} \
+         --add-config {YEOUL_DELETION_PROTECTION}=false`."
+    );
+    Refusal::new(ErrorCode::PolicyViolation, message)
+}
+
+/// Refuses to change a frozen setting of a protected topic, or the default from which it inherits one.
+pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), Refusal> {
+    let is_topic = resource.resource_type == ResourceType::TOPIC;
+    if is_topic && records.iter().any(|it| sets(it, YEOUL_DELETION_PROTECTION.name, false)) {
+        return Ok(());
+    }
+    let changes = records.iter().filter(|it| it.value.as_deref() != image.configs.get(resource, &it.name));
+    // A new backup endangers no record.
+    for ConfigRecord { name, .. } in changes.filter(|it| !sets(it, YEOUL_BACKUP_ENABLE.name, true)) {
+        if is_topic && FROZEN.contains(&name.as_str()) && is_protected(image, &resource.name) {
+            return Err(refusal(&resource.name, &format!("its `{name}` cannot change")));
+        }
+        if resource.resource_type == ResourceType::BROKER
+            && let Some(topic) = inheriting_topic(image, name)
+        {
+            return Err(refusal(topic, &format!("`{name}`, which it inherits, cannot change")));
+        }
+    }
+    Ok(())
+}
+
+fn sets(record: &ConfigRecord, name: &str, value: bool) -> bool {
+    record.name == name && record.value.as_deref().and_then(bool::from_text) == Some(value)
+}
+
+/// Returns a protected topic that gets a frozen setting from this broker setting.
+fn inheriting_topic<'a>(image: &'a Image, default: &str) -> Option<&'a str> {
+    let mut rows = FROZEN.iter().filter_map(|name| setting(Scope::Topic, name));
+    let frozen = rows.find(|row| row.synonyms.contains(&default))?;
+    let mut protected = image.configs.of_type(ResourceType::TOPIC).filter(|it| is_protected(image, &it.name));
+    protected.find(|it| image.configs.get(it, frozen.name).is_none()).map(|it| it.name.as_str())
+}
