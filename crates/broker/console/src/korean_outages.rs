@@ -175,6 +175,19 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
         "메시지를 읽으려면 그 서버에서 {path} 안의 `.saved` 파일마다 `yeoul dump-log --print-data-log --files FILE` 명령을 실행하세요.",
     ),
+    ("Broker {id} loads the backup of a partition", "{id}번 브로커가 파티션의 백업을 불러오는 중입니다"),
+    (
+        "Its replica lacks messages that the backup has, so it waits for the store.",
+        "백업에 있는 메시지가 이 복제본에 없어 저장소를 기다립니다.",
+    ),
+    (
+        "Wait, and fix any error of tiered storage that this broker reports.",
+        "완료될 때까지 기다리세요. 이 브로커가 계층형 스토리지 오류를 보고하면 해결하세요.",
+    ),
+    (
+        "To continue without the backup's messages, end any `yeoul.deletion.protection` of the topic, and switch its backup off. The partition can then be empty:",
+        "백업의 메시지 없이 계속하려면 토픽의 `yeoul.deletion.protection` 설정을 해제하고 백업을 끄세요. 파티션이 비어 있을 수 있습니다:",
+    ),
     ("Broker {id} is too slow to stay in sync", "{id}번 브로커가 너무 느려 동기화에서 제외되었습니다"),
     (
         "It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace.",

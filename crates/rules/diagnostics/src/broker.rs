@@ -89,10 +89,14 @@ pub enum Fault {
     UnusableFollower,
     /// A leader cannot write the dead letters of a share group.
     DeadLettersFail,
+    /// A leader serves nobody until it has loaded the backup of its partition.
+    LoadingLeader,
+    /// The same for a follower.
+    LoadingFollower,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 12] = [
+    pub(crate) const ALL: [Fault; 14] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -105,11 +109,13 @@ impl Fault {
         Fault::UnusableLeader,
         Fault::UnusableFollower,
         Fault::DeadLettersFail,
+        Fault::LoadingLeader,
+        Fault::LoadingFollower,
     ];
 
-    /// Whether clients of the partition fail until an operator helps.
+    /// Whether clients of the partition fail while the fault lasts.
     pub(crate) fn stops_clients(self) -> bool {
-        matches!(self, Fault::UnusableLeader | Fault::DamagedEverywhere)
+        matches!(self, Fault::UnusableLeader | Fault::DamagedEverywhere | Fault::LoadingLeader)
     }
 }
 

@@ -1,4 +1,5 @@
 //! Decides whether a replica's log continues the tier. Otherwise the replica discards it, and starts at the tier's end.
+//! The replica of a backed-up topic loads the whole copy instead.
 
 use std::ops::Range;
 
@@ -46,6 +47,54 @@ impl Standing {
     /// down while the leader still has the records. But it must not pose as a replica that `has_committed_records`.
     pub fn allows_role(self, has_committed_records: bool) -> bool {
         self == Standing::Continues || (self == Standing::Behind && !has_committed_records)
+    }
+}
+
+/// The latest load of a backup into a log, in this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoadState {
+    /// None runs, and no complete one began in this leader epoch.
+    Idle,
+    /// It has met no error.
+    Running,
+    /// It has met an error, and tries again.
+    Failing,
+    /// It began in this leader epoch, and is complete.
+    Complete,
+}
+
+/// A replica of a backed-up partition.
+#[derive(Clone, Copy, Debug)]
+pub struct BackedUpLog {
+    /// Whether the controller could elect the replica cleanly. A leader counts too.
+    pub has_committed_records: bool,
+    /// Whether a load has changed the log, and has not finished.
+    pub is_half_loaded: bool,
+    /// Whether it leads after an unclean election, and has never had a record.
+    pub is_blank_leader: bool,
+    /// See [`LoadState`].
+    pub load: LoadState,
+}
+
+impl BackedUpLog {
+    /// Whether the replica loads the copy now, without a role. Otherwise it discards a half-loaded log, and needs no store.
+    ///
+    /// # Errors
+    /// Those of `standing`, which is never called for a log that a load can change.
+    pub fn must_load<E>(
+        self,
+        pointer: &TierPointer,
+        standing: impl FnOnce() -> Result<Standing, E>,
+    ) -> Result<bool, E> {
+        Ok(match self.load {
+            // After a restore, the first complete replica drops the others from the ISR. They keep their progress.
+            LoadState::Running => true,
+            _ if !self.has_committed_records => false,
+            LoadState::Failing => true,
+            // All records of a small partition can be in tail backups, which the pointer does not show.
+            LoadState::Idle if self.is_blank_leader && !pointer.manifest.is_empty() => true,
+            LoadState::Idle | LoadState::Complete => self.is_half_loaded || standing()? != Standing::Continues,
+        })
     }
 }
 

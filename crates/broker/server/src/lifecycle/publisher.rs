@@ -516,7 +516,9 @@ impl Publisher {
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
         let name = log.id().topic_partition();
-        if assigned.kind == ReplicaKind::Tiered
+        if !self.check_backup(assigned, &log, &directory)? {
+            tracing::debug!(partition = %name, "the replica waits for its backup");
+        } else if assigned.kind == ReplicaKind::Tiered
             && let Some(tiered) = Tiered::in_image(&assigned.committed.image, &self.cluster_id, (topic.id, number))
         {
             self.apply_tiered(assigned, &log, directory, tiered)?;
@@ -530,6 +532,25 @@ impl Publisher {
             delete_former(former, &name);
         }
         Ok(())
+    }
+
+    /// Returns false while a log has no role, because it loads its backup. A witness never loads one.
+    fn check_backup(
+        &self,
+        assigned: &Assigned<'_>,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+    ) -> Result<bool, AppendError> {
+        let Assigned { committed, topic, number, known, kind, .. } = *assigned;
+        let id = (topic.id, number);
+        if kind != ReplicaKind::Witness
+            && committed.image.tiers.is_backed_up(topic.id)
+            && let Some(tiered) = Tiered::in_image(&committed.image, &self.cluster_id, id)
+        {
+            let checked = TieredLog { id, tiered: &tiered, known, node_id: self.node_id, log, directory };
+            return self.starts.check_backup(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)));
+        }
+        self.starts.abandon_load(id, log, directory, known.leader_epoch).map(|()| true)
     }
 
     /// Readers and followers learn a pointer before local retention uses it.

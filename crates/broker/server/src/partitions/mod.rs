@@ -47,7 +47,7 @@ pub(crate) struct Partitions {
 impl Partitions {
     /// Returns the faults of this broker's replicas and of their followers. Never waits for a disk.
     pub(crate) fn faults(&self) -> Vec<diagnostics::ReplicaFault> {
-        [self.replicas.faults.all(), self.scrub.faults()].concat()
+        [self.replicas.faults.all(), self.scrub.faults(), self.tier.faults()].concat()
     }
 
     pub(crate) fn new(node: &Node, client_state: &ClientState) -> Partitions {

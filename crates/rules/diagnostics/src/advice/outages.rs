@@ -190,6 +190,13 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
         Fault::UnusableLeader | Fault::UnusableFollower => about(say!("Broker {id} cannot open the files of a partition", id = id()))
             .because(first.fault.stops_clients().then(|| say!("It is the leader, so producers and consumers fail.")))
             .then(say!("Its log names the files and the remedy. If a disk has failed, replace it or remove it from `log.dirs`, and restart the broker.")),
+        Fault::LoadingLeader | Fault::LoadingFollower => about(say!("Broker {id} loads the backup of a partition", id = id()))
+            .because(say!("Its replica lacks messages that the backup has, so it waits for the store."))
+            .because(first.fault.stops_clients().then(|| say!("It is the leader, so producers and consumers fail.")))
+            .then(say!("Wait, and fix any error of tiered storage that this broker reports."))
+            .then(say!("To continue without the backup's messages, end any `yeoul.deletion.protection` of the topic, and switch its backup off. The partition can then be empty:").run(
+                Command::new("configs", connection).flag("--alter").option("--topic", &first.topic).option("--add-config", "yeoul.backup.enable=false"),
+            )),
         Fault::Damaged => about(say!("Broker {id} has damaged messages", id = id()))
             .because(say!("It cannot serve them until it has copied them from another replica."))
             .then(say!("This command shows the repair, and what it waits for:").run(findings)),

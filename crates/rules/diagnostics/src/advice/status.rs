@@ -187,8 +187,9 @@ impl Sample {
         let works = |broker: &Broker| {
             let Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, .. } =
                 broker.condition;
-            // The stopped node could have the only copy of the damaged records.
-            let awaits_repair = broker.condition.faults.iter().any(|replica| replica.fault == Fault::Damaged);
+            // The stopped node could have the only copy of the damaged or missing records.
+            let lacks_records = |fault| matches!(fault, Fault::Damaged | Fault::LoadingLeader | Fault::LoadingFollower);
+            let awaits_repair = broker.condition.faults.iter().any(|replica| lacks_records(replica.fault));
             !(is_absent(self, broker.id)
                 || awaits_repair
                 || has_hanging_disk

@@ -12,9 +12,11 @@
 //! | `deletion` | deletes the folders of topics that are no longer tiered |
 //! | `downloads` | loads manifests, indexes and chunks in the background, and caches them |
 //! | `start`, `start_loads` | start a log at the tier's end, and allow local retention |
+//! | `backup_load` | fills a log with the whole copy of a backed-up partition |
 //! | `read`, `lookup` | records below the local start, and their offsets by timestamp and by leader epoch |
 
 pub(crate) mod backup;
+mod backup_load;
 pub(crate) mod deletion;
 mod downloads;
 pub(crate) mod erasures;
@@ -91,6 +93,8 @@ pub(crate) enum TierError {
     Unseen(StoreError),
     #[error("the replica must start at the end of the tier, and waits until it can read the store. The cause: {0}")]
     Start(Box<TierError>),
+    #[error("{partition} cannot load its backup: {cause}")]
+    Load { partition: String, cause: String },
     #[error("the last object of {key} has no usable producer state: {reason}. Replace its files with a copy")]
     NoProducers { key: String, reason: String },
     #[error(

@@ -3,23 +3,28 @@
 //! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store:
 //! it leaves a request for [`start_loads`](super::start_loads), and repeats the check with the answer. The logs that
 //! must start again do so [together](Starts::truncate_logs_fully), before the publisher takes its next event.
+//! The log of a backed-up topic [loads the whole copy](Starts::check_backup) instead.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ::tier::Folder;
 use ::tier::retention::local_deletion_limit;
-use ::tier::start::{DiscardedLog, Standing, needs_marker};
+use ::tier::start::{BackedUpLog, DiscardedLog, LoadState, Standing, needs_marker};
+use diagnostics::Fault;
+use metadata::LeaderRecovery;
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
 use storage::{AppendError, AppendInfo, FullTruncation, Log, LogDir, Origin, ProducerEntry, StorageError};
 
+use super::backup_load::BackupLoad;
 use super::start_loads::{Answer, Loaded, TierEnd, Transaction, Wanted};
 use super::{Tier, tier_epochs};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::partitions::Tiered;
-use crate::partitions::replication::{PartitionId, complete_truncation};
+use crate::partitions::replication::{PartitionId, complete_truncation, faults};
 
 /// The publisher's results from the store.
 pub(crate) struct Starts {
@@ -30,6 +35,8 @@ pub(crate) struct Starts {
     pub(crate) answers: Vec<Answer>,
     /// These logs have no role.
     truncations: RefCell<BTreeMap<PartitionId, (OpenDirectory, FullTruncation)>>,
+    /// The latest load of each backed-up log.
+    backup_loads: RefCell<BTreeMap<PartitionId, Arc<BackupLoad>>>,
 }
 
 /// A replica of a partition with a pointer.
@@ -44,7 +51,13 @@ pub(crate) struct TieredLog<'a> {
 
 impl Starts {
     pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
-        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), answers: Vec::new(), truncations: RefCell::default() }
+        Starts {
+            tier: Arc::clone(tier),
+            seen: BTreeMap::new(),
+            answers: Vec::new(),
+            truncations: RefCell::default(),
+            backup_loads: RefCell::default(),
+        }
     }
 
     /// Takes the answers of the store, and returns their partitions.
@@ -81,6 +94,117 @@ impl Starts {
 
     pub(crate) fn forget(&mut self, id: PartitionId) {
         self.seen.remove(&id);
+        self.cancel_load(id);
+    }
+
+    fn cancel_load(&self, id: PartitionId) {
+        self.tier.loads.faults.lock().remove(&id);
+        if let Some(load) = self.backup_loads.borrow_mut().remove(&id) {
+            load.cancel();
+        }
+    }
+
+    /// Ends any load of a log, and empties the log if it is half-loaded. Its first records can have deleted keys.
+    /// Blocks on disk I/O.
+    pub(crate) fn abandon_load(
+        &self,
+        id: PartitionId,
+        log: &Arc<Log>,
+        directory: &OpenDirectory,
+        leader_epoch: i32,
+    ) -> Result<(), AppendError> {
+        self.cancel_load(id);
+        if log.is_half_loaded() {
+            let _truncating = directory.truncating.lock();
+            log.become_follower(leader_epoch)?;
+            log.clear_for_load(0)?;
+            log.finish_load()?;
+            tracing::warn!(partition = %log.id(), "the replica no longer loads its backup, and starts empty");
+        }
+        Ok(())
+    }
+
+    /// Returns whether a backed-up log can have a role now. Otherwise it loads its copy, and gets another check.
+    /// Calls `end_role` before the log changes. Blocks on disk I/O.
+    pub(crate) fn check_backup(
+        &self,
+        replica: &TieredLog<'_>,
+        now_ms: i64,
+        end_role: impl Fn(),
+    ) -> Result<bool, AppendError> {
+        let TieredLog { id, tiered, known, node_id, log, directory } = *replica;
+        let leads = known.leader == node_id;
+        let load = self.load_state(replica);
+        let is_loading = matches!(load, LoadState::Running | LoadState::Failing);
+        if !is_loading {
+            complete_truncation(log, directory, known, node_id)?;
+        }
+        let backed_up = BackedUpLog {
+            has_committed_records: known.has_committed_records(node_id),
+            is_half_loaded: log.is_half_loaded(),
+            is_blank_leader: leads && known.leader_recovery == LeaderRecovery::Recovering && log.log_end_offset() == 0,
+            load,
+        };
+        let has_role = if backed_up.must_load(&tiered.pointer, || replica.standing(&tiered.pointer))? {
+            end_role();
+            log.become_follower(known.leader_epoch)?;
+            if !is_loading {
+                let load = BackupLoad::new(replica);
+                self.tier.loads.backups.put(id, Arc::downgrade(&load));
+                self.backup_loads.borrow_mut().insert(id, load);
+            }
+            false
+        } else {
+            if load != LoadState::Complete {
+                self.abandon_load(id, log, directory, known.leader_epoch)?;
+            }
+            self.end_loaded_transactions(replica, now_ms, end_role)?
+        };
+        let mut waiting = self.tier.loads.faults.lock();
+        if has_role {
+            waiting.remove(&id);
+        } else {
+            let fault = if leads { Fault::LoadingLeader } else { Fault::LoadingFollower };
+            waiting.insert(id, faults::of_log(log, fault, node_id));
+        }
+        Ok(has_role)
+    }
+
+    /// Cancels the load of a former log or a former copy.
+    fn load_state(&self, replica: &TieredLog<'_>) -> LoadState {
+        let Some(load) = self.backup_loads.borrow().get(&replica.id).cloned() else { return LoadState::Idle };
+        if !Arc::ptr_eq(&load.log, replica.log) || load.folder != replica.tiered.folder {
+            self.cancel_load(replica.id);
+            return LoadState::Idle;
+        }
+        match load.has_ended() {
+            true if load.leader_epoch == replica.known.leader_epoch => LoadState::Complete,
+            true => LoadState::Idle,
+            false if load.has_failed.load(Ordering::Acquire) => LoadState::Failing,
+            false => LoadState::Running,
+        }
+    }
+
+    /// Returns whether a leader has the markers of all transactions that began in the copy. Otherwise asks the store.
+    fn end_loaded_transactions(
+        &self,
+        replica: &TieredLog<'_>,
+        now_ms: i64,
+        end_role: impl Fn(),
+    ) -> Result<bool, AppendError> {
+        let open = replica.open_transactions();
+        if open.is_empty() {
+            return Ok(true);
+        }
+        end_role();
+        replica.log.become_follower(replica.known.leader_epoch)?;
+        if let Some((_, end)) = self.loaded_end(replica.id, replica.tiered)
+            && replica.end_transactions(&open, end, now_ms)?
+        {
+            return Ok(true);
+        }
+        self.tier.loads.ends.put(replica.id, Wanted::End(open.iter().map(transaction_of).collect()));
+        Ok(false)
     }
 
     /// Plans a start from the tier if that is necessary and possible. Calls `end_role` before it changes the log.
@@ -146,17 +270,7 @@ impl Starts {
 
 impl TieredLog<'_> {
     fn standing(&self, pointer: &TierPointer) -> Result<Standing, StorageError> {
-        let log = self.log;
-        let batch = |offset| {
-            let batch = log.batch_with_epoch(offset)?;
-            Ok(batch.map(|it| TierEpoch { epoch: it.partition_leader_epoch, start_offset: it.base_offset }))
-        };
-        Standing::of(
-            pointer,
-            log.local_log_start_offset()..log.log_end_offset(),
-            |offset| log.listed_epoch(offset),
-            batch,
-        )
+        standing_of(self.log, pointer)
     }
 
     /// The role of the log has ended.
@@ -176,9 +290,8 @@ impl TieredLog<'_> {
         let leader_epoch = self.known.leader_epoch;
         let mut producers = end.producers.clone();
         // Such a replica lacks tiered records only after a loss.
-        // A coordinator from an old copy then repeats the epochs of its producers.
         if self.known.has_committed_records(self.node_id) {
-            producers.retain(|it| it.coordinator_epoch < 0 || it.current_txn_first_offset >= 0);
+            producers.retain(survives_loss);
         }
         Ok(Some(FullTruncation { log, offset: pointer.end, leader_epoch, producers }))
     }
@@ -233,6 +346,20 @@ impl TieredLog<'_> {
         tracing::info!(partition = %self.log.id(), transactions = open.len(), "restored the markers of tiered transactions");
         Ok(true)
     }
+}
+
+/// Can block on disk I/O.
+pub(super) fn standing_of(log: &Log, pointer: &TierPointer) -> Result<Standing, StorageError> {
+    let batch = |offset| {
+        let batch = log.batch_with_epoch(offset)?;
+        Ok(batch.map(|it| TierEpoch { epoch: it.partition_leader_epoch, start_offset: it.base_offset }))
+    };
+    Standing::of(pointer, log.local_log_start_offset()..log.log_end_offset(), |offset| log.listed_epoch(offset), batch)
+}
+
+/// Whether a log keeps a stored producer after a loss. A coordinator from an old copy repeats the epochs of its producers.
+pub(super) fn survives_loss(producer: &ProducerEntry) -> bool {
+    producer.coordinator_epoch < 0 || producer.current_txn_first_offset >= 0
 }
 
 /// Saves and reports the records from an offset on, before the tier takes their place. Blocks on disk I/O.

@@ -2,30 +2,34 @@
 //! answer.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ::tier::objects_from;
 use ::tier::start::was_aborted;
+use diagnostics::ReplicaFault;
 use futures::StreamExt;
-use futures::future::join3;
+use futures::future::join4;
 use host::threads::Mutex;
 use protocol::messages::TierEpoch;
 use storage::ProducerEntry;
 use storage::files::producer_snapshot;
 use tokio::sync::oneshot;
 
+use super::backup_load::{BackupLoad, BackupLoader, LoadError, stored_copy};
 use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
-use crate::partitions::replication::PartitionId;
+use crate::partitions::replication::{PartitionId, Replicas};
 use crate::partitions::{Partitions, Tiered};
 
 /// The number of concurrent requests of each kind.
 /// It also limits the logs that start together, while new metadata waits.
 const LOADS_MAX: usize = 32;
 const RETRY: Retry = Retry::after(Duration::from_secs(1));
+const BACKUP_RETRY: Retry = Retry::exponential(Duration::from_secs(1), Duration::from_secs(10));
 
 /// A producer id and the first offset of its transaction.
 pub(super) type Transaction = (i64, i64);
@@ -35,6 +39,9 @@ pub(super) type Transaction = (i64, i64);
 pub(super) struct Loads {
     pub(super) ends: Inbox<PartitionId, Wanted>,
     pub(super) manifests: Inbox<PartitionId, Wanted>,
+    pub(super) backups: Inbox<PartitionId, Weak<BackupLoad>>,
+    /// The backed-up replicas that wait for the store.
+    pub(super) faults: Mutex<BTreeMap<PartitionId, ReplicaFault>>,
     /// The publisher takes all of them at once.
     pub(super) answers: Mutex<Vec<Answer>>,
 }
@@ -73,16 +80,24 @@ pub(crate) struct Answer {
 struct Loader {
     node: Arc<Node>,
     tier: Arc<Tier>,
+    replicas: Arc<Replicas>,
+    backups: BackupLoader,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
 /// Answers the publisher's requests until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn() + Send + Sync>) {
-    let loader = Loader { node: Arc::clone(node), tier: Arc::clone(&partitions.tier), wake };
-    let replicas = Arc::clone(&partitions.replicas);
+    let loader = Arc::new(Loader {
+        node: Arc::clone(node),
+        tier: Arc::clone(&partitions.tier),
+        replicas: Arc::clone(&partitions.replicas),
+        backups: BackupLoader::new(node, &partitions.tier),
+        wake,
+    });
     node.scheduler.spawn("tier-start", Phase::Broker, async move {
         let Loads { ends, manifests, .. } = &loader.tier.loads;
-        join3(loader.serve(ends), loader.serve(manifests), loader.repeat_checks(replicas.below_tier())).await;
+        let checks = loader.repeat_checks(loader.replicas.below_tier());
+        join4(loader.serve(ends), loader.serve(manifests), checks, loader.start_backup_loads()).await;
     });
 }
 
@@ -93,6 +108,41 @@ impl Loader {
             let answer = |(id, wanted)| async move { self.answer(id, self.load(id, wanted).await).await };
             futures::stream::iter(inbox.take()).for_each_concurrent(LOADS_MAX, answer).await;
         }
+    }
+
+    async fn start_backup_loads(self: &Arc<Self>) {
+        loop {
+            self.tier.loads.backups.filled().await;
+            for load in self.tier.loads.backups.take().values().filter_map(Weak::upgrade) {
+                self.node.scheduler.spawn("backup-load", Phase::Broker, Arc::clone(self).load_backup(load));
+            }
+        }
+    }
+
+    /// Runs until the load is complete or cancelled.
+    async fn load_backup(self: Arc<Self>, load: Arc<BackupLoad>) {
+        let mut retry = BACKUP_RETRY;
+        let mut begun = None;
+        while !load.has_ended() {
+            let copy = stored_copy(&self.node, load.id);
+            if let Err(error) = Box::pin(self.backups.attempt(&load, &mut begun)).await {
+                load.has_failed.store(true, Ordering::Release);
+                retry.wait().await;
+                retry.back_off();
+                // A new manifest explains missing files.
+                if !load.has_ended() && stored_copy(&self.node, load.id) == copy {
+                    self.report_failure(&load, &error);
+                }
+            }
+            self.answer(load.id, None).await;
+        }
+    }
+
+    fn report_failure(&self, load: &BackupLoad, error: &LoadError) {
+        let error = TierError::Load { partition: load.log.id().to_string(), cause: error.to_string() };
+        self.tier.report(&self.node, &load.folder, &error);
+        // Another in-sync replica may be whole. The partition then needs no store.
+        self.replicas.withdraw(load.id);
     }
 
     async fn repeat_checks(&self, inbox: &Inbox<PartitionId, ()>) {
@@ -116,12 +166,13 @@ impl Loader {
     }
 
     async fn load(&self, id: PartitionId, wanted: Wanted) -> Option<Loaded> {
-        // The leader deletes the manifests of older pointers.
-        let newest = || Tiered::in_image(&self.node.quorum.image().image, &self.node.cluster_id, id);
+        let newest = || stored_copy(&self.node, id);
         let tiered = newest().filter(Tiered::has_records)?;
         let loaded = match wanted {
             Wanted::Manifest => self.find_manifest(&tiered).await.map(|()| None).map_err(TierError::Unseen),
-            Wanted::End(open) => self.load_end(&tiered, open).await.map(Some).map_err(|it| TierError::Start(it.into())),
+            Wanted::End(open) => {
+                self.tier.load_end(&self.node, &tiered, open).await.map(Some).map_err(|it| TierError::Start(it.into()))
+            }
         };
         match loaded {
             Ok(end) => return Some(Loaded { tiered, end }),
@@ -150,17 +201,25 @@ impl Loader {
     async fn find_manifest(&self, Tiered { folder, pointer }: &Tiered) -> Result<(), store::StoreError> {
         self.node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await.map(drop)
     }
+}
 
-    async fn load_end(
+impl Tier {
+    /// Returns the replicas that have no role until they have loaded their backups.
+    pub(crate) fn faults(&self) -> Vec<ReplicaFault> {
+        self.loads.faults.lock().values().cloned().collect()
+    }
+
+    pub(super) async fn load_end(
         &self,
+        node: &Node,
         Tiered { folder, pointer }: &Tiered,
         open: Vec<Transaction>,
     ) -> Result<TierEnd, TierError> {
-        let manifest = self.tier.manifest(&self.node, folder, &pointer.manifest).await?;
+        let manifest = self.manifest(node, folder, &pointer.manifest).await?;
         let unfit = |reason| TierError::NoProducers { key: folder.key(&pointer.manifest), reason };
         let last = manifest.objects.last().filter(|last| last.end_offset == pointer.end);
         let last = last.ok_or_else(|| unfit(format!("no object ends at offset {}", pointer.end)))?;
-        let last_index = self.tier.index(&self.node, folder, last).await?;
+        let last_index = self.index(node, folder, last).await?;
         let producers = match &last_index.producers[..] {
             [] => Vec::new(),
             snapshot => producer_snapshot::decode(snapshot).map_err(|error| unfit(error.to_string()))?,
@@ -169,7 +228,7 @@ impl Loader {
         for (producer_id, first_offset) in open {
             // The last object can lack records of the transaction, and retention can have deleted its first ones.
             let first = objects_from(&manifest, first_offset.max(pointer.start)).first().unwrap_or(last);
-            let indexes = [&self.tier.index(&self.node, folder, first).await?, &last_index];
+            let indexes = [&self.index(node, folder, first).await?, &last_index];
             let is_aborted = indexes.iter().any(|index| was_aborted(index, producer_id, first_offset));
             commits.insert((producer_id, first_offset), !is_aborted);
         }

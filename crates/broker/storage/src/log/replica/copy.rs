@@ -76,6 +76,10 @@ impl Log {
     /// - `Invalid`: the leader epochs of the batches fall. A retry fails too.
     /// - `LargerThanJournal`: the batches do not fit into the journal of the copy.
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
+        if self.is_half_loaded() {
+            // The copy would count as whole.
+            return Err(StorageError::Truncating.into());
+        }
         *self.moving.copy.lock() = Arc::downgrade(copy);
         loop {
             let version = self.segments.version();

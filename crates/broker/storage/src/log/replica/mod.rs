@@ -1,5 +1,6 @@
 //! Changes of a replica's role.
 
+mod backup_load;
 mod compaction;
 mod copy;
 mod epochs;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
+pub(super) use backup_load::LOADING_FILE;
 pub(super) use copy::MoveState;
 pub use leadership::LeadershipError;
 pub(super) use leadership::{Leadership, Role};

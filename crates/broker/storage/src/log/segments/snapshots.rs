@@ -67,15 +67,29 @@ impl LogSegments {
         path: &Path,
         producers: Vec<ProducerEntry>,
     ) -> Result<(), StorageError> {
-        let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_fingerprint());
+        self.store_file(path, &producer_snapshot::encode(producers, self.partition_dir.snapshot_fingerprint()))
+    }
+
+    /// Removes a small file of the log for good. After a deletion, its path can belong to another log.
+    pub(in crate::log) fn remove_file(&self, path: &Path) -> Result<(), StorageError> {
+        let _locked = self.lock();
+        if self.state.status.is_deleted() {
+            return Err(StorageError::Closed);
+        }
+        // An earlier attempt can have failed in its flush.
+        if remove_if_there(self.partition_dir.disk(), path)? { Ok(()) } else { self.sync_partition_dir() }
+    }
+
+    /// Writes and flushes a small file of the log.
+    pub(in crate::log) fn store_file(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
         let store = || -> Result<(), StorageError> {
             let mut locked = self.lock();
             if self.state.status.is_deleted() {
                 return Err(StorageError::Closed);
             }
-            // The journal would restore the directory of a new log, but not the snapshot in it.
+            // The journal would restore the directory of a new log, but not the file in it.
             locked.flush_new_names()?;
-            Ok(store_whole(self.partition_dir.disk(), path, &bytes)?)
+            Ok(store_whole(self.partition_dir.disk(), path, bytes)?)
         };
         match store() {
             Err(error) if error.is_disk_full() && self.state.context.free_space_for_small_file() => store(),

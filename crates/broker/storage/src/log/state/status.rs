@@ -11,6 +11,7 @@ pub(in crate::log) struct Status {
     deleted: AtomicBool,
     broken: AtomicBool,
     has_role: AtomicBool,
+    is_half_loaded: AtomicBool,
     has_consumers: AtomicBool,
     are_all_in_sync: AtomicBool,
     is_unflushed_fetchable: AtomicBool,
@@ -38,6 +39,14 @@ impl Status {
     /// Returns whether the log has led or followed since it was opened.
     pub(in crate::log) fn has_role(&self) -> bool {
         self.has_role.load(Ordering::Acquire)
+    }
+
+    pub(in crate::log) fn is_half_loaded(&self) -> bool {
+        self.is_half_loaded.load(Ordering::Acquire)
+    }
+
+    pub(in crate::log) fn set_half_loaded(&self, is_half_loaded: bool) {
+        self.is_half_loaded.store(is_half_loaded, Ordering::Release);
     }
 
     pub(in crate::log) fn note_role(&self) {
