@@ -13,12 +13,20 @@ pub struct ProcessUsage {
     pub open_files: u64,
     /// Maximum number of open file descriptors.
     pub open_files_max: u64,
+    /// Bytes read from disks since the start, without the page cache. `None` if the kernel does not count them.
+    pub disk_read_bytes: Option<u64>,
+    /// The same for written bytes.
+    pub disk_write_bytes: Option<u64>,
 }
 
 /// Returns the current resource usage. `None` if the system does not report it.
 pub fn process_usage() -> Option<ProcessUsage> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
+    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let io_count = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some(ProcessUsage {
+        disk_read_bytes: io_count("read_bytes:"),
+        disk_write_bytes: io_count("write_bytes:"),
         resident_bytes: resident_bytes(&status)?,
         open_files: fs::read_dir("/proc/self/fd").ok()?.count() as u64,
         open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kraft::OffsetAndEpoch;
-use metadata::{ApplyError, Image, KRAFT_VERSION, Loader, RECORD_FEATURES, check_readable};
+use metadata::{ApplyError, Image, KRAFT_VERSION, LeaderRecovery, Loader, RECORD_FEATURES, check_readable};
 use protocol::messages::MetadataRecord;
 use protocol::records::{BatchError, BatchHeader, Batches, records};
 use protocol::{DecodeError, metadata_record};
@@ -63,6 +63,8 @@ pub(crate) struct Applied {
     pub(crate) last_timestamp_ms: i64,
     /// Whether a record has disabled erasures or tiering, and no snapshot has replaced their records yet.
     pub(crate) has_dropped_feature: bool,
+    /// The unclean leader elections among the records since the snapshot.
+    pub(crate) unclean_elections: u64,
 }
 
 impl Applied {
@@ -156,6 +158,9 @@ impl Applied {
         if !header.is_control() {
             for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
                 let record = apply(&mut self.loader, &record?.value.ok_or(Unusable::NoValue)?)?;
+                let is_unclean = matches!(&record, MetadataRecord::PartitionChange(change)
+                    if change.leader_recovery_state == LeaderRecovery::Recovering.code());
+                self.unclean_elections += u64::from(is_unclean);
                 self.has_dropped_feature |= matches!(record, MetadataRecord::FeatureLevel(level)
                     if RECORD_FEATURES.contains(&&*level.name) && level.feature_level == 0);
             }

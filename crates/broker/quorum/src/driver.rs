@@ -86,7 +86,8 @@ impl Driver {
         let Shared { host, settings, network, .. } = &*shared;
         let (events, arrived) = Events::new();
         let uptime_ms = host.clock.uptime_ms().unsigned_abs();
-        let peers = Peers::new(network, settings, machine_settings.node.listeners.clone());
+        let peers =
+            Peers::new(network, settings, machine_settings.node.listeners.clone(), shared.channel_meter.clone());
         let machine = Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64());
         shared.voter_status.send_replace(VoterStatus::of(&machine));
         Driver {
@@ -174,6 +175,7 @@ impl Driver {
             self.activate_if_ready()?;
             self.publish_voters();
             self.publish_leadership();
+            self.shared.meter.lock().note_state(&self.machine);
             self.finish_catching_up();
             self.write_snapshot_if_due();
             if !self.append_next_changes() {

@@ -60,6 +60,7 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+mod activity;
 mod applied;
 mod changes;
 mod directories;
@@ -86,6 +87,7 @@ mod voters;
 mod wire;
 
 pub use crate::quorum::{Changed, Leadership, OtherVoters, Quorum};
+pub use activity::Activity;
 pub use directories::{LoadedDirectories, LoadedDirectory, VerifyError, load_directories};
 pub use error::QuorumError;
 pub use features::FeatureError;

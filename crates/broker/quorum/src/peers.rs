@@ -17,6 +17,7 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::activity::ChannelMeter;
 use crate::wire::{Api, Reply, Sender};
 use crate::{Address, QuorumNetwork, QuorumSettings};
 
@@ -56,12 +57,18 @@ type Exchanged = Result<(Reply, Connection), Failure>;
 pub(crate) struct Peers {
     options: ClientOptions,
     sender: Arc<Sender>,
+    meter: Arc<ChannelMeter>,
     peers: BTreeMap<Address, Peer>,
     in_flight: JoinSet<(RequestId, Address, Exchanged)>,
 }
 
 impl Peers {
-    pub(crate) fn new(network: &QuorumNetwork, settings: &QuorumSettings, listeners: Vec<Listener>) -> Peers {
+    pub(crate) fn new(
+        network: &QuorumNetwork,
+        settings: &QuorumSettings,
+        listeners: Vec<Listener>,
+        meter: Arc<ChannelMeter>,
+    ) -> Peers {
         let QuorumSettings { node_id, request_timeout_ms, fetch_bytes_max, fetch_snapshot_bytes_max, .. } = *settings;
         let options = ClientOptions {
             client_id: format!("raft-client-{node_id}"),
@@ -73,7 +80,7 @@ impl Peers {
         };
         let cluster_id = network.cluster_id.clone();
         let sender = Arc::new(Sender { cluster_id, listeners, fetch_bytes_max, fetch_snapshot_bytes_max });
-        Peers { options, sender, peers: BTreeMap::new(), in_flight: JoinSet::new() }
+        Peers { options, sender, meter, peers: BTreeMap::new(), in_flight: JoinSet::new() }
     }
 
     /// Sends a request in the background. It has a connection for itself, so that a vote never waits behind a fetch
@@ -82,13 +89,14 @@ impl Peers {
         let idle = self.peers.get_mut(&address).and_then(|peer| peer.idle.take()).filter(Connection::is_open);
         let options = self.options.clone();
         let sender = self.sender.clone();
+        let meter = self.meter.clone();
         self.in_flight.spawn(async move {
             let exchanged = async {
                 let connection = match idle {
                     Some(connection) => connection,
                     None => Connection::open(&address.to_string(), options).await?,
                 };
-                Ok((exchange(&connection, &sender, &request).await?, connection))
+                Ok((exchange(&connection, &sender, &meter, &request).await?, connection))
             };
             let exchanged = exchanged.await;
             (id, address, exchanged)
@@ -137,26 +145,31 @@ impl Peer {
     }
 }
 
-async fn exchange(connection: &Connection, sender: &Sender, request: &Request) -> Result<Reply, Failure> {
+async fn exchange(
+    connection: &Connection,
+    sender: &Sender,
+    meter: &ChannelMeter,
+    request: &Request,
+) -> Result<Reply, Failure> {
     // The machine can continue without pre-votes and without UpdateRaftVoter, if it receives this error.
     let unsupported = |epoch, body| Some(Reply::new(ErrorCode::UnsupportedVersion.code(), epoch, -1, body));
     let reply = match request {
         Request::Vote(vote) => {
-            let reply = call::<VoteRequest>(connection, sender, vote).await?;
+            let reply = call::<VoteRequest>(connection, sender, meter, vote).await?;
             // A server without this API is no controller, and must not cause elections.
             connection.version::<VoteRequest>(i16::MAX)?;
             reply.or_else(|| unsupported(vote.epoch, ResponseBody::Vote { granted: false }))
         }
         Request::UpdateVoter(update) => {
-            let reply = call::<UpdateRaftVoterRequest>(connection, sender, update).await?;
+            let reply = call::<UpdateRaftVoterRequest>(connection, sender, meter, update).await?;
             reply.or_else(|| unsupported(update.epoch, ResponseBody::UpdateVoter))
         }
-        Request::BeginQuorumEpoch(begin) => call::<BeginQuorumEpochRequest>(connection, sender, begin).await?,
-        Request::EndQuorumEpoch(end) => call::<EndQuorumEpochRequest>(connection, sender, end).await?,
-        Request::Fetch(fetch) => call::<FetchRequest>(connection, sender, fetch).await?,
-        Request::FetchSnapshot(fetch) => call::<FetchSnapshotRequest>(connection, sender, fetch).await?,
-        Request::AddVoter(add) => call::<AddRaftVoterRequest>(connection, sender, add).await?,
-        Request::RemoveVoter(key) => call::<RemoveRaftVoterRequest>(connection, sender, key).await?,
+        Request::BeginQuorumEpoch(begin) => call::<BeginQuorumEpochRequest>(connection, sender, meter, begin).await?,
+        Request::EndQuorumEpoch(end) => call::<EndQuorumEpochRequest>(connection, sender, meter, end).await?,
+        Request::Fetch(fetch) => call::<FetchRequest>(connection, sender, meter, fetch).await?,
+        Request::FetchSnapshot(fetch) => call::<FetchSnapshotRequest>(connection, sender, meter, fetch).await?,
+        Request::AddVoter(add) => call::<AddRaftVoterRequest>(connection, sender, meter, add).await?,
+        Request::RemoveVoter(key) => call::<RemoveRaftVoterRequest>(connection, sender, meter, key).await?,
         Request::ApiVersions => Some(kraft_versions(connection).await?),
     };
     reply.ok_or(Failure::Response(ErrorCode::UnsupportedVersion))
@@ -175,9 +188,13 @@ async fn kraft_versions(connection: &Connection) -> Result<Reply, Failure> {
 async fn call<A: Api>(
     connection: &Connection,
     sender: &Sender,
+    meter: &ChannelMeter,
     content: &A::Content,
 ) -> Result<Option<Reply>, Failure> {
-    let version = connection.version::<A>(A::MAX_VERSION).ok();
-    let Some(request) = version.and_then(|version| A::request(content, sender, version)) else { return Ok(None) };
-    A::read_response(connection.call(&request).await?).map(Some).map_err(Failure::Response)
+    let Ok(version) = connection.version::<A>(A::MAX_VERSION) else { return Ok(None) };
+    let Some(request) = A::request(content, sender, version) else { return Ok(None) };
+    meter.requests.note(&request, version);
+    let response = connection.call(&request).await?;
+    meter.responses.note(&response, version);
+    A::read_response(response).map(Some).map_err(Failure::Response)
 }

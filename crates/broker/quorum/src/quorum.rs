@@ -15,6 +15,7 @@ use tasks::{spawn_blocking, watch};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
+use crate::activity::{Activity, LogMeter};
 use crate::changes::PendingChanges;
 use crate::driver::Driver;
 use crate::events::Call;
@@ -105,6 +106,8 @@ async fn open(
             must_resign: AtomicBool::new(false),
             silent_leader: Mutex::new(None),
             skips_handover: AtomicBool::new(false),
+            meter: Mutex::new(LogMeter::default()),
+            channel_meter: Arc::default(),
         };
         Ok((shared, loaded))
     });
@@ -210,6 +213,11 @@ impl Quorum {
     /// Watches the leader, its address and its epoch.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
+    }
+
+    /// Returns the figures for the metrics. It does not wait for the task of the quorum, whose disk can hang.
+    pub fn activity(&self) -> Activity {
+        self.shared.meter.lock().read(&self.shared.channel_meter, self.shared.host.clock.monotonic())
     }
 
     /// Whether this node is the only voter. Then it needs no other node to catch up.

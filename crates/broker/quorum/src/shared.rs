@@ -13,6 +13,7 @@ use tasks::{spawn_blocking, watch};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::activity::{ChannelMeter, LogMeter};
 use crate::changes::{DiskFull, PendingChanges};
 use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus};
 
@@ -53,6 +54,8 @@ pub(crate) struct Shared {
     pub(crate) silent_leader: Mutex<Option<i32>>,
     /// Whether a stopping leader must not wait for the other voters.
     pub(crate) skips_handover: AtomicBool,
+    pub(crate) meter: Mutex<LogMeter>,
+    pub(crate) channel_meter: Arc<ChannelMeter>,
 }
 
 impl Shared {

@@ -203,6 +203,19 @@ impl Machine {
         matches!(self.role, Role::Leader(_))
     }
 
+    /// Returns the name of the state in Kafka's metric `current-state`.
+    pub fn state_name(&self) -> &'static str {
+        match self.role {
+            Role::Unattached(_) => "unattached",
+            Role::Prospective(_) => "prospective",
+            Role::Candidate(_) => "candidate",
+            Role::Leader(_) => "leader",
+            Role::Follower(_) if self.is_voter() => "follower",
+            Role::Follower(_) => "observer",
+            Role::Resigned(_) => "resigned",
+        }
+    }
+
     /// Whether this node is a voter according to the newest voter set.
     pub fn is_voter(&self) -> bool {
         self.voters.latest().contains(&self.key())

@@ -18,7 +18,12 @@ impl Driver {
     pub(super) async fn commit(&mut self, end_offset: i64) -> Result<(), QuorumError> {
         // The log removes only records below its own high watermark.
         self.shared.log.raise_high_watermark(end_offset);
+        self.shared.meter.lock().note_commit(end_offset, self.shared.host.clock.monotonic());
+        let unclean_before = self.applied.unclean_elections;
         let size = self.apply(end_offset).await?;
+        if self.active_epoch.is_some() {
+            self.shared.meter.lock().unclean_elections += self.applied.unclean_elections - unclean_before;
+        }
         if size == 0 {
             return Ok(());
         }

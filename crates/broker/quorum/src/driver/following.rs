@@ -43,6 +43,8 @@ impl Driver {
     pub(super) fn write_fetched(&mut self, end_offset: i64) -> Result<(), QuorumError> {
         self.fetched_snapshot = Vec::new();
         let Reply { data, response, .. } = self.take_reply();
+        let records = u64::try_from(end_offset.saturating_sub(self.shared.log.log_end_offset())).unwrap_or(0);
+        self.shared.meter.lock().note_fetch(records, self.shared.host.clock.monotonic());
         self.writer.append_fetched(data.slice(..size_below(&data, end_offset)), response.epoch)
     }
 

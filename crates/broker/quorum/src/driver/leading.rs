@@ -93,7 +93,8 @@ impl Driver {
     }
 
     pub(super) fn write_own(&mut self, base_offset: i64, epoch: i32, content: &Content) -> Result<(), QuorumError> {
-        let batch = if let Content::Records(_) = content {
+        let batch = if let Content::Records(count) = content {
+            self.shared.meter.lock().note_append(base_offset, u64::from(*count), self.shared.host.clock.monotonic());
             self.batches.pop_front().expect("the machine appends each batch once")
         } else {
             let records = control_records(self.shared.settings.node_id, content);

@@ -10,7 +10,7 @@ use metadata::{Index, Partition};
 use storage::{LogDir, StorageError};
 
 use crate::Broker;
-use crate::monitoring::metrics::NextRecords;
+use crate::monitoring::metrics::{NextRecords, ThreadUse};
 
 /// The status of a broker. Available before the broker serves clients and until it has stopped.
 pub(crate) struct BrokerStatus {
@@ -20,6 +20,8 @@ pub(crate) struct BrokerStatus {
     has_caught_up: AtomicBool,
     /// Cached between scrapes. The lock also makes scrapes run one at a time.
     pub(crate) next_records: tokio::sync::Mutex<NextRecords>,
+    /// The start of the period for the next idle share.
+    pub(crate) thread_use: Mutex<ThreadUse>,
 }
 
 /// The lifecycle stage of a broker.
@@ -48,6 +50,7 @@ impl BrokerStatus {
             started,
             has_caught_up: AtomicBool::new(false),
             next_records: tokio::sync::Mutex::default(),
+            thread_use: Mutex::new(ThreadUse::default()),
         })
     }
 

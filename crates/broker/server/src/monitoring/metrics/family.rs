@@ -12,10 +12,11 @@ use prometheus_client::registry::Registry;
 pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The labels whose values no client can choose. Any other label counts as a name, so a new label cannot reveal one.
-const PUBLIC_LABELS: [&str; 18] = [
+const PUBLIC_LABELS: [&str; 19] = [
     "ackType",
     "budget",
     "cause",
+    "current_state",
     "delayedOperation",
     "error",
     "fate",

@@ -1,5 +1,7 @@
 //! Metrics of the background jobs.
 
+use metadata::Image;
+
 use super::family::{Family, Value};
 use crate::node::Scheduler;
 
@@ -14,4 +16,16 @@ pub(super) fn of_scheduler(scheduler: &Scheduler) -> Family {
         family.add(vec![("job_name", name)], Value::whole(time_ms / 1_000));
     }
     family
+}
+
+/// Returns the pending erasures of the whole cluster.
+pub(super) fn of_erasures(image: &Image, now_ms: i64) -> [Family; 2] {
+    let pending = || image.erasures.iter().filter(|erasure| erasure.completed_ms.is_none());
+    let since_ms = pending().map(|erasure| erasure.request.time_ms).fold(now_ms, i64::min);
+    let count = Family::gauge("yeoul_erasures_pending", "Erasures that a node or a table has not confirmed");
+    let age = Family::gauge("yeoul_erasure_oldest_pending_seconds", "Age of the oldest pending erasure, or 0");
+    [
+        count.with(Vec::new(), Value::whole(pending().count())),
+        age.with(Vec::new(), Value::whole(now_ms.saturating_sub(since_ms) / 1_000)),
+    ]
 }

@@ -24,6 +24,7 @@ mod witness;
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) use cluster::ThreadUse;
 pub(crate) use groups::{GroupOffsets, NextRecords, groups_of};
 
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
@@ -55,6 +56,7 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
         .await;
         families.extend(transactions);
         families.extend(witness);
+        families.extend(cluster::of_threads(status));
         let ends = RemoteEnds::ask(&serving.broker, &groups).await;
         let known = std::mem::take(&mut *next_records);
         let now_ms = status.now_ms();
@@ -97,6 +99,8 @@ fn of_serving(
     families.extend(share_delivery::of_deliveries(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));
+    families.push(cluster::of_registration(broker));
+    families.extend(jobs::of_erasures(&broker.node.published().image, now_ms));
     families.extend(directories::of_directories(&serving.log_dirs));
     families.push(jobs::of_scheduler(&broker.node.scheduler));
     families.extend(faults::of_node(broker));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use metadata::Image;
 use storage::Log;
 
 use super::family::{Family, Labels, Value};
@@ -55,6 +56,35 @@ const LOG_METRICS: [LogMetric; 4] = [
     ("kafka_log_log_numlogsegments", "Segments", |_, log| Value::whole(log.segments().count())),
 ];
 
+/// A metric of a partition that this broker leads: name, help text and value.
+type LeaderMetric = (&'static str, &'static str, fn(&Image, &Partition) -> Value);
+
+const LEADER_METRICS: [LeaderMetric; 4] = [
+    ("kafka_cluster_partition_underminisr", "Whether fewer replicas are in sync than min.insync.replicas", |_, led| {
+        Value::flag(!led.has_enough_in_sync())
+    }),
+    ("kafka_cluster_partition_atminisr", "Whether exactly min.insync.replicas are in sync", |image, led| {
+        Value::flag(is_at_minimum(image, led))
+    }),
+    ("kafka_topic_partition_current_offset", "High watermark", |_, led| Value::whole(led.log.high_watermark())),
+    ("kafka_topic_partition_oldest_offset", "First offset", |_, led| Value::whole(led.log_start_offset())),
+];
+
+/// A metric of a partition's metadata: name, help text and value.
+type AssignmentMetric = (&'static str, &'static str, fn(&metadata::Partition) -> Value);
+
+const ASSIGNMENT_METRICS: [AssignmentMetric; 5] = [
+    ("kafka_cluster_partition_replicascount", "Replicas", |it| Value::whole(it.replicas.len())),
+    ("kafka_topic_partition_replicas", "Replicas", |it| Value::whole(it.replicas.len())),
+    ("kafka_topic_partition_in_sync_replica", "In-sync replicas", |it| Value::whole(it.brokers_in_sync().count())),
+    ("kafka_topic_partition_under_replicated_partition", "Whether a replica is out of sync", |it| {
+        Value::flag(is_under_replicated(it))
+    }),
+    ("kafka_topic_partition_leader_is_preferred", "Whether the first replica leads", |it| {
+        Value::flag(it.replicas.first() == Some(&it.leader))
+    }),
+];
+
 /// Returns the metrics of topics, logs and replicas.
 pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     let (mut partitions, past) = broker.partitions.served.all_and_past();
@@ -67,7 +97,10 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     partitions.retain(|partition| partition.leads);
     let logs = logs(broker);
     families.extend(of_logs(broker, &logs));
-    families.extend(of_in_sync_replicas(broker, &partitions));
+    let published = broker.node.published();
+    families.extend(of_leaders(&published.image, &partitions));
+    families.extend(of_assignments(&published.image, broker.node.id));
+    families.extend(of_isr_changes(broker));
     families.extend(transactions::of_leaders(broker, &partitions));
     families.extend(of_replicas(broker, &partitions, logs.len()));
     families
@@ -127,20 +160,44 @@ pub(super) fn labels(log: &Log) -> Labels {
     vec![("topic", log.id().topic.to_string()), ("partition", log.id().partition.to_string())]
 }
 
-fn of_in_sync_replicas(broker: &Broker, partitions: &[Arc<Partition>]) -> [Family; 3] {
-    let mut under_min = Family::gauge(
-        "kafka_cluster_partition_underminisr",
-        "Whether fewer replicas are in sync than min.insync.replicas",
-    );
-    for partition in partitions.iter().take(SERIES_MAX) {
-        under_min.add(labels(&partition.log), Value::flag(!partition.has_enough_in_sync()));
+fn of_leaders(image: &Image, partitions: &[Arc<Partition>]) -> [Family; 4] {
+    LEADER_METRICS.map(|(name, help, of)| {
+        let mut family = Family::gauge(name, help);
+        for led in partitions.iter().take(SERIES_MAX) {
+            family.add(labels(&led.log), of(image, led));
+        }
+        family
+    })
+}
+
+/// Dashboards add these series up, so a single broker reports each: the partition's leader. The active broker with the
+/// lowest id reports the topics, and the partitions without an active leader.
+fn of_assignments(image: &Image, node_id: i32) -> Vec<Family> {
+    let is_active = |id: &i32| image.cluster.is_active(*id);
+    let lowest_id = image.cluster.brokers().map(|known| known.broker_id).filter(is_active).min();
+    let mut families = ASSIGNMENT_METRICS.map(|(name, help, _)| Family::gauge(name, help));
+    let all = image.topics.iter().flat_map(|topic| topic.partitions().map(move |(number, it)| (topic, number, it)));
+    let own = all.filter(|(_, _, it)| it.leading_broker().filter(is_active).or(lowest_id) == Some(node_id));
+    for (topic, number, partition) in own.take(SERIES_MAX) {
+        for (family, (_, _, of)) in families.iter_mut().zip(ASSIGNMENT_METRICS) {
+            family.add(vec![("topic", topic.name.to_string()), ("partition", number.to_string())], of(partition));
+        }
     }
+    let mut counts = Family::gauge("kafka_topic_partitions", "Partitions of the topic");
+    if lowest_id == Some(node_id) {
+        for topic in image.topics.iter().take(SERIES_MAX) {
+            counts.add(vec![("topic", topic.name.to_string())], Value::whole(topic.partition_count()));
+        }
+    }
+    families.into_iter().chain([counts]).collect()
+}
+
+fn of_isr_changes(broker: &Broker) -> [Family; 2] {
     let counter = |name, help, count: &AtomicU64| {
         Family::counter(name, help).with(Vec::new(), Value::Counter(count.load(Ordering::Relaxed)))
     };
     let IsrChanges { shrinks, expands } = &broker.partitions.served.isr_changes;
     [
-        under_min,
         counter("kafka_server_replicamanager_isrshrinks", "Changes that made the ISR of a leader smaller", shrinks),
         counter("kafka_server_replicamanager_isrexpands", "Changes that made the ISR of a leader larger", expands),
     ]
@@ -182,10 +239,18 @@ fn of_logs(broker: &Broker, logs: &[Arc<Log>]) -> Vec<Family> {
 }
 
 /// Whether a running witness would replace the next broker that leaves the ISR.
-fn has_spare_witness(image: &metadata::Image, led: &Partition) -> bool {
+fn has_spare_witness(image: &Image, led: &Partition) -> bool {
     let known = || image.topics.by_id(led.topic_id)?.partition(led.log.id().partition);
     let is_spare = |id| image.cluster.is_active(id) && known().is_some_and(|known| !known.isr.contains(&id));
     led.in_sync_min == 2 && image.cluster.witness().is_some_and(is_spare)
+}
+
+fn is_at_minimum(image: &Image, led: &Partition) -> bool {
+    led.in_sync == led.in_sync_min && !has_spare_witness(image, led)
+}
+
+fn is_under_replicated(partition: &metadata::Partition) -> bool {
+    partition.brokers_in_sync().count() + partition.adding_replicas.len() < partition.replicas.len()
 }
 
 fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize) -> Vec<Family> {
@@ -200,11 +265,7 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
     let led = || assigned.iter().filter(|partition| partition.leader == broker.node.id);
-    let under_replicated = led()
-        .filter(|partition| {
-            partition.brokers_in_sync().count() + partition.adding_replicas.len() < partition.replicas.len()
-        })
-        .count();
+    let under_replicated = led().filter(|partition| is_under_replicated(partition)).count();
     let counts = [
         (
             "kafka_server_replicamanager_reassigningpartitions",
@@ -231,9 +292,7 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         (
             "kafka_server_replicamanager_atminisrpartitioncount",
             "Partitions led by this broker with exactly min.insync.replicas in-sync replicas",
-            count_where(&|partition| {
-                partition.in_sync == partition.in_sync_min && !has_spare_witness(&published.image, partition)
-            }),
+            count_where(&|partition| is_at_minimum(&published.image, partition)),
         ),
     ];
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));
