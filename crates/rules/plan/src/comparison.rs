@@ -55,9 +55,19 @@ impl<'a> Plan<'a> {
     /// If an input is out of its range.
     pub fn new(workload: Workload, market: Market<'a>) -> Result<Plan<'a>, OutOfRange> {
         workload.check()?;
-        let choices =
-            [Choice::Cloud, Choice::CloudOneZone, Choice::MskStandard, Choice::MskExpress, Choice::OwnServers];
-        let distinct = choices.into_iter().filter(|choice| *choice != Choice::CloudOneZone || workload.zones > 1);
+        let choices = [
+            Choice::Cloud,
+            Choice::CloudTiered,
+            Choice::CloudOneZone,
+            Choice::MskStandard,
+            Choice::MskExpress,
+            Choice::OwnServers,
+        ];
+        let distinct = choices.into_iter().filter(|choice| match choice {
+            Choice::CloudTiered => workload.local_retention_hours.is_none(),
+            Choice::CloudOneZone => workload.zones > 1,
+            _ => true,
+        });
         Ok(Plan { workload, market, estimates: distinct.map(|choice| choice.estimate(&workload, market)).collect() })
     }
 
@@ -93,11 +103,15 @@ impl<'a> Plan<'a> {
     /// Compares own servers and the managed services with Yeoul in the cloud. Omits pairs with a missing price.
     /// MSK Standard costs about as much as Yeoul, and the two cross often. So it appears only if it saves money.
     pub fn break_evens(&self) -> Vec<BreakEven<'_>> {
+        // A managed service saves money only if it beats Yeoul both with and without a tier.
+        let yeoul = self.cheapest_of(|it| matches!(it.choice, Choice::Cloud | Choice::CloudTiered));
+        let yeoul = yeoul.map_or(Choice::Cloud, |it| it.choice);
         let pairs = [
             (Choice::OwnServers, Choice::Cloud),
+            (Choice::OwnServers, Choice::CloudTiered),
             (Choice::OwnServers, Choice::CloudOneZone),
-            (Choice::MskExpress, Choice::Cloud),
-            (Choice::MskStandard, Choice::Cloud),
+            (Choice::MskExpress, yeoul),
+            (Choice::MskStandard, yeoul),
         ];
         let found = pairs.into_iter().filter_map(|(choice, against)| self.break_even(choice, against));
         found.filter(|it| it.estimate.choice != Choice::MskStandard || it.saving > 0.0).collect()

@@ -28,6 +28,8 @@ type Build<'a> = fn(Choice, Workload, &Machine, Market<'a>) -> Estimate<'a>;
 pub enum Choice {
     /// Yeoul on AWS, in the zones of the workload.
     Cloud,
+    /// The same with a tier, for a workload that names none.
+    CloudTiered,
     /// Yeoul on AWS, in a single zone.
     CloudOneZone,
     /// Amazon MSK with Standard brokers: three replicas in three zones.
@@ -94,6 +96,7 @@ impl Choice {
     pub fn id(self) -> &'static str {
         match self {
             Choice::Cloud => "cloud",
+            Choice::CloudTiered => "cloud-tiered",
             Choice::CloudOneZone => "cloud-one-zone",
             Choice::MskStandard => "msk-standard",
             Choice::MskExpress => "msk-express",
@@ -110,9 +113,12 @@ impl Choice {
     pub fn estimate<'a>(self, workload: &Workload, market: Market<'a>) -> Estimate<'a> {
         let (build, workload): (Build<'a>, _) = match self {
             Choice::Cloud => (cloud, *workload),
+            Choice::CloudTiered => (cloud, workload.tiered()),
             Choice::CloudOneZone => (cloud, Workload { zones: 1, ..*workload }),
             Choice::MskStandard => (msk_standard, Workload { zones: 3, replicas: 3, ..*workload }),
-            Choice::MskExpress => (msk_express, Workload { zones: 3, replicas: 3, ..*workload }),
+            Choice::MskExpress => {
+                (msk_express, Workload { zones: 3, replicas: 3, local_retention_hours: None, ..*workload })
+            }
             Choice::OwnServers => return own_servers(workload, market),
         };
         let rank = |estimate: &Estimate| {

@@ -14,7 +14,7 @@ pub use comparison::{BreakEven, Plan, SENSITIVITY_STEP, Sensitivity, WRITE_SEARC
 pub use estimate::{Charge, Choice, Estimate, Part};
 pub use prices::{BUILT_IN_PRICES, DEFAULT_REGION, Market, Price, Prices};
 pub use size::{Resource, Size, Witness};
-pub use workload::{Demand, OutOfRange, Workload};
+pub use workload::{DEFAULT_LOCAL_HOURS, Demand, OutOfRange, Workload};
 
 /// The bytes of a MiB.
 pub const MIB: f64 = 1_048_576.0;
@@ -24,4 +24,9 @@ pub const MONTH_HOURS: f64 = 730.0;
 /// Returns the GiB that a rate in MiB/s moves in this time.
 pub fn gib(rate: f64, hours: f64) -> f64 {
     rate * hours * 3600.0 / 1024.0
+}
+
+/// Returns the average MiB/s of events with a size in bytes.
+pub fn rate_of_events(events_per_day: f64, event_bytes: f64) -> f64 {
+    events_per_day * event_bytes / MIB / 86_400.0
 }

@@ -2,6 +2,9 @@
 
 use crate::{MIB, gib};
 
+/// The retention on the brokers' disks in the tiered choice of a workload without a tier.
+pub const DEFAULT_LOCAL_HOURS: f64 = 6.0;
+
 // These four figures come from `bench/README.md`. The unit of CPU time is seconds for each GB.
 const DISK_BYTES_PER_BYTE: f64 = 1.02;
 const WRITE_CPU: f64 = 2.1;
@@ -111,6 +114,12 @@ impl Workload {
     /// Returns the same workload at another write rate. The read rate changes in proportion.
     pub fn at(&self, write: f64) -> Workload {
         Workload { write, read: self.read / self.write * write, ..*self }
+    }
+
+    /// Returns the same workload with a tier.
+    pub(crate) fn tiered(&self) -> Workload {
+        let hours = self.local_retention_hours.unwrap_or(DEFAULT_LOCAL_HOURS.min(self.retention_hours));
+        Workload { local_retention_hours: Some(hours), ..*self }
     }
 
     /// Returns the first input that is out of its range, or is not a number.

@@ -14,13 +14,14 @@ use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::table::{Form, Output};
-use yeoul_tools::terminal::units::{parse_hours, parse_rate};
+use yeoul_tools::terminal::units::{parse_hours, parse_rate, size};
 
 const PRICES_BYTES_MAX: u64 = 1 << 20;
 
 const EXAMPLES: &str = "\
   yeoul plan --write 10MiB/s --read 20MiB/s --retention 72h
   yeoul plan --write 500KiB/s --retention 30d --region seoul --output json
+  yeoul plan --events-per-day 5000000 --event-size 1KiB
   yeoul plan --bootstrap-server localhost:9092
   yeoul plan --print-prices > prices.tsv
   yeoul plan --write 10MiB/s --prices prices.tsv";
@@ -33,6 +34,12 @@ pub struct PlanArgs {
     /// inputs
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
     write: Option<f64>,
+    /// Events that all producers write in a day, instead of --write
+    #[arg(long, value_name = "COUNT", conflicts_with = "write", requires = "event_size", value_parser = value_parser!(u64).range(1..))]
+    events_per_day: Option<u64>,
+    /// Average size of an event after compression, such as 300B or 2KiB
+    #[arg(long, value_name = "SIZE", conflicts_with = "write", requires = "events_per_day", value_parser = parse_event_size)]
+    event_size: Option<f64>,
     /// Average rate of all consumers together [default: twice the write rate]
     #[arg(long, value_name = "RATE", value_parser = parse_rate, allow_hyphen_values = true)]
     read: Option<f64>,
@@ -54,7 +61,7 @@ pub struct PlanArgs {
     /// Partitions of all topics, without their replicas [default: 100]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     partitions: Option<u32>,
-    /// Price a tier in object storage, with this retention on the brokers' disks
+    /// Retention on the brokers' disks, for a tier in all choices that can have one [default: one tiered row with 6h]
     #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
     local_retention: Option<f64>,
     /// Clients and brokers use TLS
@@ -73,7 +80,7 @@ pub struct PlanArgs {
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
     /// Print the built-in prices with their dates and sources, separated by tabs
-    #[arg(long, conflicts_with_all = ["write", "prices", "output"])]
+    #[arg(long, conflicts_with_all = ["write", "events_per_day", "prices", "output"])]
     print_prices: bool,
     /// Duration of the measurement with --bootstrap-server
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u16).range(1..))]
@@ -84,10 +91,22 @@ pub struct PlanArgs {
     brokers: Brokers,
 }
 
+/// Returns bytes. A size has the units of a rate, or none.
+fn parse_event_size(text: &str) -> Result<f64, String> {
+    let bytes = text.parse::<f64>().or_else(|_| parse_rate(text)).ok();
+    bytes.filter(|bytes| *bytes >= 1.0).ok_or_else(|| "expected a size such as 300B, 2KiB or 1.5MB".to_owned())
+}
+
 impl PlanArgs {
+    /// Returns the MiB/s that the flags give.
+    fn write_rate(&self) -> Option<f64> {
+        let of_events = || Some(plan::rate_of_events(self.events_per_day? as f64, self.event_size?));
+        self.write.map(|bytes| bytes / MIB).or_else(of_events)
+    }
+
     /// Overrides the defaults or the measurements with the flags.
     fn workload(&self, base: Workload) -> Workload {
-        let base = self.write.map_or(base, |bytes| base.at(bytes / MIB));
+        let base = self.write_rate().map_or(base, |write| base.at(write));
         Workload {
             read: self.read.map_or(base.read, |bytes| bytes / MIB),
             peak: self.peak.unwrap_or(base.peak),
@@ -114,14 +133,14 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
     let market = prices.market(&args.region).ok_or_else(|| unknown_region(&args.region, &prices))?;
     let base = if !args.brokers.bootstrap_server.is_empty() {
         block_on(measure::workload(args))?
-    } else if args.write.is_some() {
+    } else if args.write_rate().is_some() {
         Workload::new(1.0)
     } else {
-        let advice =
-            "Give the write rate, such as --write 10MiB/s, or measure a cluster with --bootstrap-server HOST:PORT.";
+        let advice = "Give the write rate, such as --write 10MiB/s, or --events-per-day with --event-size. \
+             Or measure a cluster with --bootstrap-server HOST:PORT.";
         return Err(Failure::Usage(advice.to_owned()));
     };
-    let plan = Plan::new(args.workload(base), market).map_err(out_of_range)?;
+    let plan = Plan::new(args.workload(base), market).map_err(|range| out_of_range(args, range))?;
     let today = chrono::Utc::now().format("%Y-%m-%d").to_string();
     let report = match args.form.output {
         Output::Text => text::report(&plan, &today),
@@ -149,7 +168,11 @@ fn unknown_region(region: &str, prices: &Prices) -> Failure {
     ))
 }
 
-fn out_of_range(OutOfRange { input, min, max, unit }: OutOfRange) -> Failure {
+fn out_of_range(args: &PlanArgs, OutOfRange { input, min, max, unit }: OutOfRange) -> Failure {
+    if input == "write" && args.events_per_day.is_some() {
+        let [min, max] = [min, max].map(|rate| size((rate / plan::rate_of_events(1.0, 1.0)) as u64));
+        return Failure::Usage(format!("--events-per-day times --event-size must be from {min} to {max}."));
+    }
     let reason = if input == "local-retention" { ", which is the whole retention" } else { "" };
     Failure::Usage(format!("--{input} must be from {min}{unit} to {max}{unit}{reason}."))
 }

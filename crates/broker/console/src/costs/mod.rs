@@ -8,6 +8,7 @@ use plan::{BreakEven, Choice, DEFAULT_REGION, Estimate, MIB, OutOfRange, Plan, P
 use crate::prelude::*;
 use crate::ui::Curve;
 
+const DEFAULT_EVENT_BYTES: u64 = 1024;
 const POINTS_PER_DECADE: i32 = 24;
 /// The powers of ten of the write rate that the chart spans.
 const DECADES: i32 = 4;
@@ -18,7 +19,11 @@ pub(crate) fn routes(routes: &mut Routes) {
 
 /// The fields have the names of the flags of `yeoul plan`. Rates are MiB/s, and the retention is in hours.
 #[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
 struct Form {
+    events_per_day: Option<u64>,
+    event_size: Option<u64>,
+    local_retention: Option<f64>,
     write: Option<f64>,
     read: Option<f64>,
     retention: Option<f64>,
@@ -30,13 +35,20 @@ struct Form {
 impl Form {
     fn workload(&self) -> Workload {
         let default = Workload::new(self.write.unwrap_or(10.0));
-        Workload {
+        let typed = Workload {
+            local_retention_hours: self.local_retention,
             read: self.read.unwrap_or(default.read),
             retention_hours: self.retention.unwrap_or(default.retention_hours),
             replicas: self.replicas.unwrap_or(default.replicas),
             zones: self.zones.unwrap_or(default.zones),
             ..default
-        }
+        };
+        self.events_per_day
+            .map_or(typed, |events| typed.at(plan::rate_of_events(events as f64, self.event_bytes() as f64)))
+    }
+
+    fn event_bytes(&self) -> u64 {
+        self.event_size.unwrap_or(DEFAULT_EVENT_BYTES)
     }
 }
 
@@ -54,11 +66,14 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
     let body = html! {
         h1 { (title) }
         section {
-            (form(&cx, &workload, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
+            (form(&cx, &input, &prices, market.map_or(DEFAULT_REGION, |market| market.region), error))
             (ui::form_error(error))
+            @if let Some(events) = input.events_per_day {
+                p { (t!(cx, "{count} events a day are a write rate of {rate}.", count = cx.count(events), rate = cx.byte_rate(workload.write * MIB))) }
+            }
             @if let Some(traffic) = traffic.filter(|traffic| traffic.produced_bytes_per_second >= 2.0) {
                 @let [write, read] = [traffic.produced_bytes_per_second, traffic.consumed_bytes_per_second].map(|rate| format!("{:.6}", rate / MIB));
-                p { a href=(cx.here().with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
+                p { a href=(cx.here().with("events-per-day", "").with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
             }
         }
         @if let Ok(plan) = &plan { (estimates(&cx, plan)) (chart(&cx, plan)) (sources(&cx, plan)) }
@@ -71,7 +86,13 @@ fn out_of_range(cx: &Context, OutOfRange { input, min, max, .. }: OutOfRange) ->
     Error::invalid(text).field(input)
 }
 
-fn form(cx: &Context, workload: &Workload, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
+fn form(cx: &Context, input: &Form, prices: &Prices, region: &str, error: Option<&Error>) -> Markup {
+    let workload = input.workload();
+    let optional = |label: Markup, name: &str, value: Option<f64>| {
+        ui::input(label, name, value.map(|it| it.to_string()).unwrap_or_default(), error)
+            .kind("number")
+            .attribute("min", 0)
+    };
     let number = |label: Markup, name: &str, value: f64, step: &str| {
         ui::input(label, name, value, error).kind("number").attribute("min", 0).attribute("step", step)
     };
@@ -80,8 +101,12 @@ fn form(cx: &Context, workload: &Workload, prices: &Prices, region: &str, error:
     html! {
         form.fields.numbers action=(urls::plan()) {
             (number(t!(cx, "Write, MiB/s"), "write", workload.write, "any"))
+            // The answer has the events as a write rate. If they stayed here, they would override the next rate.
+            (optional(t!(cx, "Or events a day"), "events-per-day", None))
+            (number(t!(cx, "Bytes per event"), "event-size", input.event_bytes() as f64, "1"))
             (number(t!(cx, "Read, MiB/s"), "read", workload.read, "any"))
             (number(t!(cx, "Retention, hours"), "retention", workload.retention_hours, "any"))
+            (optional(t!(cx, "Local retention, hours"), "local-retention", workload.local_retention_hours).attribute("step", "any"))
             (number(t!(cx, "Replicas"), "replicas", workload.replicas.into(), "1"))
             (number(t!(cx, "Zones"), "zones", workload.zones.into(), "1"))
             (ui::select(t!(cx, "Region"), "region", region, prices.regions().into_iter().map(|region| (region, label(region)))))
@@ -95,14 +120,15 @@ fn dollars(cx: &Context, amount: f64) -> String {
 }
 
 fn title(cx: &Context, estimate: &Estimate) -> Markup {
-    match estimate.choice {
-        Choice::Cloud | Choice::CloudOneZone => {
+    let title = match estimate.choice {
+        Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
             tn!(cx, estimate.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
         }
         Choice::MskStandard => html! { "Amazon MSK Standard" },
         Choice::MskExpress => html! { "Amazon MSK Express" },
         Choice::OwnServers => t!(cx, "Yeoul on own servers"),
-    }
+    };
+    if estimate.workload.local_retention_hours.is_some() { t!(cx, "{choice} (tiered)", choice = title) } else { title }
 }
 
 fn resource(cx: &Context, resource: Resource) -> Markup {
@@ -149,6 +175,9 @@ fn estimates(cx: &Context, plan: &Plan) -> Markup {
                     li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, estimate), items = estimate.missing().join(", "))) }
                 }
                 @if plan.estimates.iter().any(|estimate| estimate.witness.is_some()) { li { (t!(cx, "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.")) } }
+                @if plan.workload.local_retention_hours.is_none() {
+                    li { (t!(cx, "The tiered row keeps up to {hours} hours on the brokers' disks. A local retention sets that time, and gives one zone and MSK Standard a tier too.", hours = plan::DEFAULT_LOCAL_HOURS)) }
+                }
                 @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.")) } }
                 @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it.")) } }
                 li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
@@ -201,8 +230,10 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
 
 fn sources(cx: &Context, plan: &Plan) -> Markup {
     let Workload { write, read, retention_hours, replicas, zones, .. } = plan.workload;
+    let tier =
+        plan.workload.local_retention_hours.map(|hours| format!(" --local-retention {hours}h")).unwrap_or_default();
     let command = format!(
-        "yeoul plan --write {write}MiB/s --read {}MiB/s --retention {retention_hours}h --replicas {replicas} --zones {zones} --region {}",
+        "yeoul plan --write {write}MiB/s --read {}MiB/s --retention {retention_hours}h{tier} --replicas {replicas} --zones {zones} --region {}",
         read.abs(),
         plan.market.region
     );

@@ -109,7 +109,7 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
 /// A line of [`curves`].
 pub(crate) struct Curve {
     pub(crate) label: Markup,
-    /// Selects the color and the dashes, from 0 to 4.
+    /// Selects the color and the dashes, from 0 to 5.
     pub(crate) style: usize,
     /// Positive values of x and y, ordered by x.
     pub(crate) points: Vec<(f64, f64)>,

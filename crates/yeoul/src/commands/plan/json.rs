@@ -45,6 +45,7 @@ fn choice(plan: &Plan, estimate: &Estimate) -> Value {
         "choice": estimate.choice.id(), "zones": estimate.workload.zones, "replicas": estimate.workload.replicas,
         "machine": estimate.size.machine, "brokers": estimate.size.brokers, "diskGib": estimate.disk_gib,
         "witness": estimate.witness.map(|it| json!({ "machine": it.machine, "diskGib": it.disk_gib })),
+        "localRetentionHours": estimate.workload.local_retention_hours,
         "betweenZonesMibPerSecond": estimate.workload.zone_traffic(),
         "limit": estimate.size.limit.name(), "load": estimate.size.load, "survivesAZone": estimate.survives_a_zone(),
         "charges": Vec::from_iter(estimate.charges.iter().map(charge)),

@@ -53,7 +53,7 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
             workload.retention_hours =
                 (kept_bytes(cluster, &survey, &rates).await? / written / 3600.0).clamp(0.01, 876_000.0);
         }
-    } else if args.write.is_none() {
+    } else if args.write_rate().is_none() {
         return Err(Failure::failed(format_args!(
             "No producer wrote during {seconds} s. Measure longer with --sample-seconds, or give a rate such as --write 10MiB/s."
         )));

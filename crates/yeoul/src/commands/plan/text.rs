@@ -52,14 +52,15 @@ fn dollars(amount: f64) -> String {
 }
 
 fn name(estimate: &Estimate) -> String {
-    match estimate.choice {
-        Choice::Cloud | Choice::CloudOneZone => {
+    let name = match estimate.choice {
+        Choice::Cloud | Choice::CloudTiered | Choice::CloudOneZone => {
             format!("Yeoul on AWS in {}", counted(estimate.workload.zones as usize, "zone"))
         }
         Choice::MskStandard => "Amazon MSK Standard".to_owned(),
         Choice::MskExpress => "Amazon MSK Express".to_owned(),
         Choice::OwnServers => "Yeoul on own servers".to_owned(),
-    }
+    };
+    if estimate.workload.local_retention_hours.is_some() { name + " (tiered)" } else { name }
 }
 
 fn inputs(plan: &Plan) -> String {
@@ -223,7 +224,11 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
             "All traffic to the internet has the price of the first 10 TB. Larger volumes cost less.",
         ),
         (
-            it.local_retention_hours.is_some(),
+            it.local_retention_hours.is_none(),
+            "The tiered row keeps up to 6 hours on the brokers' disks. --local-retention sets that time, and gives one zone and MSK Standard a tier too.",
+        ),
+        (
+            true,
             "The tier has the price of the first 50 TB. Yeoul uploads each record twice, and from each partition once a minute. Own servers have no tier.",
         ),
     ];
