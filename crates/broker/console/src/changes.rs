@@ -210,63 +210,22 @@ impl Links<'_> {
 
 fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
     match event {
-        Event::TopicCreated { topic, partitions } => {
-            tn!(
-                cx,
-                *partitions,
-                "Topic {topic} created, {n} partition",
-                "Topic {topic} created, {n} partitions",
-                topic = links.topic(topic)
-            )
-        }
+        Event::TopicCreated { topic, partitions } => creation_text(cx, links.topic(topic), *partitions),
         Event::TopicDeleted { topic } => t!(cx, "Topic {topic} deleted", topic = name(topic)),
-        Event::PartitionsAdded { topic, from, to } => {
-            t!(
-                cx,
-                "Partitions of topic {topic} increased from {from} to {to}",
-                topic = links.topic(topic),
-                from = cx.count(*from),
-                to = cx.count(*to)
-            )
-        }
+        Event::PartitionsAdded { topic, from, to } => growth_text(cx, links.topic(topic), *from, *to),
         Event::SettingChanged { owner, name: key, is_sensitive: true, .. } => {
             t!(cx, "`{setting}` of {owner} changed", setting = name(key), owner = owner_text(cx, owner, links))
         }
-        Event::SettingChanged { owner, name: key, from, to, .. } => t!(
-            cx,
-            "`{setting}` of {owner} changed from {from} to {to}",
-            setting = name(key),
-            owner = owner_text(cx, owner, links),
-            from = value_text(cx, key, from.as_deref()),
-            to = value_text(cx, key, to.as_deref())
-        ),
-        Event::RecordsDeleted { topic, partitions } => tn!(
-            cx,
-            *partitions,
-            "Messages of topic {topic} deleted in {n} partition",
-            "Messages of topic {topic} deleted in {n} partitions",
-            topic = links.topic(topic)
-        ),
+        Event::SettingChanged { owner, name: key, from, to, .. } => {
+            setting_text(cx, owner_text(cx, owner, links), key, from.as_deref(), to.as_deref())
+        }
+        Event::RecordsDeleted { topic, partitions } => deleted_records_text(cx, links.topic(topic), *partitions),
         Event::OffsetsReset { group, topic, skipped, repeated, .. } => {
             reset_text(cx, links.group(group), links.topic(topic), *skipped, *repeated)
         }
-        Event::OffsetsDeleted { group, topic, .. } => {
-            t!(
-                cx,
-                "Offsets of group {group} in {topic} deleted",
-                group = links.group(group),
-                topic = links.topic(topic)
-            )
-        }
+        Event::OffsetsDeleted { group, topic, .. } => deleted_offsets_text(cx, links.group(group), links.topic(topic)),
         Event::GroupDeleted { group } => t!(cx, "Group {group} deleted", group = name(group)),
-        Event::ApplicationJoined { group, application } => {
-            t!(
-                cx,
-                "Application {application} joined group {group}",
-                application = name(application),
-                group = links.group(group)
-            )
-        }
+        Event::ApplicationJoined { group, application } => join_text(cx, links.group(group), application),
         Event::PasswordSet { user, mechanism } => {
             t!(cx, "{mechanism} password of {user} set", mechanism = mechanism, user = name(user))
         }
@@ -279,13 +238,7 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
         Event::AclDeleted { principal, rule } => {
             t!(cx, "ACL of {user} deleted: `{rule}`", user = name(principal), rule = name(rule))
         }
-        Event::QuotaChanged { entity, name: key, to } => t!(
-            cx,
-            "Quota `{key}` of `{entity}` changed to {to}",
-            key = name(key),
-            entity = name(entity),
-            to = value_text(cx, key, to.as_deref())
-        ),
+        Event::QuotaChanged { entity, name: key, to } => quota_text(cx, entity, key, to.as_deref()),
         Event::BrokerAdded { broker } => t!(cx, "Broker {id} started for the first time", id = broker),
         Event::BrokerRestarted { broker } => t!(cx, "Broker {id} restarted", id = broker),
         Event::BrokerDown { broker } => t!(cx, "Broker {id} went down and stopped leading partitions", id = broker),
@@ -294,6 +247,50 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
         Event::WitnessStarted { witness } => t!(cx, "Witness {id} started", id = witness),
         Event::WitnessRemoved { witness } => t!(cx, "Witness {id} removed", id = witness),
     }
+}
+
+fn creation_text(cx: &Locale, topic: Markup, partitions: i32) -> Markup {
+    tn!(cx, partitions, "Topic {topic} created, {n} partition", "Topic {topic} created, {n} partitions", topic = topic)
+}
+
+fn growth_text(cx: &Locale, topic: Markup, from: i32, to: i32) -> Markup {
+    let [from, to] = [from, to].map(|count| cx.count(count));
+    t!(cx, "Partitions of topic {topic} increased from {from} to {to}", topic = topic, from = from, to = to)
+}
+
+fn setting_text(cx: &Locale, owner: Markup, key: &str, from: Option<&str>, to: Option<&str>) -> Markup {
+    let [from, to] = [from, to].map(|value| value_text(cx, key, value));
+    t!(
+        cx,
+        "`{setting}` of {owner} changed from {from} to {to}",
+        setting = name(key),
+        owner = owner,
+        from = from,
+        to = to
+    )
+}
+
+fn deleted_records_text(cx: &Locale, topic: Markup, partitions: i32) -> Markup {
+    tn!(
+        cx,
+        partitions,
+        "Messages of topic {topic} deleted in {n} partition",
+        "Messages of topic {topic} deleted in {n} partitions",
+        topic = topic
+    )
+}
+
+fn deleted_offsets_text(cx: &Locale, group: Markup, topic: Markup) -> Markup {
+    t!(cx, "Offsets of group {group} in {topic} deleted", group = group, topic = topic)
+}
+
+fn join_text(cx: &Locale, group: Markup, application: &str) -> Markup {
+    t!(cx, "Application {application} joined group {group}", application = name(application), group = group)
+}
+
+fn quota_text(cx: &Locale, entity: &str, key: &str, to: Option<&str>) -> Markup {
+    let to = value_text(cx, key, to);
+    t!(cx, "Quota `{key}` of `{entity}` changed to {to}", key = name(key), entity = name(entity), to = to)
 }
 
 fn reset_text(cx: &Locale, group: Markup, topic: Markup, skipped: i64, repeated: i64) -> Markup {
