@@ -23,7 +23,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("A busy member reads {rate} messages a second.", "쉬지 않고 일하는 멤버 하나가 메시지를 초당 {rate}개 읽습니다."),
     (
         "{group} is behind, and the broker still measures the cause",
-        "{group} 그룹이 지연되고 있으며 브로커가 원인을 측정하는 중입니다",
+        "{group} 그룹에 랙이 있으며 브로커가 원인을 측정하는 중입니다",
     ),
     ("measuring", "측정 중"),
     (
@@ -224,7 +224,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{group} is not a group of consumers", "{group} 그룹은 컨슈머 그룹이 아닙니다"),
     (
         "The members use the protocol `{protocol}` to divide their work. The group reads no topics, so it has no lag.",
-        "멤버들은 `{protocol}` 프로토콜로 작업을 나눕니다. 이 그룹은 토픽을 읽지 않으므로 지연이 없습니다.",
+        "멤버들은 `{protocol}` 프로토콜로 작업을 나눕니다. 이 그룹은 토픽을 읽지 않으므로 랙이 없습니다.",
     ),
     ("{group} waits for topics", "{group} 그룹이 토픽을 기다립니다"),
     ("missing topic", "토픽 없음"),
@@ -232,10 +232,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.",
         "애플리케이션에 필요한 토픽이 없거나 파티션 수가 맞지 않습니다. 어떤 토픽인지는 애플리케이션 로그에서 확인하세요.",
     ),
-    ("The lag of {group} is unknown", "{group} 그룹의 지연 시간을 알 수 없습니다"),
+    ("The lag of {group} is unknown", "{group} 그룹의 랙을 알 수 없습니다"),
     ("{group} catches up in {time}", "{group} 그룹이 {time} 뒤에 따라잡습니다"),
-    ("{group} is {time} behind", "{group} 그룹이 {time} 지연되어 있습니다"),
-    ("{group} keeps up", "{group} 그룹이 지연 없이 처리하고 있습니다"),
+    ("{group} is {time} behind", "{group} 그룹의 랙은 {time}입니다"),
+    ("{group} keeps up", "{group} 그룹이 밀리지 않고 처리하고 있습니다"),
     ("No message has waited for more than a minute.", "1분 넘게 기다린 메시지가 없습니다."),
     (
         "The offsets advance without members. Either consumers assign their partitions themselves, or the offsets were just changed.",
@@ -263,7 +263,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     (
         "The broker has not measured the lag yet. It appears in a few seconds.",
-        "브로커가 아직 지연 시간을 측정하지 않았습니다. 몇 초 뒤에 나타납니다.",
+        "브로커가 아직 랙을 측정하지 않았습니다. 몇 초 뒤에 나타납니다.",
     ),
     (
         "{group} has committed an offset beyond the end of a partition",
