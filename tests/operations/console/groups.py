@@ -144,7 +144,7 @@ def figures(setup):
     same([row[:1] + row[3:] for row in setup.browser.get("/groups?q=BILL").page.one(id="groups").rows()], [["billing", "no members", "7", "0"]])
     in_topic = {row["id"]: row["messages_behind"] for row in setup.browser.api("/topics/refunds/groups")["groups"]}
     same(in_topic, {"billing": 1, "unassigned": 10})
-    Browser(setup.broker, {"Accept-Language": "ko"}).get("/groups/billing").says("지연 시간", "메시지 7개", "조치 방법")
+    Browser(setup.broker, {"Accept-Language": "ko"}).get("/groups/billing").says("랙", "메시지 7개", "조치 방법")
 
 
 def lists(setup):

@@ -1,7 +1,7 @@
 //! The page Brokers: the state of each broker, of the witness, of the controllers and of the disks.
 
 use authorizer::CLUSTER_NAME;
-use diagnostics::{Broker, BrokerState, Controller, Disk, DiskState, Problem, Subject, Witness};
+use diagnostics::{Broker, BrokerState, Controller, Disk, DiskState, Problem, Subject, TrafficLines, Witness};
 
 use crate::groups::advice::sentence;
 use crate::locale::DAY_MS;
@@ -36,11 +36,17 @@ struct BrokerRow {
     broker: Broker,
     /// The address for clients.
     address: Option<String>,
+    /// It is null unless the viewer may describe all topics.
+    history: Option<TrafficLines>,
 }
 
 async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     let sample = cx.sample().await?;
-    let row = |broker: &Broker| BrokerRow { address: cx.address_of(broker.id), broker: broker.clone() };
+    let row = |broker: &Broker| BrokerRow {
+        address: cx.address_of(broker.id),
+        history: sample.broker_lines(broker),
+        broker: broker.clone(),
+    };
     let problems = sample.problems.iter().filter(|problem| problem.subject() == Subject::Brokers);
     Ok(BrokerList {
         freshness: Freshness::of(&sample),
@@ -62,6 +68,7 @@ fn render(cx: &Context, list: &BrokerList) -> Page {
             (broker_table(cx, list))
             p.more #quorum data-live { (redundancy(cx, list)) }
         }
+        section #traffic data-live { (charts(cx, list)) }
         (witness_section(cx))
         section #disks {
             h2 { (t!(cx, "Disks")) }
@@ -75,6 +82,21 @@ fn render(cx: &Context, list: &BrokerList) -> Page {
         }
     };
     Page::new(Section::Brokers, title, body).live()
+}
+
+fn charts(cx: &Context, list: &BrokerList) -> Markup {
+    let at_ms = cx.loaded_sample().map_or(cx.now_ms, |sample| sample.at_ms);
+    html! {
+        @for row in &list.brokers {
+            @if let Some(lines) = &row.history {
+                h2 { (t!(cx, "Traffic of broker {id}", id = row.broker.id)) }
+                (ui::traffic(cx, lines, at_ms))
+            }
+        }
+        @if list.brokers.iter().any(|row| row.history.is_none()) {
+            p.more { (t!(cx, "The charts of the brokers need the permission `Describe` on all topics.")) }
+        }
+    }
 }
 
 /// Returns nothing if the cluster has no witness.
@@ -143,7 +165,7 @@ fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
         is_detailed.then(|| Column::number(t!(cx, "Connections")).wide_only()),
     ];
     let rows = html! {
-        @for BrokerRow { broker, address } in &list.brokers {
+        @for BrokerRow { broker, address, .. } in &list.brokers {
             @let process = broker.process.as_ref();
             tr id={ "broker-" (broker.id) } {
                 th scope="row" { (broker.id) " " small { (name(address.as_deref().unwrap_or("–"))) } }

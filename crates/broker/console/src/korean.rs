@@ -257,6 +257,13 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Cluster", "클러스터"),
     ("Produced", "쓰기"),
     ("Consumed", "읽기"),
+    ("Traffic of broker {id}", "{id}번 브로커의 트래픽"),
+    ("The chart appears after more measurements.", "측정값이 더 쌓이면 차트가 나타납니다."),
+    ("The highest rate since {time} was {rate}.", "{time} 이후의 최고 속도는 {rate}입니다."),
+    (
+        "The charts of the brokers need the permission `Describe` on all topics.",
+        "브로커 차트를 보려면 모든 토픽에 대한 `Describe` 권한이 필요합니다.",
+    ),
     ("{rate} messages/s", "초당 메시지 {rate}개"),
     ("Rates need two samples.", "두 번 측정한 뒤에 속도를 알 수 있습니다."),
     ("{n} connections", "연결 {n}개"),

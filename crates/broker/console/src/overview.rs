@@ -20,8 +20,6 @@ const DISKS_MAX: usize = 3;
 const CHANGES_MAX: usize = 5;
 /// A single broker with fewer messages, and without groups, belongs to a new user. Rates would all be 0.
 const TRIAL_MESSAGES_MAX: u64 = 100;
-/// The largest distance between the points of a history.
-const STEP_MS: i64 = 30 * MINUTE_MS;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/", async |cx: Context, input| Ok(render(&cx, &gather(cx.clone(), input).await?).respond(&cx)));
@@ -272,13 +270,7 @@ fn history(cx: &Locale, points: &[Point]) -> Option<Markup> {
         high = cx.byte_rate(values().fold(0.0, f64::max)),
         time = cx.time_text(first.at_ms, Precision::Minute)
     );
-    // A half hour without a sample is a gap.
-    let mut line = vec![(first.at_ms, Some(first.value))];
-    for (before, point) in points.iter().zip(&points[1..]) {
-        line.extend((point.at_ms - before.at_ms > STEP_MS).then_some((point.at_ms, None)));
-        line.push((point.at_ms, Some(point.value)));
-    }
-    Some(ui::line(&line, label))
+    Some(ui::line(&ui::with_gaps(points), label))
 }
 
 fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {

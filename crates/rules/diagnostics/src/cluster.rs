@@ -6,6 +6,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::charts::Charts;
 use crate::clues::Clues;
 use crate::history::{Day, FirstHours, combined};
 use crate::topic::{TrafficHistory, known_sum, known_total};
@@ -47,6 +48,7 @@ pub struct Sample {
     pub(crate) history: Option<TrafficHistory>,
     /// Empty in a sample that lacks some topics.
     pub(crate) first_hours: FirstHours,
+    pub(crate) charts: Charts,
     pub(crate) clues: Clues,
 }
 
@@ -192,6 +194,7 @@ impl Sample {
             },
             history: self.history.clone().filter(|_| has_all_topics),
             first_hours: if has_all_topics { self.first_hours.clone() } else { FirstHours::default() },
+            charts: if has_all_topics { self.charts.clone() } else { self.charts.without_brokers() },
             topics,
             groups,
             missing_groups,

@@ -11,6 +11,7 @@ pub mod advice;
 mod broker;
 mod capacity;
 mod cause;
+mod charts;
 mod clues;
 mod cluster;
 mod collision;
@@ -33,6 +34,7 @@ pub use broker::{
     Broker, BrokerState, Condition, Disk, DiskState, Fault, GrowingTopic, Process, ReplicaFault, Shortage,
 };
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
+pub use charts::TrafficLines;
 pub use clues::{Detail, FetchDelay, Transaction};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
 pub use collision::{CollisionKind, GroupIdCollision, NameReport, Separation, Side};

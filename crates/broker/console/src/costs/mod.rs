@@ -73,7 +73,7 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
             }
             @if let Some(traffic) = traffic.filter(|traffic| traffic.produced_bytes_per_second >= 2.0) {
                 @let [write, read] = [traffic.produced_bytes_per_second, traffic.consumed_bytes_per_second].map(|rate| format!("{:.6}", rate / MIB));
-                p { a href=(cx.here().with("events-per-day", "").with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
+                p { a href=(cx.here().without("events-per-day").with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
             }
         }
         @if let Ok(plan) = &plan { (estimates(&cx, plan)) (chart(&cx, plan)) (sources(&cx, plan)) }

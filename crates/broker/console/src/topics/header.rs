@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use diagnostics::{Health, Retention, TierExtent, Traffic};
+use diagnostics::{Health, Retention, TierExtent, Traffic, TrafficLines};
 use metadata::Topic;
 
 use crate::prelude::*;
@@ -15,12 +15,16 @@ pub(super) fn routes(routes: &mut Routes) {
 struct TopicFigures {
     #[serde(flatten)]
     topic: Header,
+    /// It is null until a sample has the topic.
+    history: Option<TrafficLines>,
     #[serde(flatten)]
     freshness: Freshness,
 }
 
 async fn get(cx: Context, _: NoInput) -> Result<TopicFigures> {
-    Ok(TopicFigures { topic: header(&cx).await?, freshness: Freshness::of(&*cx.sample().await?) })
+    let topic = header(&cx).await?;
+    let sample = cx.sample().await?;
+    Ok(TopicFigures { history: topic.lines(&sample), topic, freshness: Freshness::of(&sample) })
 }
 
 /// The figures of a topic. A figure is null if it is unknown.
@@ -47,6 +51,10 @@ pub(crate) struct Header {
 }
 
 impl Header {
+    fn lines(&self, sample: &diagnostics::Sample) -> Option<TrafficLines> {
+        sample.topic(&self.name).filter(|it| it.id.to_string() == self.id).map(|it| sample.topic_lines(it))
+    }
+
     pub(super) fn of(cx: &Context, topic: &diagnostics::Topic) -> Header {
         let may_see_settings = cx.allows(Operation::DescribeConfigs, ResourceType::Topic, &topic.name);
         Header {
@@ -183,6 +191,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
     ];
     let tabs = tabs.map(|(tab, label, url)| Tab { label, url, count: None, is_current: tab == current });
     let produce = html! { a.button href=(url().join("produce")) { (t!(cx, "Produce message")) } };
+    let charts = cx.loaded_sample().and_then(|sample| Some(ui::traffic(cx, &header.lines(sample)?, sample.at_ms)));
     let content = html! {
         div {
             div.head {
@@ -196,6 +205,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
                 @for (index, fact) in facts(cx, header).iter().enumerate() { @if index > 0 { ", " } (fact) }
             }
         }
+        div #traffic data-live { @if let Some(charts) = charts { (charts) } }
         (ui::tabs(t!(cx, "Topic {topic}", topic = name(&header.name)), tabs))
         (body)
     };

@@ -5,6 +5,7 @@ mod drawings;
 mod forms;
 mod json;
 mod tables;
+mod traffic;
 
 use maud::{Markup, Render, html};
 
@@ -13,6 +14,7 @@ pub(crate) use drawings::{Chart, Curve, bar, chart, curves, line};
 pub(crate) use forms::{change, error_text, form_error, input, obstacle, post_form, select};
 pub(crate) use json::{Colored, string_bytes};
 pub(crate) use tables::{Column, Order, Paging, Sorting, pages, row_id, table};
+pub(crate) use traffic::{traffic, with_gaps};
 
 use crate::names::name;
 use crate::texts::plain;

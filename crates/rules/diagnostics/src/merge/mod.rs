@@ -76,6 +76,7 @@ impl Merger {
         let history = self.previous.history.clone().unwrap_or_default();
         sample.history = Some(history.with(sample.totals.traffic, before_ms, now_ms));
         sample.first_hours = self.previous.first_hours.clone().with(sample.totals.traffic, now_ms);
+        sample.charts = self.previous.charts.with(&sample, before_ms);
         self.previous = Arc::new(sample);
         Arc::clone(&self.previous)
     }

@@ -145,7 +145,7 @@ fn rates(before: Counters, after: Counters, seconds: f64) -> Option<Traffic> {
 
 impl TrafficHistory {
     /// Adds the rates between two samples. `before_ms` is 0 for the first sample.
-    pub(super) fn with(mut self, traffic: Option<Traffic>, before_ms: i64, now_ms: i64) -> TrafficHistory {
+    pub(crate) fn with(mut self, traffic: Option<Traffic>, before_ms: i64, now_ms: i64) -> TrafficHistory {
         if let Some(traffic) = traffic.filter(|_| (1..now_ms).contains(&before_ms)) {
             let seconds = (now_ms - before_ms) as f64 / 1e3;
             self.since_ms.get_or_insert(before_ms);

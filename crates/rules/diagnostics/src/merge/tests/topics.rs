@@ -103,6 +103,18 @@ fn the_history_has_a_line_after_two_samples_and_reveals_no_hidden_topic() {
 }
 
 #[test]
+fn topics_and_brokers_have_lines_that_reveal_no_hidden_topic() {
+    let mut cluster = Cluster::new().with_topic("a", &[10]).with_topic("b", &[30]);
+    let values = |line: Vec<Point>| line.iter().map(|point| point.value).collect::<Vec<_>>();
+    cluster.after(5);
+    let sample = cluster.after(5);
+    assert_eq!(values(sample.broker_lines(&sample.brokers[0]).unwrap().produced), [4_000.0; 2]);
+    let restricted = only_topic(&sample, "a");
+    assert_eq!(values(restricted.topic_lines(&restricted.topics[0]).produced), [1_000.0; 2]);
+    assert!(restricted.broker_lines(&restricted.brokers[0]).is_none());
+}
+
+#[test]
 fn consecutive_samples_share_quiet_topics() {
     let mut cluster = Cluster::new().with_topic("busy", &[10]).with_topic("quiet", &[0]);
     let before = cluster.after_minutes(2);
