@@ -227,4 +227,59 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The internal topics of the application remain. To delete them too, add `--delete-all-internal-topics` to the command.",
         "애플리케이션의 내부 토픽은 그대로 남습니다. 함께 삭제하려면 명령에 `--delete-all-internal-topics` 옵션을 추가하세요.",
     ),
+    (
+        "Nothing was skipped, because the group's committed offset is not at this message. [Open the group](url)",
+        "그룹의 커밋된 오프셋이 이 메시지를 가리키지 않아 아무것도 건너뛰지 않았습니다. [그룹 열기](url)",
+    ),
+    (
+        "Nothing was skipped. The group has no offset in partition {partition} of {topic}, and could miss its messages after the rebalance. Wait for a commit, or use the command on [the group's page](url).",
+        "아무것도 건너뛰지 않았습니다. {topic} 토픽의 {partition}번 파티션에 그룹의 오프셋이 없어 리밸런스 뒤에 메시지를 놓칠 수 있습니다. 커밋을 기다리거나 [그룹 페이지](url)의 명령을 사용하세요.",
+    ),
+    ("Skip 1 message", "메시지 1개 건너뛰기"),
+    (
+        "The group will not process [the message at offset {offset}](url) in partition {partition} of {topic}.",
+        "그룹은 {topic} 토픽 {partition}번 파티션의 [오프셋 {offset} 메시지](url)를 처리하지 않습니다.",
+    ),
+    (
+        "The message stays in its topic until retention or compaction deletes it. To save a copy, use the command on [the group's page](url).",
+        "메시지는 보존 정책이나 컴팩션으로 삭제될 때까지 토픽에 남습니다. 사본을 남기려면 [그룹 페이지](url)의 명령을 사용하세요.",
+    ),
+    (
+        "The members keep running, and the group rebalances. Stop each consumer that assigns its own partitions, because its next commit undoes the skip.",
+        "멤버는 계속 실행되고 리밸런스가 일어납니다. 파티션을 직접 할당하는 컨슈머는 다음 커밋으로 건너뛰기를 되돌리므로 먼저 중지하세요.",
+    ),
+    (
+        "This preview covers only the topics that you may describe. In other topics, a member without a committed offset can miss messages.",
+        "이 미리 보기는 조회 권한이 있는 토픽만 확인합니다. 다른 토픽에서는 커밋된 오프셋이 없는 멤버가 메시지를 놓칠 수 있습니다.",
+    ),
+    ("The group has skipped [the message](url).", "그룹이 [메시지](url)를 건너뛰었습니다."),
+    (
+        "The group skips [the message](url) as soon as its member releases the partition. Check the offset on [the group's page](page).",
+        "멤버가 파티션을 반납하는 즉시 그룹이 [메시지](url)를 건너뜁니다. [그룹 페이지](page)에서 오프셋을 확인하세요.",
+    ),
+    ("Skip a message of {group}", "{group} 그룹의 메시지 건너뛰기"),
+    (
+        "A reservation needs an owner, and a client id or a principal.",
+        "예약하려면 소유자와 함께 클라이언트 ID나 사용자를 지정해야 합니다.",
+    ),
+    ("Reserve group", "그룹 예약"),
+    (
+        "Reserves the group for {owner}. Only clients with `{conditions}` can join or commit. This replaces earlier conditions.",
+        "그룹을 {owner} 전용으로 예약합니다. `{conditions}` 조건에 맞는 클라이언트만 참여하거나 커밋할 수 있습니다. 기존 조건은 대체됩니다.",
+    ),
+    (
+        "This count includes members whose required principal is not known yet. It omits consumers that assign their own partitions.",
+        "필요한 사용자 정보를 아직 모르는 멤버도 이 수에 포함됩니다. 파티션을 직접 할당하는 컨슈머는 포함되지 않습니다.",
+    ),
+    (
+        "Nothing was changed, because the reservation rejects more members than in the preview. Open a new preview.",
+        "거부되는 멤버가 미리 보기보다 많아져 아무것도 변경하지 않았습니다. 미리 보기를 다시 여세요.",
+    ),
+    ("The group was not reserved.", "그룹을 예약하지 못했습니다."),
+    (
+        "The group is reserved. This command ends the reservation:",
+        "그룹을 예약했습니다. 예약을 해제하는 명령은 다음과 같습니다:",
+    ),
+    ("Reserve group {group}", "{group} 그룹 예약"),
+    ("It rejects {n} current members.", "현재 멤버 {n}개가 거부됩니다."),
 ];

@@ -12,8 +12,10 @@ mod plan;
 pub(crate) mod progress;
 mod readers;
 mod requests;
+mod reserve;
 mod reset;
 mod reset_page;
+mod skip;
 
 use crate::prelude::*;
 
@@ -32,6 +34,11 @@ pub(crate) fn routes(routes: &mut Routes) {
     routes.form("/groups/{id}/reset", reset::confirm);
     let doc = Doc("resetGroupOffsets", "Resets the offsets of a group without members.");
     routes.json(Method::POST, "/groups/{id}/reset", doc, reset::execute);
+
+    routes.page("/groups/{id}/skip", skip::preview);
+    routes.form("/groups/{id}/skip", skip::confirm);
+    routes.page("/groups/{id}/reserve", reserve::preview);
+    routes.form("/groups/{id}/reserve", reserve::confirm);
 
     let doc = Doc("previewGroupDeletion", "Returns the effects of the deletion of a group. Changes nothing.");
     routes.view("/groups/{id}/delete", doc, delete::preview, delete::render);

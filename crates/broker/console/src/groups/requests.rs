@@ -142,22 +142,46 @@ pub(super) async fn committed(cx: &Context) -> Result<Offsets> {
     Ok(offsets)
 }
 
-/// Commits the new offsets, which must be ordered by topic.
-pub(super) async fn commit(cx: &Context, changes: &[OffsetChange]) -> Result<()> {
-    let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
-        partition_index: change.partition,
-        committed_offset: change.new_offset,
+/// The offsets must be ordered by topic.
+fn commit_request(cx: &Context, offsets: &[(&str, i32, i64)]) -> OffsetCommitRequest {
+    let partition = |&(_, partition_index, committed_offset): &(&str, i32, i64)| OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
         ..Default::default()
     };
-    let topics = changes.chunk_by(|a, b| a.topic == b.topic).map(|changes| OffsetCommitRequestTopic {
-        name: changes[0].topic.clone(),
-        partitions: changes.iter().map(partition).collect(),
+    let topics = offsets.chunk_by(|a, b| a.0 == b.0).map(|offsets| OffsetCommitRequestTopic {
+        name: offsets[0].0.to_owned(),
+        partitions: offsets.iter().map(partition).collect(),
         ..Default::default()
     });
-    let request =
-        OffsetCommitRequest { group_id: cx.name().to_owned(), topics: topics.collect(), ..Default::default() };
-    let response = ask_coordinator(cx, &request).await?;
+    OffsetCommitRequest { group_id: cx.name().to_owned(), topics: topics.collect(), ..Default::default() }
+}
+
+/// Commits the new offsets, which must be ordered by topic.
+pub(super) async fn commit(cx: &Context, changes: &[OffsetChange]) -> Result<()> {
+    let offsets: Vec<_> = changes.iter().map(|it| (it.topic.as_str(), it.partition, it.new_offset)).collect();
+    let response = ask_coordinator(cx, &commit_request(cx, &offsets)).await?;
     response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| check(cx, Some(it.error_code)))
+}
+
+/// Moves a running group forward. Returns false if the coordinator still waits for a member, and moves it afterwards.
+pub(super) async fn skip(cx: &Context, offsets: &Offsets) -> Result<bool> {
+    let offsets: Vec<_> = offsets.iter().map(|((topic, number), offset)| (topic.as_str(), *number, *offset)).collect();
+    let request = OffsetCommitRequest {
+        member_id: coordinator::SKIP_MEMBER_ID.to_owned(),
+        // With a negative generation, Apache Kafka would treat the request as a reset.
+        generation_id_or_member_epoch: i32::MAX,
+        ..commit_request(cx, &offsets)
+    };
+    let response = ask_coordinator(cx, &request).await?;
+    let mut has_moved = true;
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        match ErrorCode::from(partition.error_code) {
+            ErrorCode::RebalanceInProgress => has_moved = false,
+            _ => check(cx, Some(partition.error_code))?,
+        }
+    }
+    Ok(has_moved)
 }
 
 pub(super) async fn delete(cx: &Context) -> Result<()> {

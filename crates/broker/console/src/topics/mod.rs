@@ -22,6 +22,7 @@ pub(crate) use header::{Header, TopicTab, header, page, still_page};
 pub(crate) use leaders::{check, only, send, unanswered};
 pub(crate) use messages::{MESSAGE_BYTES_MAX, Searchers, indented_within, is_internal, read_lines};
 pub(crate) use produce::produce_text;
+pub(crate) use setting::{DELETE, SET};
 pub(crate) use table::Gaps;
 
 use crate::prelude::*;

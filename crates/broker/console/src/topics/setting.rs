@@ -17,8 +17,8 @@ use crate::locale::{DAY_MS, HOUR_MS, MINUTE_MS};
 use crate::prelude::*;
 
 /// The operations of IncrementalAlterConfigs (KIP-339).
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(crate) const SET: i8 = 0;
+pub(crate) const DELETE: i8 = 1;
 const RETENTION_MS: &str = "retention.ms";
 const UNITS: [(&str, i64); 4] = [("days", DAY_MS), ("hours", HOUR_MS), ("minutes", MINUTE_MS), ("milliseconds", 1)];
 
