@@ -16,7 +16,7 @@ use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
 use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
-use crate::{Context, Decision, Refusal, defaults, departures, witness};
+use crate::{Context, Decision, Refusal, backups, defaults, departures, witness};
 
 /// Maximum number of periodic elections in one decision, as in Kafka.
 const ELECTIONS_MAX: usize = 1000;
@@ -133,6 +133,7 @@ impl ActiveController {
             >= self.sessions.of(broker.broker_id, broker.broker_epoch).registration_offset;
         let transition = self.transition(context.image, broker, request, is_caught_up);
         let mut draft = Draft::new(context);
+        draft.add(|context| backups::backup_from_file(context, broker.broker_id, arrival.next_offset));
         // The directories come first, so that an unfenced broker does not become the leader in a failed directory.
         draft.add(|context| directory_changes(context, broker, request));
         draft.add(|context| transition.records(context, broker));

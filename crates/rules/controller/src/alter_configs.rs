@@ -20,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Listener};
 
-use crate::{Context, Decision, RECORDS_MAX, Refusal, tiers};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, backups};
 use change::RequestedResource;
 
 /// The result for each resource, in the order of the request.
@@ -126,7 +126,7 @@ pub fn incremental_alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
-    let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
+    let records = if request.validate_only { Vec::new() } else { backups::with_switches(context, records) };
     Decision { records, reply: IncrementalAlterConfigsResponse { responses, ..Default::default() } }
 }
 
@@ -149,7 +149,7 @@ pub fn alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
-    let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
+    let records = if request.validate_only { Vec::new() } else { backups::with_switches(context, records) };
     Decision { records, reply: AlterConfigsResponse { responses, ..Default::default() } }
 }
 

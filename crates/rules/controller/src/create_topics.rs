@@ -92,7 +92,7 @@ fn create_topic(
     check_collision(&topic.name, topics)?;
     check_topic_case(&topic.name, context.image, records)?;
     let overrides = overrides(context, topic)?;
-    let switch = tiers::switch(context, &topic.name, &overrides)?;
+    let tier = tiers::first_record(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;
     set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
     let topic_id = context.random_uuid();
@@ -101,9 +101,7 @@ fn create_topic(
     records.extend(config_records(context.image, &topic.name, overrides));
     let numbered = (0..).zip(&partitions);
     records.extend(numbered.map(|(number, partition)| partition.to_record(topic_id, number).into()));
-    records.extend(
-        switch.map(|is_tiered| TierTopicRecord { topic_id, generation: 0, is_tiered, is_backup: false }.into()),
-    );
+    records.extend(tier.map(|tier| TierTopicRecord { topic_id, ..tier }.into()));
     Ok(result)
 }
 

@@ -61,6 +61,7 @@ mod acls;
 mod active;
 mod alter_configs;
 mod alter_partition;
+mod backups;
 mod bootstrap;
 mod brokers;
 mod client_quotas;
@@ -104,6 +105,7 @@ pub use alter_configs::{
     precheck_incremental_alter_configs,
 };
 pub use alter_partition::{alter_partition, can_renew_epochs, epoch_renewal, withdrawal};
+pub use backups::{backup_features, backup_from_file, obstacle_to_backup};
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
 pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_address};

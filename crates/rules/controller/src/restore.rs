@@ -169,7 +169,10 @@ fn create(
     let settings = request.settings.iter().filter(|it| it.name != ConfigResource::RESTORED_COPY_SOURCE);
     let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
     validate_topic_configs(context.config, &settings).map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
-    let is_tiered = tiers::switch(context, name, &settings)? == Some(true);
+    let tier = tiers::first_record(context, name, &settings)?;
+    if tier.is_none() && request.partitions.iter().any(|it| it.pointer.start < it.pointer.end) {
+        return invalid("A topic with records needs `yeoul.backup.enable=true` or `remote.storage.enable=true`.");
+    }
     let placed = place_replicas(context, request.partitions.len(), reply.replication_factor)?;
     let partitions = placed.into_iter().zip(&request.partitions).filter_map(|(replicas, restored)| {
         Some(Partition { leader_epoch: restored.leader_epoch, ..new_partition(image, replicas)? })
@@ -180,15 +183,13 @@ fn create(
     records.extend(config_records(image, name, settings));
     records.extend(copies::import(request));
     records.extend((0..).zip(&partitions).map(|(number, it)| it.to_record(topic_id, number).into()));
-    records.extend(
-        is_tiered
-            .then(|| TierTopicRecord { topic_id, generation: reply.generation, is_tiered, is_backup: false }.into()),
-    );
-    let pointers = (0..).zip(&request.partitions).filter(|_| is_tiered);
-    records.extend(
-        pointers.map(|(partition, it)| TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into()),
-    );
-    Ok(records)
+    if let Some(tier) = tier {
+        records.push(TierTopicRecord { topic_id, generation: reply.generation, ..tier }.into());
+        for (partition, it) in (0..).zip(&request.partitions) {
+            records.push(TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into());
+        }
+    }
+    Ok(tiers::with_feature(context, records))
 }
 
 fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), Refusal> {

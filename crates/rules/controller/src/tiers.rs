@@ -13,7 +13,7 @@ use protocol::{ErrorCode, Uuid};
 
 use crate::brokers::check_epoch;
 use crate::restore::{MetadataLog, leave_lost_changes};
-use crate::{Context, Decision, RECORDS_MAX, Refusal, coordinator_topics, update_features};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, backups, coordinator_topics, update_features};
 
 /// A folder is deleted again after this time, because an upload can complete after the first deletion.
 const LATE_UPLOAD_MS: i64 = 3_600_000;
@@ -21,12 +21,13 @@ const LATE_UPLOAD_MS: i64 = 3_600_000;
 const TIERED_EPOCH_MAX: i32 = i32::MAX / 2;
 const MANIFEST_NAME_BYTES_MAX: usize = 255;
 
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
+pub(crate) fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(ErrorCode::InvalidConfig, message))
 }
 
 fn tiered_names(image: &Image) -> impl Iterator<Item = &str> {
-    image.tiers.topics().filter_map(|(topic_id, _)| Some(&*image.topics.by_id(topic_id)?.name))
+    let tiered = image.tiers.topics().filter(|(topic_id, _)| image.tiers.is_tiered(*topic_id));
+    tiered.filter_map(|(topic_id, _)| Some(&*image.topics.by_id(topic_id)?.name))
 }
 
 /// Checks that Apache Kafka has tiered no topic: such a topic has the setting, but no tier in the metadata.
@@ -35,7 +36,7 @@ fn tiered_names(image: &Image) -> impl Iterator<Item = &str> {
 /// The reason why a node must not start, with the remedy.
 pub fn check_foreign_tiers(image: &Image) -> Result<(), String> {
     let is_enabled = |name: &str| image.configs.of_topic(name).get(REMOTE_STORAGE_ENABLE) == Some(true);
-    let foreign = image.topics.iter().find(|it| is_enabled(&it.name) && image.tiers.generation(it.id).is_none());
+    let foreign = image.topics.iter().find(|it| is_enabled(&it.name) && !image.tiers.is_tiered(it.id));
     let Some(topic) = foreign else { return Ok(()) };
     Err(format!(
         "topic {} uses the tiered storage of Apache Kafka (`remote.storage.enable=true`). Yeoul cannot read the records that Kafka's \
@@ -48,10 +49,13 @@ fn is_set(settings: &Overrides, key: Key<OfTopic, bool>) -> bool {
     settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true)
 }
 
+pub(crate) fn is_read_by_brokers(name: &str) -> bool {
+    coordinator_topics::is_internal(name) || name == coordinator_topics::SCHEMAS
+}
+
 /// Refuses to tier a topic that the brokers read themselves.
 pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), Refusal> {
-    let is_internal = coordinator_topics::is_internal(name) || name == coordinator_topics::SCHEMAS;
-    if is_internal && is_set(settings, REMOTE_STORAGE_ENABLE) {
+    if is_read_by_brokers(name) && is_set(settings, REMOTE_STORAGE_ENABLE) {
         let reason = format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered.");
         return invalid(reason);
     }
@@ -61,8 +65,8 @@ pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), Ref
 /// Decides whether the new settings of a topic switch its tiering on (true) or off (false).
 pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, Refusal> {
     check_internal(name, settings)?;
-    let generation = context.image.topics.by_name(name).and_then(|topic| context.image.tiers.generation(topic.id));
-    match (generation.is_some(), is_set(settings, REMOTE_STORAGE_ENABLE)) {
+    let is_tiered = context.image.topics.by_name(name).is_some_and(|topic| context.image.tiers.is_tiered(topic.id));
+    match (is_tiered, is_set(settings, REMOTE_STORAGE_ENABLE)) {
         (false, true) => check_nodes(context).map(|()| Some(true)),
         (true, false) if is_set(settings, REMOTE_LOG_DELETE_ON_DISABLE) => Ok(Some(false)),
         (true, false) => invalid(
@@ -74,12 +78,31 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
     }
 }
 
-/// Returns the record of an existing topic's [`switch`]. The metadata can have forgotten the topic's earlier folders:
-/// after a recovery, a restore, or without the feature. So a new generation is random.
-pub(crate) fn switch_record(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
-    let generation =
-        context.image.tiers.generation(topic_id).unwrap_or_else(|| (context.random)().cast_signed() & i64::MAX);
-    TierTopicRecord { topic_id, generation, is_tiered, is_backup: false }.into()
+/// Returns the records of an existing topic's [`switch`]. Tiering ends a backup, and begins in a folder of its own.
+pub(crate) fn switch_records(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> Vec<MetadataRecord> {
+    let record = |generation, is_tiered| TierTopicRecord { topic_id, generation, is_tiered, is_backup: false }.into();
+    let mut records = Vec::from_iter(context.image.tiers.generation(topic_id).map(|old| record(old, false)));
+    if is_tiered {
+        records.push(record(new_generation(context), true));
+    }
+    records
+}
+
+/// The metadata can have forgotten a topic's earlier folders: after a recovery, a restore, or without the feature.
+/// So a new generation is random.
+pub(crate) fn new_generation(context: &mut Context<'_>) -> i64 {
+    (context.random)().cast_signed() & i64::MAX
+}
+
+/// Returns the record of a new topic that is tiered or backed up, with generation 0 and without the topic id.
+pub(crate) fn first_record(
+    context: &Context<'_>,
+    name: &str,
+    settings: &Overrides,
+) -> Result<Option<TierTopicRecord>, Refusal> {
+    let is_tiered = switch(context, name, settings)? == Some(true);
+    let is_backup = backups::of_new_topic(context, name, settings)? && !is_tiered;
+    Ok((is_tiered || is_backup).then(|| TierTopicRecord { is_tiered: true, is_backup, ..Default::default() }))
 }
 
 /// Checks that all nodes can read the pointers, and that the running brokers have a store.
@@ -128,8 +151,9 @@ pub(crate) fn raise_feature(context: &mut Context<'_>) -> Vec<MetadataRecord> {
 
 /// Raises the feature before the records of a request, if they need it.
 pub(crate) fn with_feature(context: &mut Context<'_>, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
-    if records.iter().any(|record| matches!(record, MetadataRecord::TierTopic(_))) {
-        records.splice(..0, raise_feature(context));
+    let for_backup = backups::raise_feature(context.image, &records);
+    if for_backup.is_some() || records.iter().any(|record| matches!(record, MetadataRecord::TierTopic(_))) {
+        records.splice(..0, raise_feature(context).into_iter().chain(for_backup));
     }
     records
 }
@@ -147,6 +171,9 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
         return Some(format!(
             "The store keeps a copy of topic {name}. Run `yeoul storage purge --topic {name}` first."
         ));
+    }
+    if let Some(obstacle) = backups::obstacle_to_lowering(image) {
+        return Some(obstacle);
     }
     let pending =
         "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";

@@ -60,8 +60,19 @@ impl Cluster {
 
     /// Returns the ids of the registered nodes that do not know a feature. A node with both roles can occur twice.
     pub fn nodes_without(&self, feature: &str) -> impl Iterator<Item = i32> {
-        let brokers = self.brokers.values().filter(move |it| it.features.iter().all(|known| known.name != feature));
-        let controllers = self.controllers().filter(move |it| it.features.iter().all(|known| known.name != feature));
+        self.nodes_below(feature, i16::MIN)
+    }
+
+    /// Like [`nodes_without`](Cluster::nodes_without), for the nodes that do not support a level of the feature.
+    pub fn nodes_below(&self, feature: &str, level: i16) -> impl Iterator<Item = i32> {
+        let supports = move |name: &str, level_max: i16| name == feature && level_max >= level;
+        let brokers = self
+            .brokers
+            .values()
+            .filter(move |node| !node.features.iter().any(|it| supports(&it.name, it.max_supported_version)));
+        let controllers = self
+            .controllers()
+            .filter(move |node| !node.features.iter().any(|it| supports(&it.name, it.max_supported_version)));
         brokers.map(|it| it.broker_id).chain(controllers.map(|it| it.controller_id))
     }
 

@@ -1,6 +1,7 @@
 //! The settings of tiered storage (KIP-405, KIP-956).
 
 use std::fmt;
+use std::path::{Path, absolute};
 
 use super::BrokerConfig;
 use crate::error::{ConfigError, Notice};
@@ -72,10 +73,26 @@ impl fmt::Debug for Tier {
     }
 }
 
-/// A broker with tiered storage needs an address. Controllers and witnesses use no store.
+impl BrokerConfig {
+    /// Whether the store is the [default folder](Tier::DEFAULT_FOLDER) in one of this node's log directories.
+    pub fn has_default_store(&self) -> bool {
+        let url = self.tier.url.as_deref().map(Path::new);
+        let mut defaults = self.node.log_dirs.iter().flat_map(|dir| absolute(dir.join(Tier::DEFAULT_FOLDER)));
+        defaults.any(|folder| Some(&*folder) == url)
+    }
+}
+
+/// A broker with tiered storage or the backup needs an address. Controllers and witnesses use no store.
 pub(super) fn check(config: &BrokerConfig) -> Option<ConfigError> {
     let roles = &config.node.roles;
     let enable = REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
+    let lacks_store = config.tier.url.is_none() || config.has_default_store();
+    if config.get(YEOUL_BACKUP_ENABLE) && lacks_store && roles.broker && !roles.witness {
+        let message =
+            format!("`{YEOUL_BACKUP_ENABLE}` is set, but this broker has no store outside its log directories");
+        let hint = "set `remote.log.storage.system.enable=true`, and `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`";
+        return Some(ConfigError::new(message).with_hint(hint));
+    }
     let hint = match config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
         true => "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/tiering.md",
         false => "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`",

@@ -65,6 +65,11 @@ pub(crate) async fn register(
     let without_leader = reassigned?.map_err(refused)?;
     cordoned?.map_err(refused)?;
     unfenced?.map_err(refused)?;
+    node.change(|context, next_offset| Decision {
+        records: controller::backup_from_file(context, id, next_offset),
+        reply: (),
+    })
+    .await?;
     if without_leader > 0 {
         tracing::error!(
             partitions = without_leader,

@@ -10,7 +10,7 @@ use protocol::messages::{ConfigRecord, MetadataRecord};
 
 use crate::create_topics::frees_schema_ids;
 use crate::topic_name::validate_topic_name;
-use crate::{Context, Refusal, tiers};
+use crate::{Context, Refusal, backups, tiers};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
@@ -18,12 +18,12 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records.
-/// Returns a further record if they switch tiering on or off.
+/// Returns further records if they switch tiering on or off.
 pub(super) fn check(
     context: &mut Context<'_>,
     resource: &ConfigResource,
     records: &[ConfigRecord],
-) -> Result<Option<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, Refusal> {
     for record in records.iter() {
         check_record(context, resource, record)?;
     }
@@ -42,9 +42,9 @@ pub(super) fn check(
     check_settings(context, resource, &settings)?;
     check_existence(context, resource)?;
     let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);
-    let Some(topic) = topic else { return Ok(None) };
+    let Some(topic) = topic else { return Ok(Vec::new()) };
     let switch = tiers::switch(context, &topic.name, &settings)?;
-    Ok(switch.map(|is_tiered| tiers::switch_record(context, topic.id, is_tiered)))
+    Ok(switch.map(|is_tiered| tiers::switch_records(context, topic.id, is_tiered)).unwrap_or_default())
 }
 
 /// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9.
@@ -73,6 +73,7 @@ fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &Confi
     if resource.resource_type == ResourceType::BROKER {
         tiers::check_default(context.image, record)?;
     }
+    backups::check_record(context, resource, record)?;
     // A late request of the registry's former writer must not free ids again.
     if record.value.as_ref().is_some_and(|value| frees_schema_ids(context.image, &resource.name, &record.name, value)) {
         return invalid(

@@ -1,7 +1,6 @@
 //! Gives the store its identity, and reads and writes the heartbeat. [`::tier::owner`] has the rules.
 
 use std::mem::discriminant;
-use std::path::{Path, absolute};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,14 +38,12 @@ fn id_of(committed: &CommittedImage) -> Option<Uuid> {
 
 fn settings(node: &Node) -> Settings {
     let config = node.config();
-    let url = config.tier.url.as_deref().map(Path::new);
-    let mut defaults = config.node.log_dirs.iter().flat_map(|dir| absolute(dir.join(config::Tier::DEFAULT_FOLDER)));
     Settings {
         incarnation_id: node.tier_store.incarnation_id,
         interval_ms: config.tier.heartbeat_interval_ms,
         // A controller resigns after 1.5 times this timeout without a majority.
         stale_ms_max: 2 * i64::from(config.get(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS)),
-        is_private: defaults.any(|folder| Some(&*folder) == url),
+        is_private: config.has_default_store(),
     }
 }
 
