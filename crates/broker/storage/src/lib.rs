@@ -152,10 +152,10 @@ pub use files::transaction_index::AbortedTransaction;
 pub use files::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AppendError, AppendInfo, Appended, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError, DeletionRefusal,
-    LeadershipError, Log, LogConfig, LogCounts, LogSegments, LogSlice, NextMessage, OffsetSpec, PendingAppend,
-    ReadError, ReadLimit, ReadRequest, RetentionRules, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch,
-    timestamp_at,
+    AppendError, AppendInfo, Appended, CleanerPause, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError,
+    DeletionRefusal, LeadershipError, Log, LogConfig, LogCounts, LogSegments, LogSlice, NextMessage, OffsetSpec,
+    PendingAppend, ReadError, ReadLimit, ReadRequest, RetentionRules, SegmentPart, SliceData, TailBytes,
+    TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
     FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,

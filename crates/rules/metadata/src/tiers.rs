@@ -57,6 +57,16 @@ impl Tiers {
         self.topics.get(&topic_id).is_some_and(|topic| topic.is_backup)
     }
 
+    /// Returns the offset after the last object of a partition, or 0. `None` unless its topic is backed up.
+    pub fn backup_end(&self, topic_id: Uuid, partition: i32) -> Option<i64> {
+        self.is_backed_up(topic_id).then(|| self.pointer(topic_id, partition).map_or(0, |pointer| pointer.end))
+    }
+
+    /// Like [`pointer`](Tiers::pointer), but `None` for a backed-up topic, whose readers and replicas ignore it.
+    pub fn tiered_pointer(&self, topic_id: Uuid, partition: i32) -> Option<&TierPointer> {
+        self.topics.get(&topic_id).filter(|topic| !topic.is_backup)?.pointers.get(&partition)
+    }
+
     /// Whether the replicas of a topic may lack records that the store has.
     pub fn is_tiered(&self, topic_id: Uuid) -> bool {
         self.topics.get(&topic_id).is_some_and(|topic| !topic.is_backup)

@@ -2,6 +2,7 @@
 
 use protocol::messages::TierPointer;
 
+use crate::copy::Step;
 use crate::retention::Extent;
 
 /// The operations, the most urgent first. `L` is the [`LeaderLog`], for those that need it.
@@ -20,6 +21,8 @@ pub enum Operation<L> {
     Begin,
     /// Extends the tier to the end of a segment.
     Upload(L, Extent),
+    /// Takes the place of the last three for a backed-up partition. [`copy::next`](crate::copy::next) chooses it.
+    Copy(L, Step),
 }
 
 /// The work that is due in the store. It needs no local log.

@@ -458,7 +458,7 @@ impl Publisher {
     fn replica_kind(&self, committed: &CommittedImage, topic: &Topic) -> ReplicaKind {
         if self.config.load().node.roles.witness {
             ReplicaKind::Witness
-        } else if committed.image.tiers.generation(topic.id).is_some() {
+        } else if committed.image.tiers.is_tiered(topic.id) {
             ReplicaKind::Tiered
         } else {
             ReplicaKind::Local
@@ -515,6 +515,7 @@ impl Publisher {
             self.stop_leading(topic, number);
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
+        log.set_backup_end(assigned.committed.image.tiers.backup_end(topic.id, number));
         let name = log.id().topic_partition();
         if !self.check_backup(assigned, &log, &directory)? {
             tracing::debug!(partition = %name, "the replica waits for its backup");

@@ -165,7 +165,10 @@ impl Cleaner {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
         let is_free = |log: &Log| {
-            if log.segments().rewrite_slot().is_taken() || state.in_progress.contains(log.id()) {
+            if log.segments().rewrite_slot().is_taken()
+                || log.is_cleaner_paused()
+                || state.in_progress.contains(log.id())
+            {
                 return false;
             }
             state.uncleanable.get(log.id()).is_none_or(|failed| !failed.applies_to(log))
@@ -186,7 +189,10 @@ impl Cleaner {
                 tracing::warn!(log = %log.id(), %error, "the cleaner cannot determine whether the log needs cleaning");
                 log.handle_disk_error(error);
             };
-            let dirty_part = facts.inspect_err(unreadable).ok()?.dirty_part(now_ms);
+            let facts = facts.inspect_err(unreadable).ok()?;
+            let closed_end = facts.segments.last().map_or(0, |last| last.end_offset);
+            let settled_offset = facts.settled_offset.min(log.cleaner_limit(closed_end, self.host.clock.uptime_ms()));
+            let dirty_part = LogFacts { settled_offset, ..facts }.dirty_part(now_ms);
             Some(((dir, log, version), dirty_part))
         });
         let mut due: Vec<_> = dirty_part.filter(|(_, part)| part.is_due).collect();
@@ -199,6 +205,10 @@ impl Cleaner {
     }
 
     fn clean(&self, chosen: &Chosen<'_>, rewrite: &SegmentRewrite<'_>) -> Result<Cleaned, RewriteError> {
+        // A pause that began after the choice may have seen no running rewrite.
+        if chosen.log.is_cleaner_paused() {
+            return Err(RewriteError::Canceled);
+        }
         let settings = (self.settings)();
         let started = self.host.clock.monotonic();
         let mut secret = [0; 16];

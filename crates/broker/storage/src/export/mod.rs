@@ -21,6 +21,9 @@ pub enum ExportError {
     /// The records are not stable or are deleted, or the leadership has ended.
     #[error("the log has changed during the upload")]
     Changed,
+    /// An export that [continues a backup](Export::continuing_backup) lacks a record of the batch after this offset.
+    #[error("compaction has removed records after offset {0}, so the backup waits for a full copy")]
+    Gap(i64),
     /// The rebuild is queued.
     #[error("the upload waits for the rebuild of a transaction index. If this lasts, run `yeoul scrub`")]
     Unverified,
@@ -36,6 +39,10 @@ pub struct Export {
     next_offset: i64,
     leader_epoch: i32,
     epochs: Vec<EpochStart>,
+    /// The log start offset of the backup that the export continues.
+    backup_start: Option<i64>,
+    /// The offset after the last batch before the first gap.
+    gap: Option<i64>,
 }
 
 /// The state of the log at the end of an export.
@@ -52,7 +59,21 @@ pub struct Exported {
 impl Export {
     /// Begins to export a leader's records. They must end between two batches, at or below the high watermark.
     pub fn new(log: &Arc<Log>, offsets: Range<i64>, leader_epoch: i32) -> Export {
-        Export { log: Arc::clone(log), next_offset: offsets.start, offsets, leader_epoch, epochs: Vec::new() }
+        Export {
+            log: Arc::clone(log),
+            next_offset: offsets.start,
+            offsets,
+            leader_epoch,
+            epochs: Vec::new(),
+            backup_start: None,
+            gap: None,
+        }
+    }
+
+    /// Lets the export fail at a gap, which can have had the tombstone or the marker for a record of the backup.
+    /// `start` is the log start offset of the backup.
+    pub fn continuing_backup(self, start: i64) -> Export {
+        Export { backup_start: Some(start), ..self }
     }
 
     /// Returns all aborted transactions that overlap the offsets, also those that end later.
@@ -82,7 +103,12 @@ impl Export {
             // A new log has its first batches only in the tail.
             None => self.read_run(),
         };
-        self.checked(run)
+        let run = self.checked(run)?;
+        let ends_early = self.backup_start.is_some() && run.is_none() && self.next_offset < self.offsets.end;
+        match self.gap.or(ends_early.then_some(self.next_offset)) {
+            Some(offset) => Err(ExportError::Gap(offset)),
+            None => Ok(run),
+        }
     }
 
     /// Ends the export after the last [`read`](Export::read).
@@ -119,8 +145,13 @@ impl Export {
         // DeleteRecords can cut inside a batch, and the empty batch of an accepted loss replaces several batches.
         let may_be_cut = self.next_offset == self.offsets.start
             && header.last_offset() >= self.next_offset
-            && (self.next_offset == self.log.local_log_start_offset() || header.records_count == 0);
+            && (self.next_offset == self.log.local_log_start_offset()
+                || self.backup_start == Some(self.next_offset)
+                || header.records_count == 0);
         check_within(&header, if may_be_cut { 0 } else { self.next_offset }..self.offsets.end)?;
+        if self.backup_start.is_some() && self.log.has_gap_at(&header, self.next_offset) {
+            self.gap.get_or_insert(self.next_offset);
+        }
         // A replica discards its log if its list has another epoch for the tier's last record.
         if let Some(epoch) = self.log.listed_epoch(header.last_offset())
             && self.epochs.last().is_none_or(|last| last.epoch < epoch)

@@ -50,7 +50,7 @@ pub(crate) use load::{Conflict, LogFiles, LogRecovery, Replay};
 pub(crate) use producer_state::is_snapshot_current;
 pub(crate) use read::{Load, RUN_BYTES, run_from};
 pub use read::{NextMessage, Watch, timestamp_at};
-pub use replica::LeadershipError;
+pub use replica::{CleanerPause, LeadershipError};
 pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
 pub(crate) use retention::RetentionPlan;
 pub use retention::{DeletionRefusal, RetentionRules, SegmentPart};

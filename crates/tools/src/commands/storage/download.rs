@@ -163,7 +163,7 @@ impl<'a> Download<'a> {
             let id = log.id().clone();
             let tiers = &self.image.tiers;
             let folder = Folder::new(&self.cluster_id, id.topic_id, tiers.generation(id.topic_id)?, id.partition);
-            let pointer = tiers.pointer(id.topic_id, id.partition)?.clone();
+            let pointer = tiers.tiered_pointer(id.topic_id, id.partition)?.clone();
             let epoch = log.epochs().iter().rfind(|it| it.start_offset < pointer.end).map(|it| it.epoch);
             Some(Replica { id, folder, pointer, offsets: log.local_log_start_offset()..log.log_end_offset(), epoch })
         });

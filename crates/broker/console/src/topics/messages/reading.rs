@@ -348,7 +348,7 @@ pub(super) fn sort_out(
     let mut reads: BTreeMap<i32, Read> = reads.iter().map(|read| (read.partition, *read)).collect();
     let broker = Some(leader);
     let response = response.unwrap_or_default();
-    let is_tiered = cx.inspector().image().tiers.generation(topic.id).is_some();
+    let is_tiered = cx.inspector().image().tiers.is_tiered(topic.id);
     let mut answers = Vec::new();
     let mut is_first = true;
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {

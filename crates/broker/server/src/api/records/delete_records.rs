@@ -85,7 +85,7 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
         return Err(ErrorCode::PolicyViolation);
     }
     let offset = partition.log.requested_start(offset).map_err(|error| error.code())?;
-    if broker.node.published().image.tiers.generation(partition.topic_id).is_some() {
+    if broker.node.published().image.tiers.is_tiered(partition.topic_id) {
         return Ok(Submitted::Tiered(partition, offset));
     }
     delete_locally(&partition, offset).map(|flush| Submitted::Local(partition, offset, flush))

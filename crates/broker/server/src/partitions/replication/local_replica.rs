@@ -71,11 +71,12 @@ impl Role {
         let is_listed = is_between_brokers && topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
         let throttles_followers = is_between_brokers && topic.leader_throttled_replicas.contains(number, node_id);
-        let tier = image.tiers.pointer(topic_id, number).map(|&TierPointer { start, end, last_epoch, .. }| TierRange {
-            start,
-            end,
-            last_epoch: (last_epoch >= 0).then_some(last_epoch),
-        });
+        let tier =
+            image.tiers.tiered_pointer(topic_id, number).map(|&TierPointer { start, end, last_epoch, .. }| TierRange {
+                start,
+                end,
+                last_epoch: (last_epoch >= 0).then_some(last_epoch),
+            });
         let tier = if broker.node.roles.witness { tier.map(TierRange::for_witness) } else { tier };
         Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers, tier }
     }

@@ -1,4 +1,4 @@
-//! One task for each tiered partition that this broker leads.
+//! One task for each tiered or backed-up partition that this broker leads.
 //! It ends with the leadership, also in the middle of an upload.
 //!
 //! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and
@@ -21,6 +21,7 @@ use storage::ExportError;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
 
+use super::copy::CopyState;
 use super::status::Progress;
 use super::upload::Copier;
 use super::{Quota, Tier, TierError};
@@ -59,6 +60,8 @@ pub(super) struct Term {
     pub(super) id: PartitionId,
     pub(super) generation: i64,
     pub(super) leader_epoch: i32,
+    /// Whether the generation is a backup.
+    pub(super) is_backup: bool,
 }
 
 impl Term {
@@ -71,7 +74,7 @@ impl Term {
     /// Commits a pointer, and waits until this broker has applied it.
     /// A pointer without a manifest only raises the start.
     pub(super) async fn commit(self, node: &Node, previous: &str, pointer: &TierPointer) -> Result<(), ErrorCode> {
-        let Term { id: (topic_id, partition), generation, leader_epoch } = self;
+        let Term { id: (topic_id, partition), generation, leader_epoch, .. } = self;
         let request = CommitTierRequest { topic_id, partition, generation, leader_epoch, ..Default::default() };
         node.commit_tier(CommitTierRequest { previous_manifest: previous.into(), pointer: pointer.clone(), ..request })
             .await?;
@@ -91,6 +94,7 @@ pub(super) struct Leader {
     served: Arc<ServedPartitions>,
     pub(super) term: Term,
     pub(super) folder: Folder,
+    pub(super) copy: Mutex<CopyState>,
     pub(super) progress: Arc<Mutex<Progress>>,
     /// Ends the pause of the upload loop.
     pub(super) has_work: Arc<Notify>,
@@ -130,7 +134,13 @@ fn terms_of(broker: i32, image: &Image) -> BTreeMap<PartitionId, Term> {
         image.tiers.topics().filter_map(|(topic_id, generation)| Some((image.topics.by_id(topic_id)?, generation)));
     let terms = topics.flat_map(|(topic, generation)| {
         let led = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(broker));
-        led.map(move |(number, known)| Term { id: (topic.id, number), generation, leader_epoch: known.leader_epoch })
+        let is_backup = image.tiers.is_backed_up(topic.id);
+        led.map(move |(number, known)| Term {
+            id: (topic.id, number),
+            generation,
+            leader_epoch: known.leader_epoch,
+            is_backup,
+        })
     });
     terms.map(|term| (term.id, term)).collect()
 }
@@ -150,7 +160,8 @@ impl Leader {
         let served = Arc::clone(served);
         let (running, ended) = oneshot::channel();
         let has_work = Arc::clone(&progress.lock().has_work);
-        let leader = Leader { node: Arc::clone(node), tier, served, term, folder, progress, has_work };
+        let leader =
+            Leader { node: Arc::clone(node), tier, served, term, folder, copy: Mutex::default(), progress, has_work };
         node.scheduler.spawn("tier-leader", Phase::Broker, async move {
             tokio::select! {
                 biased;
@@ -238,6 +249,7 @@ impl From<ExportError> for TierError {
     fn from(error: ExportError) -> TierError {
         match error {
             ExportError::Changed | ExportError::Unverified => TierError::Busy(error.to_string()),
+            ExportError::Gap(offset) => TierError::Gap(offset),
             ExportError::Storage(_) => TierError::LocalLog(error.to_string()),
         }
     }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `leader` | the task of each leader, and its commits |
 //! | `upload`, `retention` | its two loops: the first stores objects and deletes garbage, and the second raises the log start offset |
+//! | `copy` | the uploads of a backed-up partition, whose replicas keep all records |
 //! | `tail_backups`, `backup` | what only a restore reads: the newest records, and the metadata |
 //! | `erasures`, `rewrite` | remove erased records from the store |
 //! | `status` | waiting segments and errors |
@@ -17,6 +18,7 @@
 
 pub(crate) mod backup;
 mod backup_load;
+mod copy;
 pub(crate) mod deletion;
 mod downloads;
 pub(crate) mod erasures;
@@ -114,6 +116,8 @@ pub(crate) enum TierError {
     OtherStore(String),
     #[error("the controller has not accepted a change of the tier: {0:?}. If this lasts, run `yeoul status`")]
     Commit(protocol::ErrorCode),
+    #[error("{}", storage::ExportError::Gap(*.0))]
+    Gap(i64),
     /// An obstacle that usually ends by itself.
     #[error("{0}")]
     Busy(String),

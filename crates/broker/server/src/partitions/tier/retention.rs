@@ -20,14 +20,16 @@ pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64
     let published = node.published();
     let id = (partition.topic_id, partition.log.id().partition);
     let Some(generation) = published.image.tiers.generation(id.0) else { return Ok(()) };
-    if published.image.tiers.pointer(id.0, id.1).is_some_and(|pointer| pointer.start >= offset) {
+    if published.image.tiers.is_backed_up(id.0)
+        || published.image.tiers.pointer(id.0, id.1).is_some_and(|pointer| pointer.start >= offset)
+    {
         return Ok(());
     }
     // Read the log first, because any pointer lets local retention move its start.
     let local_start = partition.log.local_log_start_offset();
     let committed = node.quorum.image().image.tiers.pointer(id.0, id.1).map(|pointer| pointer.start);
     let pointer = starting_at(start_after_deletion(offset, committed, local_start));
-    let term = Term { id, generation, leader_epoch: partition.leader_epoch };
+    let term = Term { id, generation, leader_epoch: partition.leader_epoch, is_backup: false };
     // Clients repeat the request after this error.
     term.commit(node, "", &pointer).await.map_err(|_| ErrorCode::NotLeaderOrFollower)
 }
@@ -56,6 +58,9 @@ impl Leader {
 
     async fn examine(&self, oldest: &mut Option<Extent>) -> Result<(), TierError> {
         let Some(partition) = self.partition() else { return Ok(()) };
+        if self.term.is_backup {
+            return self.examine_backup(&partition.log).await;
+        }
         let local_start = partition.log.local_log_start_offset();
         if self.pointer().is_none() {
             self.raise_start(local_start).await?;
@@ -76,6 +81,17 @@ impl Leader {
             tracing::info!(log = %partition.log.id(), log_start = start, "records of a tiered topic have expired");
         }
         Ok(())
+    }
+
+    /// The log applies retention itself, and the settings of tiering have no effect.
+    async fn examine_backup(&self, log: &Arc<Log>) -> Result<(), TierError> {
+        self.follow_log_start(log).await?;
+        let Some(pointer) = self.pointer() else { return Ok(()) };
+        let untiered = self.survey(Arc::clone(log), pointer.end).await?;
+        self.progress.lock().set_waiting(&untiered.closed, self.node.host.clock.now_ms());
+        let compared = self.compare_copy(&pointer, log).await;
+        self.has_work.notify_one();
+        compared
     }
 
     async fn survey(&self, log: Arc<Log>, end: i64) -> Result<Untiered, TierError> {

@@ -14,7 +14,7 @@ use storage::{Export, ExportError, Log};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use super::leader::{Leader, on_disk};
+use super::leader::{Leader, Term, on_disk};
 use super::{TierError, tier_epochs};
 
 /// The tail backups that a broker has in memory at once.
@@ -53,6 +53,10 @@ pub(super) async fn run(leader: &Leader) {
                 failures = 0;
                 if is_complete { interval } else { START_PAUSE }
             }
+            Err(TierError::Gap(offset)) => {
+                leader.note_gap(offset);
+                START_PAUSE
+            }
             Err(error) => {
                 leader.count_failure(&mut failures, &error);
                 leader.pause(failures)
@@ -63,12 +67,17 @@ pub(super) async fn run(leader: &Leader) {
 }
 
 impl TailBackupWriter<'_> {
-    /// Returns false if the leader does not know all committed records yet, or waits for its first manifest.
+    /// Returns false if the leader does not know all committed records yet, or waits for an upload.
     async fn round(&mut self) -> Result<bool, TierError> {
         let Some(partition) = self.leader.partition() else { return Ok(false) };
         let log = &partition.log;
         let committed = partition.log.high_watermark();
-        match self.leader.settings(&partition).tier.is_copy_disabled {
+        let is_backup = self.leader.term.is_backup;
+        if is_backup && self.leader.awaits_copy() {
+            self.leader.has_work.notify_one();
+            return Ok(false);
+        }
+        match !is_backup && self.leader.settings(&partition).tier.is_copy_disabled {
             true => self.end = None,
             // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
             false
@@ -116,7 +125,8 @@ impl TailBackupWriter<'_> {
     async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
         let keys = list(self.leader).await?;
         let log = Arc::clone(log);
-        let generation = self.leader.term.generation;
+        // The first copy of a backup has the history, so its tail backups skip nothing.
+        let generation = if self.leader.term.is_backup { 0 } else { self.leader.term.generation };
         on_disk(move || {
             let names = keys.iter().filter_map(|key| TailBackupName::parse(key));
             let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
@@ -135,11 +145,13 @@ impl TailBackupWriter<'_> {
         let Leader { node, folder, term, .. } = self.leader;
         let store = node.tier_store()?;
         let _write = self.leader.begin_write();
-        let log_start_offset = self.leader.pointer().map_or(log.local_log_start_offset(), |pointer| pointer.start);
+        let local_start = log.local_log_start_offset();
+        let stored_start = self.leader.pointer().map_or(local_start, |pointer| pointer.start);
+        let log_start_offset = if term.is_backup { stored_start.max(local_start) } else { stored_start };
         let tail_backup = TierTailBackup { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
         let log = Arc::clone(log);
-        let leader_epoch = term.leader_epoch;
-        let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, leader_epoch)).await?;
+        let term = *term;
+        let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, term)).await?;
         store.put(&name.key(folder), sealed).await?;
         Ok(name.end_offset)
     }
@@ -168,11 +180,14 @@ fn fill(
     tail_backup: TierTailBackup,
     log: &Arc<Log>,
     offsets: Range<i64>,
-    leader_epoch: i32,
+    Term { leader_epoch, is_backup, .. }: Term,
 ) -> Result<(TailBackupName, Bytes), ExportError> {
     // Each read proves that the leadership still lasts, so the epochs come first.
     let epochs = tier_epochs(&log.epochs());
     let mut export = Export::new(log, offsets.clone(), leader_epoch);
+    if is_backup {
+        export = export.continuing_backup(tail_backup.log_start_offset);
+    }
     let mut batches = Vec::new();
     while batches.len() < TAIL_BACKUP_BYTES
         && let Some(run) = export.read()?

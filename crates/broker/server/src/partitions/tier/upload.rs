@@ -115,6 +115,7 @@ impl<'a> Copier<'a> {
             Operation::Trim(start) => self.trim(&pointer, start).await?,
             Operation::ResolveGap(led) => self.resolve_gap(&pointer, &led.partition).await?,
             Operation::Upload(led, segment) => self.upload(&pointer, &led.partition, segment, None).await?,
+            Operation::Copy(led, step) => Box::pin(self.copy(&pointer, &led.partition, step)).await?,
         }
         Ok(true)
     }
@@ -130,11 +131,21 @@ impl<'a> Copier<'a> {
             sweep: self.schedule.is_sweep_due(now_ms),
             trim: self.schedule.due_trim(pointer.start, delay_ms, now_ms),
         };
-        let operation = operation::next(&pointer, due, led)?;
+        let copy = |led: LedPartition<'a>| {
+            leader.next_copy_step(&pointer, &led.partition.log).map(|step| Operation::Copy(led, step))
+        };
+        let operation = match leader.term.is_backup {
+            true => operation::next(&pointer, due, None).or_else(|| copy(led?))?,
+            false => operation::next(&pointer, due, led)?,
+        };
         Some((pointer, operation))
     }
 
+    /// Returns `None` for a backup, whose log start says nothing about commits.
     fn local_start(&self) -> Option<i64> {
+        if self.leader.term.is_backup {
+            return None;
+        }
         self.leader.partition().map(|led| led.log.local_log_start_offset())
     }
 
@@ -295,14 +306,18 @@ impl<'a> Copier<'a> {
         assert_eq!(object.base_offset, pointer.end, "a new object does not continue the tier");
         manifests::append(&mut manifest, object, epochs);
         self.commit(pointer, name, manifest).await?;
-        let mut progress = self.leader.progress.lock();
-        progress.waiting.retain(|end_offset, _| *end_offset > segment.end_offset);
-        progress.error = None;
+        self.note_upload(segment.end_offset);
         Ok(())
     }
 
+    pub(super) fn note_upload(&self, end: i64) {
+        let mut progress = self.leader.progress.lock();
+        progress.waiting.retain(|end_offset, _| *end_offset > end);
+        progress.error = None;
+    }
+
     /// Streams the batches to the store, and then stores their index.
-    async fn store_object(
+    pub(super) async fn store_object(
         &self,
         export: Export,
         mut substitute: Option<Bytes>,

@@ -502,6 +502,7 @@ impl Log {
             context,
             config: ArcSwap::from_pointee(config),
             tier: TierBounds::default(),
+            backup: Default::default(),
             epochs: RwLock::new(epochs),
             tail: RwLock::new(Tail::starting_at(end)),
             offsets,

@@ -7,7 +7,7 @@ use crate::error::StorageError;
 use crate::log::Log;
 
 /// Returns whether a record is missing between the offset `next` and the end of a batch.
-fn lacks_offset(header: &BatchHeader, next: i64) -> bool {
+pub(super) fn lacks_offset(header: &BatchHeader, next: i64) -> bool {
     header.base_offset > next || header.records_count <= header.last_offset_delta
 }
 

@@ -1,5 +1,6 @@
 //! Changes of a replica's role.
 
+mod backup;
 mod backup_load;
 mod compaction;
 mod copy;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
+pub use backup::CleanerPause;
 pub(super) use backup_load::LOADING_FILE;
 pub(super) use copy::MoveState;
 pub use leadership::LeadershipError;

@@ -2,6 +2,7 @@
 
 mod aborted;
 mod backlog;
+mod backup_hold;
 mod config;
 mod offsets;
 mod status;
@@ -12,12 +13,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use host::threads::RwLock;
+use host::threads::{Mutex, RwLock};
 use protocol::Uuid;
 use protocol::records::BatchHeader;
 
 pub(super) use aborted::RecentlyAborted;
 pub(super) use backlog::Backlog;
+pub(super) use backup_hold::BackupHold;
 pub use config::{CompactionRules, DECOMPRESSED_BYTES_MAX, LogConfig};
 pub(super) use offsets::LogOffsets;
 pub(super) use status::Status;
@@ -37,6 +39,7 @@ pub(super) struct LogState {
     pub(super) context: Arc<Context<Log>>,
     pub(super) config: ArcSwap<LogConfig>,
     pub(super) tier: TierBounds,
+    pub(super) backup: Mutex<BackupHold>,
     pub(super) epochs: RwLock<LeaderEpochs>,
     pub(super) tail: RwLock<Tail>,
     pub(super) offsets: LogOffsets,

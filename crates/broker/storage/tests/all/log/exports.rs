@@ -116,3 +116,17 @@ fn a_new_log_exports_its_batches_before_it_has_a_segment() {
     assert_eq!(log.parts_from(0).unwrap(), []);
     assert_eq!(Export::new(&log, 0..2, info().leader_epoch).read().unwrap(), Some(read_all(&log, 0).remove(0).1));
 }
+
+#[sim::test]
+fn a_backup_never_continues_across_a_gap() {
+    let disk = SimDisk::new();
+    let (_dir, log) = stored(&disk, &LogConfig::default(), &[0, 2, 6, 8], 100);
+    let gap = |offsets| {
+        let mut export = Export::new(&log, offsets, info().leader_epoch).continuing_backup(1);
+        match export.read().and_then(|_| export.read()) {
+            Err(ExportError::Gap(offset)) => Some(offset),
+            other => other.map(|_| None).unwrap(),
+        }
+    };
+    assert_eq!([1..4, 6..10, 2..8, 4..8, 2..6].map(gap), [None, None, Some(4), Some(4), Some(4)]);
+}

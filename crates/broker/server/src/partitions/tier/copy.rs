@@ -1,0 +1,195 @@
+//! The leader's uploads for a backed-up partition. [`::tier::copy`] has the rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::tier::copy::{self, Findings, Offsets, Sizes, Step};
+use ::tier::{ManifestName, ObjectBuilder, manifests};
+use protocol::messages::{TierManifest, TierPointer};
+use storage::{CleanerPause, Export, ExportError, Log};
+use tokio::time::timeout;
+
+use super::TierError;
+use super::leader::{Leader, on_disk};
+use super::upload::Copier;
+use crate::partitions::Partition;
+
+/// A full copy checks this often whether the running cleaning has ended.
+const CLEANER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What the loops of a leader share about its copy.
+#[derive(Default)]
+pub(super) struct CopyState {
+    pub(super) found: Findings,
+    inherited_end: Option<i64>,
+    /// The size of the log below the last full copy's end. A further copy of the same batches would change nothing.
+    copied_bytes: Option<u64>,
+}
+
+impl Leader {
+    fn offsets(&self, log: &Log) -> Offsets {
+        let log_end = log.log_end_offset();
+        let inherited_end = *self.copy.lock().inherited_end.get_or_insert(log_end);
+        // The last stable offset must not be older than the high watermark that vouches for it.
+        let high_watermark = log.high_watermark();
+        let last_stable = log.last_stable_offset();
+        Offsets {
+            start: log.local_log_start_offset(),
+            last_stable,
+            high_watermark,
+            durable_end: log.durable_end_offset(),
+            inherited_end,
+        }
+    }
+
+    pub(super) fn next_copy_step(&self, pointer: &TierPointer, log: &Log) -> Option<Step> {
+        let segment_end = self.progress.lock().waiting.range(pointer.end + 1..).next().map(|(end, _)| *end);
+        let found = self.copy.lock().found;
+        copy::next(self.term.generation, pointer, self.offsets(log), found, segment_end)
+    }
+
+    /// Returns whether no tail backup can continue the copy before the next upload.
+    pub(super) fn awaits_copy(&self) -> bool {
+        let pointer = self.pointer().unwrap_or_default();
+        copy::is_first_copy_unfinished(self.term.generation, &pointer)
+            || self.copy.lock().found.open_gap(&pointer).is_some()
+    }
+
+    /// Asks for a full copy.
+    pub(super) fn note_gap(&self, offset: i64) {
+        let found = &mut self.copy.lock().found;
+        found.gap = found.gap.max(Some(offset));
+        self.has_work.notify_one();
+    }
+
+    /// Lets the copy follow retention and DeleteRecords.
+    pub(super) async fn follow_log_start(&self, log: &Log) -> Result<(), TierError> {
+        let start = log.local_log_start_offset();
+        if self.pointer().is_some_and(|pointer| pointer.start >= start) {
+            return Ok(());
+        }
+        self.raise_start(start).await
+    }
+
+    /// Notes whether compaction has outdated the copy.
+    pub(super) async fn compare_copy(&self, pointer: &TierPointer, log: &Arc<Log>) -> Result<(), TierError> {
+        let Some(copied) = self.compacted_bytes_below(log, pointer.end).await? else { return Ok(()) };
+        let lag_ms = log.config().compaction.max_compaction_lag_ms;
+        let sizes = Sizes { copied, total: log.size_bytes() };
+        let is_stale = copy::is_stale(pointer, sizes, lag_ms, self.node.host.clock.now_ms());
+        let mut state = self.copy.lock();
+        state.found.stale_copy_ms = (is_stale && state.copied_bytes != Some(copied)).then_some(pointer.full_copy_ms);
+        Ok(())
+    }
+
+    async fn compacted_bytes_below(&self, log: &Arc<Log>, end: i64) -> Result<Option<u64>, TierError> {
+        let _permit = self.tier.leaders.surveys.acquire().await;
+        let log = Arc::clone(log);
+        on_disk(move || Ok(log.compacted_bytes_below(end)?)).await
+    }
+}
+
+impl Copier<'_> {
+    pub(super) async fn copy(&mut self, pointer: &TierPointer, led: &Partition, step: Step) -> Result<(), TierError> {
+        let result = match step {
+            Step::Begin(first_copy_end) => {
+                let full_copy_ms = self.leader.node.host.clock.now_ms();
+                let manifest = TierManifest { first_copy_end, full_copy_ms, ..self.manifest(pointer).await? };
+                self.commit(pointer, self.next_name(pointer), manifest).await
+            }
+            Step::Append(limit) => self.append(pointer, &led.log, limit).await,
+            Step::FullCopy => self.copy_fully(pointer, &led.log).await,
+        };
+        let Err(TierError::Gap(offset)) = result else { return result };
+        self.leader.note_gap(offset);
+        self.schedule.note_failure();
+        Ok(())
+    }
+
+    async fn append(&mut self, pointer: &TierPointer, log: &Arc<Log>, limit: i64) -> Result<(), TierError> {
+        let Leader { node, tier, term, .. } = self.leader;
+        tier.schema_barrier.wait(node).await?;
+        let name = self.next_name(pointer);
+        let mut manifest = self.manifest(pointer).await?;
+        let end = object_ends(log, pointer.end, limit).await?[0];
+        let export = Export::new(log, pointer.end..end, term.leader_epoch).continuing_backup(pointer.start);
+        let (object, epochs) = self.store_object(export, None, ObjectBuilder::new(name.object(pointer.end))).await?;
+        manifests::append(&mut manifest, object, epochs);
+        self.commit(pointer, name, manifest).await?;
+        self.note_upload(end);
+        Ok(())
+    }
+
+    async fn copy_fully(&mut self, pointer: &TierPointer, log: &Arc<Log>) -> Result<(), TierError> {
+        let leader = self.leader;
+        let pause = self.pause_cleaner(log).await?;
+        let offsets = leader.offsets(log);
+        let end = offsets.stable_end().filter(|end| *end > offsets.start).ok_or(ExportError::Changed)?;
+        // The time also tells this copy from the previous one.
+        let full_copy_ms = leader.node.host.clock.now_ms().max(pointer.full_copy_ms.saturating_add(1));
+        leader.tier.schema_barrier.wait(&leader.node).await?;
+        let name = self.next_name(pointer);
+        let stored = self.store_log(log, name, offsets.start, end).await?;
+        let copied_bytes = leader.compacted_bytes_below(log, end).await?;
+        drop(pause);
+        // The manifest must not claim records below its first object.
+        leader.follow_log_start(log).await?;
+        self.commit(pointer, name, TierManifest { full_copy_ms, ..stored }).await?;
+        leader.copy.lock().copied_bytes = copied_bytes;
+        self.note_upload(end);
+        tracing::info!(log = %log.id(), end, "a full copy has replaced the backup of a compacted partition");
+        Ok(())
+    }
+
+    async fn pause_cleaner(&self, log: &Arc<Log>) -> Result<CleanerPause, TierError> {
+        let mut pause = log.pause_cleaner();
+        loop {
+            let is_in_effect;
+            (is_in_effect, pause) = on_disk(move || Ok((pause.is_in_effect()?, pause))).await?;
+            if is_in_effect {
+                return Ok(pause);
+            }
+            if timeout(CLEANER_CHECK_INTERVAL, self.new_erasure()).await.is_ok() {
+                return Err(ExportError::Changed.into());
+            }
+        }
+    }
+
+    /// Stores an object for each segment with batches, and returns their manifest.
+    async fn store_log(
+        &self,
+        log: &Arc<Log>,
+        name: ManifestName,
+        start: i64,
+        end: i64,
+    ) -> Result<TierManifest, TierError> {
+        let export = |offsets| Export::new(log, offsets, self.leader.term.leader_epoch);
+        let mut manifest = TierManifest::default();
+        let mut from = start;
+        for to in object_ends(log, start, end).await? {
+            let mut probe = export(from..to);
+            if on_disk(move || probe.read()).await?.is_some() {
+                let (object, epochs) =
+                    self.store_object(export(from..to), None, ObjectBuilder::new(name.object(from))).await?;
+                from = object.end_offset;
+                manifests::append(&mut manifest, object, epochs);
+            }
+        }
+        // A replica that loads the copy must reach its end.
+        if from < end {
+            let last = manifests::end_of_gap(&manifests::pointer_to(&manifest, name, start), end);
+            let (object, epochs) =
+                self.store_object(export(end..end), Some(last), ObjectBuilder::new(name.object(from))).await?;
+            manifests::append(&mut manifest, object, epochs);
+        }
+        Ok(manifest)
+    }
+}
+
+/// Returns the ends of the closed segments between two offsets, and then `end`.
+async fn object_ends(log: &Arc<Log>, start: i64, end: i64) -> Result<Vec<i64>, TierError> {
+    let log = Arc::clone(log);
+    let mut closed = on_disk(move || Ok(log.parts_from(start)?)).await?;
+    closed.pop();
+    Ok(closed.iter().map(|part| part.end_offset).filter(|it| (start + 1..end).contains(it)).chain([end]).collect())
+}
