@@ -152,6 +152,11 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
     EraseRecordsResponse {
         raised_feature: context.image.features.level(ERASURE_VERSION) == 0,
         is_compacted: TopicConfig::resolve(context.config, &overrides).cleanup_policy.compact,
+        is_backed_up: context
+            .image
+            .topics
+            .by_name(&request.topic_name)
+            .is_some_and(|it| context.image.tiers.is_backed_up(it.id)),
         has_table: configs.of_topic(&request.topic_name).get(YEOUL_TABLE_ENABLE) == Some(true)
             || !locations(context.image, &request.topic_name).is_empty(),
         ..Default::default()

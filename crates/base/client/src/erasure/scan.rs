@@ -206,7 +206,8 @@ impl Scan {
             Wanted::Key { encodings, leader_epoch } => {
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
-                let gaps_matter = selection.is_compacted || selection.has_table || has_key || self.lacks_batch;
+                let has_copy = selection.has_table || selection.is_backed_up;
+                let gaps_matter = selection.is_compacted || has_copy || has_key || self.lacks_batch;
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
                 // The table can have rows of an earlier topic, or rows that the log has lost. Any entry covers them.
                 let unseen_end = unseen_end.max(selection.has_table.into());

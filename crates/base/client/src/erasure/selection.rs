@@ -98,6 +98,8 @@ pub struct Selection {
     pub is_compacted: bool,
     /// Whether an erasure waits for the table.
     pub has_table: bool,
+    /// Whether the store has a copy, which can keep values that compaction has removed from the log.
+    pub is_backed_up: bool,
     /// The entries, in the order of the scans.
     pub records: Vec<Selected>,
     /// The wanted partitions and offsets whose records are gone. They get no entry.
@@ -119,6 +121,7 @@ impl Selection {
             topic_id,
             is_compacted,
             has_table,
+            is_backed_up: false,
             records: Vec::new(),
             missing: Vec::new(),
             under_replicated: Vec::new(),

@@ -251,6 +251,7 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
     let epochs = topic.partitions.iter().map(|it| (it.partition_index, it.leader_epoch)).collect();
     let mut selection =
         Selection::new(name, topic.topic_id, settings.is_compacted, settings.has_table, columns::unwrapped_key);
+    selection.is_backed_up = settings.is_backed_up;
     selection.copy_topics = settings.copy_topics;
     let doubtful = topic.partitions.iter().filter(|it| is_by_key && it.isr_nodes.len() < it.replica_nodes.len());
     selection.under_replicated.extend(doubtful.map(|it| it.partition_index));
