@@ -10,6 +10,7 @@ use super::{Server, log_dirs};
 use crate::membership::{single_node, voters};
 use crate::monitoring::status::Stage;
 use crate::node::{Node, Phase};
+use crate::partitions::tier::last_upload;
 
 /// The time that connections have to receive their last responses when the broker stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +54,7 @@ impl Server {
     async fn stop_broker(&mut self) {
         let broker = Arc::clone(&self.broker);
         let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
+        last_upload::run(&broker.node, &broker.partitions.tier).await;
         if single_node::is_single(&broker.node) {
             self.shutdown.stop(Phase::Heartbeats).await;
             self.stop_serving().await;

@@ -11,12 +11,13 @@ use protocol::records::key_hash;
 use store::StoreError;
 use tier::backup::{BackupName, Subject};
 use tier::{Folder, seal};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Groups;
 use crate::Broker;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::{LastSuccess, Node, Phase, long_work};
+use crate::partitions::tier::last_upload::Pass;
 use crate::partitions::tier::{Tier, backup};
 use crate::partitions::{Partition, ServedPartitions};
 
@@ -60,14 +61,19 @@ impl OffsetWriter {
                 continue;
             };
             let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
-            let result = self.round(&folder, interval).await;
+            let pass = tier.last_upload.pass();
+            let begin = Instant::now();
+            let result = self.round(&folder, if pass == Pass::None { interval } else { Duration::ZERO }).await;
+            if pass != Pass::None && self.has_compared_all_since(begin) {
+                *tier.last_upload.offsets.lock() = pass;
+            }
             success.record_if(result.is_ok());
             match result {
                 Ok(false) => {}
                 Ok(true) => backup::delete_old(&node, &tier, &folder).await,
                 Err(error) => tier.report(&node, &folder, &error.into()),
             }
-            sleep(CHECK_INTERVAL.min(interval)).await;
+            tier.last_upload.pause_until(Instant::now() + CHECK_INTERVAL.min(interval), pass).await;
         }
     }
 
@@ -98,6 +104,12 @@ impl OffsetWriter {
                 .insert(number, Stored { folder: folder.clone(), leader_epoch: led.leader_epoch, hash, compared_at });
         }
         Ok(has_stored)
+    }
+
+    fn has_compared_all_since(&self, time: Instant) -> bool {
+        let has_offsets = |number: &i32| self.led(*number).is_some_and(|led| led.log.log_end_offset() > 0);
+        let mut used = self.groups.partitions_led().into_iter().filter(has_offsets);
+        used.all(|number| self.stored.get(&number).is_some_and(|known| known.compared_at >= time))
     }
 
     fn led(&self, number: i32) -> Option<Arc<Partition>> {

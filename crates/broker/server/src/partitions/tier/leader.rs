@@ -129,7 +129,7 @@ async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartit
     }
 }
 
-fn terms_of(broker: i32, image: &Image) -> BTreeMap<PartitionId, Term> {
+pub(super) fn terms_of(broker: i32, image: &Image) -> BTreeMap<PartitionId, Term> {
     let topics =
         image.tiers.topics().filter_map(|(topic_id, generation)| Some((image.topics.by_id(topic_id)?, generation)));
     let terms = topics.flat_map(|(topic, generation)| {

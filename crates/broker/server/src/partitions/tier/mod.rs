@@ -7,6 +7,7 @@
 //! | `upload`, `retention` | its two loops: the first stores objects and deletes garbage, and the second raises the log start offset |
 //! | `copy` | the uploads of a backed-up partition, whose replicas keep all records |
 //! | `tail_backups`, `backup` | what only a restore reads: the newest records, and the metadata |
+//! | `last_upload` | completes the backup before a shutdown |
 //! | `erasures`, `rewrite` | remove erased records from the store |
 //! | `status` | waiting segments and errors |
 //! | `heartbeat` | the store's identity, and its owner |
@@ -23,6 +24,7 @@ pub(crate) mod deletion;
 mod downloads;
 pub(crate) mod erasures;
 mod heartbeat;
+pub(crate) mod last_upload;
 pub(crate) mod leader;
 mod lookup;
 mod read;
@@ -61,6 +63,7 @@ pub(crate) struct Tier {
     /// Set before the first backup of the metadata.
     checked_backups: tokio::sync::OnceCell<()>,
     pub(crate) schema_barrier: backup::SchemaBackupBarrier,
+    pub(crate) last_upload: last_upload::LastUpload,
     last_error: status::LastError,
 }
 

@@ -38,6 +38,7 @@ pub(super) struct Progress {
     /// The segments by end offset, each with the time since which it waits.
     pub(super) waiting: BTreeMap<i64, (Extent, i64)>,
     pub(super) error: Option<String>,
+    pub(super) completed_pass: super::last_upload::Pass,
     pub(super) erasures: super::erasures::Work,
     /// Ends the pause of the upload loop.
     pub(super) has_work: std::sync::Arc<tokio::sync::Notify>,

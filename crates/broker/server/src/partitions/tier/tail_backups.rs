@@ -12,8 +12,9 @@ use bytes::Bytes;
 use protocol::messages::TierTailBackup;
 use storage::{Export, ExportError, Log};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
+use super::last_upload::Pass;
 use super::leader::{Leader, Term, on_disk};
 use super::{TierError, tier_epochs};
 
@@ -48,7 +49,8 @@ pub(super) async fn run(leader: &Leader) {
     loop {
         let begin = Instant::now();
         let interval = Duration::from_millis(leader.node.config().tier.backup_interval_ms);
-        let pause = match Box::pin(writer.round()).await {
+        let pass = leader.tier.last_upload.pass();
+        let pause = match Box::pin(writer.round(pass)).await {
             Ok(is_complete) => {
                 failures = 0;
                 if is_complete { interval } else { START_PAUSE }
@@ -62,13 +64,13 @@ pub(super) async fn run(leader: &Leader) {
                 leader.pause(failures)
             }
         };
-        sleep_until(begin + pause.min(interval)).await;
+        leader.tier.last_upload.pause_until(begin + pause.min(interval), pass).await;
     }
 }
 
 impl TailBackupWriter<'_> {
     /// Returns false if the leader does not know all committed records yet, or waits for an upload.
-    async fn round(&mut self) -> Result<bool, TierError> {
+    async fn round(&mut self, pass: Pass) -> Result<bool, TierError> {
         let Some(partition) = self.leader.partition() else { return Ok(false) };
         let log = &partition.log;
         let committed = partition.log.high_watermark();
@@ -92,7 +94,18 @@ impl TailBackupWriter<'_> {
         if committed < *self.inherited_end.get_or_insert(log.log_end_offset()) {
             return Ok(false);
         }
-        self.delete_garbage().await.map(|()| true)
+        // The rounds of a shutdown follow each other too fast for the schedule of the deletions.
+        if pass == Pass::None {
+            return self.delete_garbage().await.map(|()| true);
+        }
+        if self.leader.tier.last_upload.has_closed(&partition) && committed < log.log_end_offset() {
+            return Ok(false);
+        }
+        if is_backup {
+            self.leader.follow_log_start(log).await?;
+        }
+        self.leader.progress.lock().completed_pass = pass;
+        Ok(true)
     }
 
     async fn store_below(&mut self, log: &Arc<Log>, committed: i64) -> Result<(), TierError> {

@@ -94,6 +94,9 @@ impl Rules {
         if !self.is_admin && is_internal(&partition.log.id().topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
+        if broker.partitions.tier.last_upload.has_closed(&partition) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         Ok(partition)
     }
 }

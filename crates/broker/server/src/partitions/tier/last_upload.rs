@@ -1,0 +1,107 @@
+//! Uploads the newest records, group offsets, schemas and metadata before a broker with backed-up topics stops.
+//!
+//! The usual loops do the work. A [`Pass`] only ends their pauses, and waits until each has completed a round.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use host::threads::Mutex;
+use tasks::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::leader::terms_of;
+use super::{Tier, TierError, backup};
+use crate::node::Node;
+use crate::partitions::Partition;
+
+/// A slow or absent store delays a shutdown by at most this time.
+const TIME_MAX: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How far the shutdown has come.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Pass {
+    /// The broker is not stopping.
+    #[default]
+    None,
+    /// Uploads the backlog, while all writes continue.
+    First,
+    /// Uploads the rest. A partition that no other broker can take over accepts no further records.
+    Last,
+}
+
+/// The state of the upload on a broker.
+pub(crate) struct LastUpload {
+    wanted: watch::Sender<Pass>,
+    /// Whether the last pass has begun. It spares each produce request a lock.
+    is_closing: AtomicBool,
+    /// The pass that the backup of the group offsets has completed.
+    pub(crate) offsets: Mutex<Pass>,
+}
+
+impl Default for LastUpload {
+    fn default() -> LastUpload {
+        LastUpload {
+            wanted: watch::channel(Pass::None).0,
+            is_closing: AtomicBool::new(false),
+            offsets: Mutex::default(),
+        }
+    }
+}
+
+impl LastUpload {
+    /// Read it before a round.
+    pub(crate) fn pass(&self) -> Pass {
+        self.wanted.get()
+    }
+
+    /// Waits for a time, or for the pass after `known`.
+    pub(crate) async fn pause_until(&self, time: Instant, known: Pass) {
+        let _ = timeout_at(time, self.wanted.subscribe().wait_for(|pass| *pass != known)).await;
+    }
+
+    /// Whether producers must retry later, because nobody would upload their records.
+    pub(crate) fn has_closed(&self, partition: &Partition) -> bool {
+        partition.in_sync <= 1 && self.is_closing.load(Ordering::Acquire)
+    }
+}
+
+/// Call it while the broker still leads its partitions. It logs the outcome.
+pub(crate) async fn run(node: &Node, tier: &Tier) {
+    let published = node.published();
+    let image = &published.image;
+    if !image.cluster.has_tier_store(node.id) || !image.tiers.topics().any(|(id, _)| image.tiers.is_backed_up(id)) {
+        return;
+    }
+    tracing::info!("uploading the last records to the backup, for at most {TIME_MAX:?}");
+    let reason = match timeout(TIME_MAX, upload(node, tier)).await {
+        Ok(Ok(())) => return tracing::info!("the backup has the last records of this broker"),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => tier.last_error(node).unwrap_or_else(|| "the time is up".to_owned()),
+    };
+    tracing::warn!(
+        partitions = unfinished_partitions(node, tier),
+        reason,
+        "the backup can lack the last changes. Keep the log directories until `yeoul status` shows a current backup"
+    );
+}
+
+async fn upload(node: &Node, tier: &Tier) -> Result<(), TierError> {
+    for pass in [Pass::First, Pass::Last] {
+        tier.last_upload.is_closing.store(pass == Pass::Last, Ordering::Release);
+        tier.last_upload.wanted.send_replace(pass);
+        while unfinished_partitions(node, tier) > 0 || *tier.last_upload.offsets.lock() != pass {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+    // The caretaker can have stopped before the last commits of this broker.
+    backup::store_metadata(node, tier).await?;
+    tier.schema_barrier.wait(node).await
+}
+
+fn unfinished_partitions(node: &Node, tier: &Tier) -> usize {
+    let pass = tier.last_upload.pass();
+    let leaders = tier.leaders.progress.lock().clone();
+    let terms = terms_of(node.id, &node.published().image);
+    terms.keys().filter(|id| leaders.get(id).is_none_or(|progress| progress.lock().completed_pass != pass)).count()
+}
