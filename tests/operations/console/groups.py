@@ -128,7 +128,7 @@ class Causes:
         get("/groups/shared").says("Two applications share group shared", "contain different names", "report-job-a, 127.0.0.1")
         get("/groups/slow").says("slow is too slow", "A busy member reads", "What to do")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")
-        get("/groups/late").says("loses unread messages of short-lived in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
+        get("/groups/late").says("will lose unread messages of short-lived in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
         same(self.setup.offsets("unassigned"), {("orders", 0): 10})
 

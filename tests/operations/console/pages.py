@@ -71,7 +71,7 @@ def problems_lead_to_their_pages(broker):
         set_topic(client, "orders", "retention.ms", "86400000")
         produce(client, "orders", 10, now_ms - 20 * 3_600_000)
         commit(broker, "order-mails", {("orders", 0): 2})
-        behind = page_with(browser, "/", "order-mails loses unread messages in 3 h").says("It is 20 h", "deletes messages after 1 day")
+        behind = page_with(browser, "/", "order-mails will lose unread messages in 3 h").says("It is 20 h", "deletes messages after 1 day")
         check(behind.page.one("table", id="behind").one("tbody").text.startswith("order-mails 20 h"), behind.text)
         client.succeed("DeleteRecords", 2, {"topics": [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 7}]}], "timeout_ms": 30_000})
     page = page_with(browser, "/", "order-mails lost 5 unread messages").says("raise the retention").page

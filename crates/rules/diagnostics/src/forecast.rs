@@ -9,6 +9,11 @@ const STEADY_GROWTH: f64 = 0.02;
 const FASTER: f64 = 1.05;
 /// The trend compares the lag with the lag of at least this long ago.
 const TREND_MS: i64 = 10 * MINUTE_MS;
+/// The default of `auto.commit.interval.ms`. A healthy group has this much lag between two commits.
+pub(crate) const STEADY_MS_MAX: i64 = 5_000;
+/// Flink and Spark commit at their checkpoints, which can be this far apart.
+const CHECKPOINT_MS_MAX: i64 = 15 * MINUTE_MS;
+pub(crate) const AWAITS_COMMIT: Forecast = Forecast::Unknown { reason: Reason::AwaitsCommit };
 
 /// Returns the forecast for a group that has lost no messages. All other figures of `read` must be current.
 pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> Forecast {
@@ -20,15 +25,24 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
     };
     let is_near_retention = read.retention_ms.is_some_and(|retention_ms| lag_ms > retention_ms / 2);
     let is_behind = worst.lag.is_behind() || is_near_retention;
-    if !has_members {
-        // Consumers that assign partitions to themselves commit offsets without being members.
-        let is_read = read.progress.consumed_per_second > Some(0.0);
-        if !is_read {
-            return loss(read, 1.0, WARNING_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
+    // Consumers that assign partitions to themselves commit offsets without being members.
+    if !has_members && read.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
+        let may_be_read = worst.is_fetched && worst.committed_ms > Some(now_ms - CHECKPOINT_MS_MAX);
+        if may_be_read && !is_near_retention && read.size_limit.is_none() {
+            return AWAITS_COMMIT;
         }
+        return loss(read, 1.0, WARNING_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
+    }
+    if !is_near_retention && read.partitions.iter().all(|read| lag_at_commit_ms(read, now_ms) <= Some(STEADY_MS_MAX)) {
+        return Forecast::KeepsUp;
     }
     if !is_behind {
-        return Forecast::KeepsUp;
+        return match read.progress.consumed_per_second.zip(read.progress.produced_per_second) {
+            None => Forecast::Unknown { reason: Reason::NotMeasuredYet },
+            Some((0.0, _)) => AWAITS_COMMIT,
+            Some((consumed, produced)) if produced > consumed * FASTER => Forecast::FallingBehind,
+            Some(_) => Forecast::KeepsUp,
+        };
     }
     if worst.is_stalled() {
         return loss(read, 1.0, WARNING_MS).unwrap_or(Forecast::FallingBehind);
@@ -42,6 +56,12 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
         Some(growth) if growth < -STEADY_GROWTH => Forecast::CatchesUp { in_ms: (lag_ms as f64 / -growth) as i64 },
         Some(_) => Forecast::KeepsUp,
     }
+}
+
+/// Returns the lag without the time since the last commit, unless the next commit is overdue.
+fn lag_at_commit_ms(read: &GroupPartition, now_ms: i64) -> Option<i64> {
+    let committed_ms = if read.advances() { read.committed_ms } else { None };
+    Some(read.lag.ms()?.saturating_sub(committed_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms).max(0))))
 }
 
 /// `growth` is the lag that each millisecond adds. Retention deletes whole segments, so the real loss can be later.

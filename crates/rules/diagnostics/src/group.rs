@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{Day, Hour, Point, combined};
-use crate::merge::CommitRate;
+use crate::merge::{CommitRate, Pace};
 use crate::topic::{known_sum, known_total, numbered};
 use crate::{DAY_MS, Forecast, GroupIdCollision, Lag, Lookup, Obstacles, Reason};
 
@@ -162,6 +162,11 @@ pub struct GroupPartition {
     pub(crate) is_unanswered: bool,
     #[serde(skip)]
     pub(crate) commit_rate: Option<CommitRate>,
+    #[serde(skip)]
+    pub(crate) pace: Option<Pace>,
+    /// Whether a client has fetched from the partition since about the last commit, and can belong to the group.
+    #[serde(skip)]
+    pub(crate) is_fetched: bool,
     /// The committed offset, or the log start offset if that is larger. -1 if either is unknown.
     #[serde(skip)]
     pub(crate) position: i64,

@@ -17,7 +17,7 @@ pub enum Lag {
         /// The age in milliseconds; 0 if the group has read all messages.
         ms: i64,
     },
-    /// Estimated, because a sample reads only a limited number of timestamps from disk.
+    /// Estimated, because a sample reads only a limited number of timestamps from disk, or because a new message has an old timestamp.
     About {
         /// The age in milliseconds.
         ms: i64,
@@ -45,6 +45,8 @@ pub enum Reason {
     ShareCoordinatorUnavailable,
     /// A later sample will have the figure: rates need two samples, and timestamps on disk take turns.
     NotMeasuredYet,
+    /// Only the next commit can show whether the consumers work.
+    AwaitsCommit,
 }
 
 impl Lag {

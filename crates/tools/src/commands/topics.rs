@@ -115,7 +115,7 @@ async fn alter(
     let topics = cluster.describe_topics(&names).await?;
     if args.keep_key_order {
         let delay_ms = args.key_order_delay.unwrap_or(metadata::growth::DELAY_DEFAULT_MS);
-        let request = growth::Request { count: partitions, assignment, delay_ms };
+        let request = growth::Request { count: partitions, assignment, delay_ms, is_preview: args.dry_run };
         return growth::grow(cluster, &topics, request, args.form.output, out).await;
     }
     for topic in topics {

@@ -19,7 +19,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("catches up in {duration}", "{duration} 뒤 따라잡음"),
     ("falling behind", "랙 증가 중"),
     ("can lose messages at any moment", "언제든 메시지를 잃을 수 있음"),
-    ("loses messages in {duration}", "{duration} 뒤 메시지 유실"),
+    ("will lose messages in {duration}", "{duration} 뒤 메시지 유실"),
     ("lost {n} messages", "메시지 {n}개 유실됨"),
     ("no members", "멤버 없음"),
     ("two applications share the group", "두 애플리케이션이 그룹을 공유함"),

@@ -2,6 +2,21 @@
 
 /// English sentences with their translations.
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("awaits the next commit", "다음 커밋 대기 중"),
+    ("It is not known yet whether {group} keeps up", "{group} 그룹이 잘 따라가고 있는지 아직 알 수 없습니다"),
+    ("{group} falls behind", "{group} 그룹이 뒤처지고 있습니다"),
+    (
+        "It reads less than the producers write. The search for the cause starts at a minute of lag.",
+        "프로듀서가 쓰는 양보다 적게 읽습니다. 랙이 1분을 넘으면 원인을 찾기 시작합니다.",
+    ),
+    (
+        "Only its next commit can show that. Some consumers commit rarely, or read without being members.",
+        "다음 커밋을 봐야 알 수 있습니다. 드물게 커밋하거나 그룹에 참여하지 않고 읽는 컨슈머도 있습니다.",
+    ),
+    (
+        "This shows a preview. Remove `--dry-run` to make the change, which cannot be undone.",
+        "이 명령은 미리 보기만 보여 줍니다. 실제로 변경하려면 `--dry-run`을 빼세요. 변경은 되돌릴 수 없습니다.",
+    ),
     ("The transaction has been open for {time}.", "트랜잭션이 {time} 동안 열려 있습니다."),
     ("Its coordinator aborts it in {time}.", "코디네이터가 {time} 뒤에 이 트랜잭션을 중단합니다."),
     (
@@ -304,7 +319,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "그룹이 {topic} 토픽의 읽지 않은 메시지를 언제든 잃을 수 있습니다.",
     ),
     (
-        "The group loses unread messages of {topic} in {time}.",
+        "The group will lose unread messages of {topic} in {time}.",
         "그룹이 {time} 뒤부터 {topic} 토픽의 읽지 않은 메시지를 잃습니다.",
     ),
     (
@@ -340,8 +355,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "공유 컨슈머와 `group.id={id}` 설정으로 애플리케이션을 시작하세요. 멤버가 파티션보다 많아도 됩니다.",
     ),
     (
-        "Or run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
-        "또는 멤버를 {count}개 실행한 뒤 {topic} 토픽의 파티션도 그만큼 늘리세요. 밀린 메시지는 기존 파티션에 남으므로 효과는 나중에 나타납니다.",
+        "Run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
+        "멤버를 {count}개 실행한 뒤 {topic} 토픽의 파티션도 그만큼 늘리세요. 밀린 메시지는 기존 파티션에 남으므로 효과는 나중에 나타납니다.",
     ),
     (
         "Raise the quota. The change affects all clients with this quota:",

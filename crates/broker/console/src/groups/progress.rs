@@ -24,6 +24,7 @@ pub(super) fn reason(cx: &Context, reason: Reason) -> Markup {
         Reason::NoTimestamp => t!(cx, "messages have no timestamp"),
         Reason::LeaderUnavailable => t!(cx, "the leader does not answer"),
         Reason::ShareCoordinatorUnavailable => t!(cx, "the share coordinator does not answer"),
+        Reason::AwaitsCommit => t!(cx, "awaits the next commit"),
         Reason::NotMeasuredYet => t!(cx, "not measured yet"),
     }
 }
@@ -34,7 +35,7 @@ pub(crate) fn forecast(cx: &Context, forecast: Forecast) -> Markup {
         Forecast::CatchesUp { in_ms } => t!(cx, "catches up in {duration}", duration = cx.duration(in_ms)),
         Forecast::FallingBehind => t!(cx, "falling behind"),
         Forecast::LosesMessages { in_ms: ..=0 } => t!(cx, "can lose messages at any moment"),
-        Forecast::LosesMessages { in_ms } => t!(cx, "loses messages in {duration}", duration = cx.duration(in_ms)),
+        Forecast::LosesMessages { in_ms } => t!(cx, "will lose messages in {duration}", duration = cx.duration(in_ms)),
         Forecast::LostMessages { messages } => tn!(cx, messages, "lost {n} message", "lost {n} messages"),
         Forecast::NoMembers => t!(cx, "no members"),
         Forecast::Unknown { reason: why } => reason(cx, why),

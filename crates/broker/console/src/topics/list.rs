@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use diagnostics::{Lag, Reason, Sample, Topic};
+use diagnostics::{Forecast, Lag, Reason, Sample, Topic};
 
 use super::header::{Header, retention_text};
 use crate::prelude::*;
@@ -252,11 +252,14 @@ fn row(cx: &Context, row: &TopicRow) -> Markup {
 
 fn problem(cx: &Context, topic: &Header) -> Markup {
     let health = topic.health.unwrap_or_default();
+    let mut readers = cx.loaded_sample().into_iter().flat_map(|sample| sample.readers(&topic.name));
+    let has_lost = readers.any(|(_, read)| matches!(read.progress.forecast, Forecast::LostMessages { .. }));
     html! {
         @if health.without_leader > 0 { small.critical { (t!(cx, "no leader")) } }
         @else if health.failing() > 0 { small.critical { (t!(cx, "producers fail")) } }
         @else if health.in_sync < health.partitions { small.warning { (t!(cx, "not in sync")) } }
-        @else { small.warning { (t!(cx, "a group loses messages")) } }
+        @else if has_lost { small.warning { (t!(cx, "a group has lost messages")) } }
+        @else { small.warning { (t!(cx, "a group will lose messages")) } }
     }
 }
 

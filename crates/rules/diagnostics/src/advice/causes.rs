@@ -474,11 +474,7 @@ impl Case<'_> {
                     ))
             }
             Capacity::Partitions { needed, .. } => {
-                let remedy = if self.has_plain_consumers() {
-                    "use a share group, or add partitions"
-                } else {
-                    "make the members faster"
-                };
+                let remedy = if self.has_plain_consumers() { "use a share group" } else { "make the members faster" };
                 advice
                     .summary(say!("too slow"), remedy)
                     .because(say!(

@@ -39,9 +39,14 @@ impl Case<'_> {
             (_, Forecast::CatchesUp { in_ms }) => {
                 Advice::new(say!("{group} catches up in {time}", group = group, time = Value::Duration(in_ms)))
             }
+            (_, Forecast::Unknown { reason }) => {
+                Advice::new(say!("It is not known yet whether {group} keeps up", group = group)).because(self.unknown_lag(reason))
+            }
             (Lag::Exact { ms } | Lag::About { ms }, _) if progress.lag.is_behind() => {
                 Advice::new(say!("{group} is {time} behind", group = group, time = Value::Duration(ms))).because(self.unassigned_partition())
             }
+            (_, Forecast::FallingBehind | Forecast::LosesMessages { .. }) => Advice::new(say!("{group} falls behind", group = group))
+                .because(say!("It reads less than the producers write. The search for the cause starts at a minute of lag.")),
             _ if !self.group.members.is_empty() => Advice::new(say!("{group} keeps up", group = group))
                 .because(say!("No message has waited for more than a minute.")),
             _ if progress.consumed_per_second > Some(0.0) => Advice::new(say!("{group} keeps up", group = group)).because(say!(
@@ -100,6 +105,9 @@ impl Case<'_> {
                 "The share coordinator, which stores the progress of share groups, does not answer. Check the [brokers](url).",
                 url = url
             ),
+            Reason::AwaitsCommit => {
+                say!("Only its next commit can show that. Some consumers commit rarely, or read without being members.")
+            }
             Reason::NotMeasuredYet => say!("The broker has not measured the lag yet. It appears in a few seconds."),
         })
     }
@@ -212,7 +220,7 @@ fn coming_loss(read: &Arc<str>, in_ms: i64) -> Sentence {
     match in_ms {
         ..1000 => say!("The group can lose unread messages of {topic} at any moment.", topic = topic(read)),
         _ => say!(
-            "The group loses unread messages of {topic} in {time}.",
+            "The group will lose unread messages of {topic} in {time}.",
             topic = topic(read),
             time = Value::Duration(in_ms)
         ),

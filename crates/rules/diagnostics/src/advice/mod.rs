@@ -57,7 +57,7 @@ pub struct Step {
     pub text: Sentence,
     /// The command that does it.
     pub command: Option<Command>,
-    /// Whether the command only shows a preview until the reader adds `--execute`.
+    /// Whether the command only shows a preview until the reader adds `--execute`, or removes `--dry-run`.
     pub previews: bool,
 }
 
@@ -122,7 +122,11 @@ impl Sentence {
 impl Step {
     /// Returns the sentence that follows a command with a preview.
     pub fn note(&self) -> Option<Sentence> {
-        self.previews.then(|| say!("This shows a preview. Add `--execute` to make the change."))
+        let is_dry_run = self.command.as_ref()?.to_string().ends_with(" --dry-run");
+        self.previews.then(|| match is_dry_run {
+            true => say!("This shows a preview. Remove `--dry-run` to make the change, which cannot be undone."),
+            false => say!("This shows a preview. Add `--execute` to make the change."),
+        })
     }
 }
 

@@ -116,12 +116,12 @@ impl Sample {
         let time = Value::Duration(in_ms);
         match (diagnosed.map(|advice| Advice::new(advice.headline)), in_ms) {
             (None, ..1000) => Advice::new(say!("{group} can lose unread messages at any moment", group = group)),
-            (None, _) => Advice::new(say!("{group} loses unread messages in {time}", group = group, time = time)),
+            (None, _) => Advice::new(say!("{group} will lose unread messages in {time}", group = group, time = time)),
             (Some(cause), ..1000) => {
                 cause.because(say!("{group} can lose unread messages at any moment.", group = group))
             }
             (Some(cause), _) => {
-                cause.because(say!("{group} loses unread messages in {time}.", group = group, time = time))
+                cause.because(say!("{group} will lose unread messages in {time}.", group = group, time = time))
             }
         }
     }

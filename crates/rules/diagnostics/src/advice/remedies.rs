@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Case, Command, Page, Step, Value, count, name, number, say, topic};
+use crate::capacity::HEADROOM;
 use crate::{GroupType, Quota, RewoundPartition};
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -83,17 +84,23 @@ impl Case<'_> {
     }
 
     /// Growth with key order refuses compacted topics and the inputs of Kafka Streams.
+    /// It cannot be undone, so the backlog must have grown for a minute.
     pub(super) fn grow(self, read: &Arc<str>, partitions: usize) -> Option<Step> {
         let current = self.sample.topic(read)?.partitions.len();
         let is_compacted = self.sample.topic(read).and_then(|it| it.retention).is_some_and(|it| it.compacted);
         let command = self.command("topics").flag("--alter").option("--topic", read).option("--partitions", partitions);
         let text = say!(
-            "Or run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
+            "Run {count} members, and then give {topic} as many partitions. The backlog stays in the old partitions, so this helps only later:",
             topic = topic(read),
             count = count(partitions)
         );
-        (self.has_plain_consumers() && !is_compacted && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX))
-            .then(|| text.run(command.flag("--keep-key-order")))
+        let mut rates = self.group.topic(read)?.partitions.iter().filter_map(|it| it.lasting_rates(self.sample.at_ms));
+        let has_lasted = rates.any(|(consumed, produced)| produced > consumed * HEADROOM);
+        (has_lasted
+            && self.has_plain_consumers()
+            && !is_compacted
+            && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX))
+        .then(|| text.preview(command.flag("--keep-key-order").flag("--dry-run")))
     }
 
     /// The new limit is at least twice the old limit. A limit on bytes also covers twice the rate of the producers.

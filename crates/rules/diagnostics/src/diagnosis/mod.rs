@@ -3,6 +3,7 @@
 mod obstacles;
 
 use crate::capacity::{HEADROOM, capacity};
+use crate::forecast::{AWAITS_COMMIT, STEADY_MS_MAX};
 use crate::{
     Client, CollisionKind, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Lookup, Member,
     Reason, Sample, Trend,
@@ -10,8 +11,6 @@ use crate::{
 
 /// Kafka's states of a group whose members wait for an assignment.
 const REBALANCING: [&str; 4] = ["PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"];
-/// The default of `auto.commit.interval.ms`.
-const STEADY_MS_MAX: i64 = 5_000;
 /// The last message of a partition, and its transaction marker.
 const LAST_OFFSETS: u64 = 2;
 
@@ -47,6 +46,9 @@ impl Sample {
         if worst.committed_offset.is_none() {
             return behind.dropouts().or_else(|| behind.delayed_fetches());
         }
+        if topic.progress.forecast == AWAITS_COMMIT {
+            return None;
+        }
         // A group whose members crash is often empty or rebalancing, so its dropouts come first.
         let obstacle = behind.dropouts().or_else(|| behind.no_members()).or_else(|| behind.open_transaction());
         let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.withheld());
@@ -79,7 +81,8 @@ impl Behind<'_> {
         if !worst.is_stalled() || group.group_type == GroupType::Share {
             return None;
         }
-        if group.held_by(member).any(|read| read.consumed_per_second.is_none() && read.lag.is_behind()) {
+        let is_new = worst.pace.is_some_and(|pace| pace.waited_ms(self.sample.at_ms) < STEADY_MS_MAX);
+        if is_new || group.held_by(member).any(|read| read.consumed_per_second.is_none() && read.lag.is_behind()) {
             return Some(Diagnosis::Measuring);
         }
         if !group.held_by(member).any(GroupPartition::advances) {
@@ -173,8 +176,9 @@ impl Sample {
         if consumed_per_second >= produced_per_second {
             return None;
         }
-        let rates =
-            |read: &GroupTopic| read.partitions.iter().map(|read| read.produced_per_second.unwrap_or(0.0)).collect();
+        let produced =
+            |read: &GroupPartition| read.lasting_rates(self.at_ms).map(|(_, rate)| rate).or(read.produced_per_second);
+        let rates = |read: &GroupTopic| read.partitions.iter().map(|read| produced(read).unwrap_or(0.0)).collect();
         let is_read = |read: &&GroupTopic| members == 0 || read.partitions.iter().any(|read| read.member.is_some());
         let topics: Vec<Vec<f64>> = group.topics.iter().filter(is_read).map(rates).collect();
         let capacity = match group.group_type {
@@ -218,7 +222,7 @@ impl Sample {
 }
 
 impl GroupPartition {
-    fn advances(&self) -> bool {
+    pub(crate) fn advances(&self) -> bool {
         self.consumed_per_second > Some(0.0)
     }
 
@@ -324,9 +328,9 @@ impl Group {
         let progress = &self.progress;
         match (progress.lag.ms(), progress.consumed_per_second, progress.produced_per_second) {
             (Some(0), ..) => Trend::Steady,
-            (Some(_), Some(0.0), _) => Trend::Growing,
             // Between two commits, the rates of a group that keeps up differ by chance.
-            (Some(..=STEADY_MS_MAX), Some(_), _) => Trend::Steady,
+            (Some(_), Some(_), _) if progress.forecast == Forecast::KeepsUp => Trend::Steady,
+            (Some(_), Some(0.0), _) => Trend::Growing,
             (Some(_), Some(consumed), Some(produced)) if produced > consumed * HEADROOM => Trend::Growing,
             (Some(_), Some(consumed), Some(produced)) if consumed > produced * HEADROOM => Trend::Shrinking,
             (Some(_), Some(_), Some(_)) => Trend::Steady,

@@ -26,7 +26,7 @@ pub(crate) struct CommitRate {
     /// The time of that sample.
     since_ms: i64,
     /// The next commit is overdue after this time.
-    patience_ms: i32,
+    pub(super) patience_ms: i32,
     /// Whether the offset advanced in the window before that sample.
     has_advanced: bool,
 }

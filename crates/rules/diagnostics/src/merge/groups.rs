@@ -204,6 +204,7 @@ fn draft_partition(
         Some(_) => partition.read_source,
         None => ReadSource::PageCacheOrDisk,
     });
+    let was_fetched = before.is_some_and(|it| it.is_fetched && it.committed_offset == claim.commit.map(|it| it.offset));
     let mut read = GroupPartition {
         partition: claim.partition,
         lag: Lag::Unknown { reason: Reason::NotMeasuredYet },
@@ -218,6 +219,8 @@ fn draft_partition(
         reads_from_disk: reads_from.map(|source| source > ReadSource::PageCache),
         member: claim.member,
         commit_rate: commit_rate.map(|(commit_rate, _)| commit_rate),
+        pace: None,
+        is_fetched: !at.is_deserted && (was_fetched || partition.read_source != ReadSource::PageCacheOrDisk),
         position: position.unwrap_or(-1),
         lookup: Lookup::Skipped,
         first_unread: None,

@@ -4,6 +4,7 @@ mod brokers;
 mod commit_rate;
 mod disks;
 mod groups;
+mod pace;
 mod progress;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use brokers::BrokerHistories;
 pub(crate) use commit_rate::CommitRate;
 use groups::DraftGroup;
+pub(crate) use pace::Pace;
 use progress::Question;
 
 use crate::{

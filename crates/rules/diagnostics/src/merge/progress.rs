@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Pace;
 use super::groups::{DraftGroup, earlier_read};
 use crate::forecast::{forecast, size_limit};
 use crate::group::{LagHistory, messages_behind};
@@ -93,6 +94,7 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
         let before = before.and_then(|before| before.partition(read.partition));
         let unmoved = before.filter(|before| before.committed_offset == read.committed_offset);
         read.first_unread = first_unread(read, log, unmoved);
+        read.pace = Pace::next(read, before, now_ms);
         // A new commit can be younger than the reading of its log.
         let is_beyond_end = unmoved.is_some() && log.is_some_and(|log| read.position > log.next_offset);
         read.lag = match (read.committed_offset, read.messages_behind, read.lookup) {
@@ -106,7 +108,11 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
                 let ms = now_ms.saturating_sub(timestamp).max(0);
                 // A share group can complete messages in any order, so an older message may still wait.
                 let is_exact = read.start_offset.is_none() || read.start_offset == read.committed_offset;
-                if is_exact { Lag::Exact { ms } } else { Lag::About { ms } }
+                match read.pace.and_then(|pace| pace.since_append_ms(timestamp, now_ms)) {
+                    Some(ms) => Lag::About { ms },
+                    None if is_exact => Lag::Exact { ms },
+                    None => Lag::About { ms },
+                }
             }
             (.., Lookup::Skipped) => {
                 let estimate = log.and_then(|log| estimate_ms(read, log, before, elapsed_ms, now_ms));

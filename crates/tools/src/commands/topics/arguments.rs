@@ -70,6 +70,9 @@ pub struct TopicsArgs {
     /// Time in which all producers refresh their metadata, such as 90s; keys that move wait this long [default: 11m]
     #[arg(long, value_name = "TIME", requires = "keep_key_order", value_parser = super::growth::parse_delay)]
     pub key_order_delay: Option<i64>,
+    /// With --keep-key-order: check and show the growth, but change nothing
+    #[arg(long, requires = "keep_key_order")]
+    pub dry_run: bool,
     /// Number of replicas of each partition
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub replication_factor: Option<i32>,

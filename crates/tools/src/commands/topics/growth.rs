@@ -30,13 +30,14 @@ pub struct Request<'a> {
     /// The replicas of all partitions, also of the old ones.
     pub assignment: Option<&'a [Vec<i32>]>,
     pub delay_ms: i64,
+    pub is_preview: bool,
 }
 
 /// Adds the partitions. Checks all topics before it changes the first.
 pub async fn grow(
     cluster: &mut Cluster,
     topics: &[DescribedTopic],
-    Request { count, assignment, delay_ms }: Request<'_>,
+    Request { count, assignment, delay_ms, is_preview }: Request<'_>,
     output: Output,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -54,14 +55,15 @@ pub async fn grow(
     for topic in topics {
         let name = &topic.name;
         let old = topic.partitions.len();
-        if !cluster.create_ordered_partitions(name, count, new(topic), delay_ms, false).await? {
+        if !is_preview && !cluster.create_ordered_partitions(name, count, new(topic), delay_ms, false).await? {
             return Err(Failure::Failed(format!(
                 "Topic {name} has grown, but another controller took over and did not keep the order of keys."
             )));
         }
         rows.push(json!({"topic": name, "oldPartitions": old, "partitions": count, "delayMs": delay_ms}));
         if output == Output::Text {
-            writeln!(out, "Topic {name} has grown from {old} to {count} partitions.")?;
+            let verb = if is_preview { "would grow" } else { "has grown" };
+            writeln!(out, "Topic {name} {verb} from {old} to {count} partitions.")?;
         }
     }
     Ok(match output {
