@@ -1,6 +1,21 @@
 //! The Korean advice for nodes and replicas that do not work.
 
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("It is unknown whether clients can work.", "클라이언트가 동작할 수 있는지 알 수 없습니다."),
+    ("Producers or consumers fail", "프로듀서나 컨슈머가 실패합니다"),
+    (
+        "The details need the permission `Describe` for the cluster and for all topics.",
+        "자세한 내용을 보려면 클러스터와 모든 토픽에 대한 `Describe` 권한이 필요합니다.",
+    ),
+    ("The schema registry refuses the topic `_schemas`", "스키마 레지스트리가 `_schemas` 토픽을 거부합니다"),
+    (
+        "It needs compaction without retention, which would delete schemas:",
+        "보존 기간이 지나면 스키마가 삭제되므로 컴팩션만 사용해야 합니다.",
+    ),
+    (
+        "It needs a single partition. Copy the records that you need, and then delete the topic with all its records:",
+        "파티션이 하나여야 합니다. 필요한 레코드를 복사한 뒤 토픽과 모든 레코드를 삭제하세요.",
+    ),
     (
         "If it runs, check for a paused process, a broken network or a hanging disk.",
         "실행 중이라면 프로세스 일시 정지, 네트워크 단절, 디스크 멈춤 여부를 확인하세요.",

@@ -44,6 +44,8 @@ struct Overview {
     cluster_id: Option<String>,
     /// Whether an active controller answered. `null` if this broker cannot know it, because its disk hangs.
     has_active_controller: Option<bool>,
+    /// Whether producers and consumers can work, as in `yeoul status`. `null` if that is unknown.
+    clients_work: Option<bool>,
     counts: Counts,
     /// The 10 worst problems.
     problems: Vec<DescribedProblem>,
@@ -105,6 +107,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
         cluster_name: cx.cluster_name(),
         cluster_id: cx.inspector().cluster_id(),
         has_active_controller: sample.contact.quorum.is_active(),
+        clients_work: sample.clients_work,
         counts: Counts {
             brokers: sample.brokers.len(),
             topics: topics.len(),
@@ -173,7 +176,7 @@ fn render(cx: &Context, view: &Overview) -> Page {
     }
     let messages: u64 = view.recent_topics.iter().filter_map(|topic| topic.messages).sum();
     let is_trial = brokers == 1 && groups == 0 && topics <= TOPICS_MAX && messages <= TRIAL_MESSAGES_MAX;
-    let title = health(cx, critical_problems, warnings, view.freshness.is_complete());
+    let title = health(cx, critical_problems, warnings, view.freshness.is_complete() && view.clients_work.is_some());
     let body = html! {
         div role="status" { h1 #health data-live { (title) } }
         (problems::list(cx, view.problems.iter().map(|problem| &problem.facts)))

@@ -36,6 +36,9 @@ pub struct Sample {
     pub contact: Contact,
     /// The sums.
     pub totals: Totals,
+    /// Whether producers and consumers can work; `None` if that is unknown. It covers all topics for a viewer who may
+    /// describe the cluster, and otherwise the viewer's topics.
+    pub clients_work: Option<bool>,
     /// The problems, worst first.
     pub problems: Vec<Problem>,
     /// For each topic with groups: the indexes of each group and of the topic in that group, largest lag first.
@@ -184,6 +187,7 @@ impl Sample {
             brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
             witness: self.witness.as_ref().map(|witness| restricted_witness(witness, may)),
             is_taken_over: self.is_taken_over,
+            clients_work: if may.cluster { self.clients_work } else { self.judge_only(&topics) },
             contact: Contact {
                 quorum: if may.cluster { self.contact.quorum.clone() } else { self.contact.quorum.without_voters() },
                 unreachable: self.contact.unreachable.clone(),
@@ -203,6 +207,13 @@ impl Sample {
             ..Sample::default()
         };
         Arc::new(sample.summed())
+    }
+
+    /// The groups and transactions of a viewer may or may not need a failed partition of an internal topic.
+    fn judge_only(&self, visible: &[Arc<Topic>]) -> Option<bool> {
+        let works = self.judge(|topic| visible.binary_search_by(|it| it.name.cmp(&topic.name)).is_ok())?;
+        let is_uncertain = works && (visible.is_empty() || self.judge(|topic| topic.is_internal) == Some(false));
+        (!is_uncertain).then_some(works)
     }
 
     /// Derives the sums, the readers of the topics and the problems.

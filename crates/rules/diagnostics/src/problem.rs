@@ -134,6 +134,13 @@ pub enum Problem {
         /// The brokers with a replica that is down or out of sync.
         brokers: Vec<i32>,
     },
+    /// Clients fail, and the viewer may not describe the topics or the brokers that show it.
+    HiddenFailure,
+    /// The schema registry refuses the settings of the topic `_schemas`.
+    RegistryRefusesTopic {
+        /// The number of its partitions. With a single partition, the cleanup policy is wrong.
+        partitions: usize,
+    },
     /// A log directory is offline.
     DiskFailed {
         /// The id of the broker.
@@ -298,6 +305,7 @@ impl Problem {
             | Problem::WitnessFull { partitions: 0, .. }
             | Problem::WitnessFills { partitions: 0, .. }
             | Problem::TakenOver
+            | Problem::RegistryRefusesTopic { .. }
             | Problem::ControllerDown { .. }
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. }
@@ -344,7 +352,7 @@ impl Problem {
             Problem::DiskHangs { .. } | Problem::BrokerIsolated { .. } => (0, 0),
             Problem::NoController { .. } | Problem::BrokersUnreachable { .. } => (1, 0),
             Problem::NoLeader { .. } | Problem::PartitionsLost { .. } => (2, 0),
-            Problem::ProducersFail { .. } => (3, 0),
+            Problem::ProducersFail { .. } | Problem::HiddenFailure => (3, 0),
             Problem::DiskFailed { .. } | Problem::WitnessAway { .. } | Problem::TakenOver => (4, 0),
             Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } | Problem::WitnessFull { .. } => (5, 0),
             Problem::BrokerDown { .. }
@@ -352,7 +360,7 @@ impl Problem {
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } | Problem::TierFails { .. } => (7, 0),
-            Problem::BudgetExhausted { .. } => (8, 0),
+            Problem::BudgetExhausted { .. } | Problem::RegistryRefusesTopic { .. } => (8, 0),
             Problem::GroupIdCollision { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
@@ -370,11 +378,15 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         _ => of_absent_nodes(sample),
     };
     problems.extend(lost_partitions(&sample.topics));
+    if sample.clients_work == Some(false) && sample.judge(|_| true) != Some(false) {
+        problems.push(Problem::HiddenFailure);
+    }
     // The remedy needs all nodes. During an outage, a higher minimum would stop producers.
     if problems.is_empty() && sample.brokers.len() > 1 && !sample.is_taken_over {
         problems.extend(single_copy(&sample.topics));
     }
     problems.extend(faulty_replicas(sample));
+    problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
     for broker in sample.nodes() {
         problems.extend(
@@ -446,6 +458,12 @@ fn single_copy(topics: &[Arc<Topic>]) -> Option<Problem> {
     Some(Problem::SingleCopy { topics: affected.count(), topic: first.name.clone() })
 }
 
+fn refused_by_registry(schemas: &Topic) -> Option<Problem> {
+    let partitions = schemas.partitions.len();
+    let expires = schemas.retention.is_some_and(|it| !it.compacted || it.ms.is_some() || it.bytes.is_some());
+    (partitions != 1 || expires).then_some(Problem::RegistryRefusesTopic { partitions })
+}
+
 fn lost_partitions(topics: &[Arc<Topic>]) -> Option<Problem> {
     let leaderless = topics.iter().filter(|topic| topic.health.without_leader > 0);
     let mut lost =
@@ -510,7 +528,7 @@ fn broker_down(broker: &Broker, sample: &Sample) -> Option<Problem> {
     let partitions: Vec<_> = absent.filter(|(_, id)| *id == broker.id).map(|(partition, _)| partition).collect();
     let fewest = partitions.iter().map(|partition| (partition.in_sync, partition.replicas)).min();
     let (in_sync, replicas) = fewest.unwrap_or_default();
-    let clients_work = sample.clients_work();
+    let clients_work = sample.clients_work == Some(true);
     Some(Problem::BrokerDown {
         broker: broker.id,
         since_ms,

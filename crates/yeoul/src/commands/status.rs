@@ -74,7 +74,7 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         let written = io::stdout().lock().write_all(text.as_bytes());
         warn_of_unreachable(&report).await;
         timeout.map_or(Ok(()), Err)?;
-        if report.clients_work { Ok(written?) } else { Err(Failure::Reported) }
+        if report.clients_work == Some(true) { Ok(written?) } else { Err(Failure::Reported) }
     })
 }
 

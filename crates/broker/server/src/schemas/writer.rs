@@ -106,7 +106,7 @@ pub(super) async fn execute(
             Ok(None)
         }
         Err(error @ AppendError::MessageTooLarge { .. }) => {
-            let remedy = "Run `yeoul configs --alter --topic _schemas --add-config max.message.bytes=5000000`";
+            let remedy = "Run `yeoul configs --bootstrap-server HOST:PORT --alter --topic _schemas --add-config max.message.bytes=5000000`";
             Ok(Some(Response::error(RECORD_TOO_LARGE, format_args!("The schema is too large: {error}. {remedy}"))))
         }
         Err(error) => Err(Unavailable::now(error)),

@@ -32,6 +32,7 @@ pub(super) fn no_controller(
     brokers: &[i32],
     partitions: usize,
     isolated: Option<i32>,
+    clients_work: Option<bool>,
 ) -> Advice {
     let advice = Advice::new(match partitions {
         0 => say!("No active controller answers"),
@@ -52,9 +53,12 @@ pub(super) fn no_controller(
         ),
         false => say!("A majority of the controllers answers, but they have not elected a leader. A controller with an empty disk does not vote."),
     });
-    let effect = match partitions {
-        0 => say!("Running producers and consumers work until a broker stops. Topics and leaders cannot change."),
-        _ => say!(
+    let effect = match clients_work {
+        None => say!("It is unknown whether clients can work."),
+        Some(true) => {
+            say!("Running producers and consumers work until a broker stops. Topics and leaders cannot change.")
+        }
+        Some(false) => say!(
             "No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages."
         ),
     };
@@ -135,6 +139,21 @@ pub(super) fn lost(partitions: usize, topic: &str, partition: i32, connection: &
     .then(say!("If a disk has only failed or is not mounted, repair it, and restart its broker."))
     .then(say!("If a failed disk is gone for good, replace it or remove it from `log.dirs`, and restart its broker."))
     .then(accept.run(elect.option("--topic", topic).option("--partition", partition)))
+}
+
+pub(super) fn hidden_failure() -> Advice {
+    Advice::new(say!("Producers or consumers fail"))
+        .because(say!("The details need the permission `Describe` for the cluster and for all topics."))
+}
+
+pub(super) fn refused_schemas(partitions: usize, connection: &[String]) -> Advice {
+    let command = |tool, action| Command::new(tool, connection).flag(action).option("--topic", "_schemas");
+    Advice::new(say!("The schema registry refuses the topic `_schemas`")).then(match partitions {
+        1 => say!("It needs compaction without retention, which would delete schemas:")
+            .run(command("configs", "--alter").option("--add-config", "cleanup.policy=compact")),
+        _ => say!("It needs a single partition. Copy the records that you need, and then delete the topic with all its records:")
+            .run(command("topics", "--delete")),
+    })
 }
 
 pub(super) fn hanging_disk(id: i32) -> Advice {

@@ -15,12 +15,14 @@ impl Sample {
     pub fn explain(&self, problem: &Problem, connection: &[String]) -> Advice {
         match problem {
             Problem::NoController { voters, controllers, brokers, partitions, isolated } => {
-                outages::no_controller(*voters, controllers, brokers, *partitions, *isolated)
+                outages::no_controller(*voters, controllers, brokers, *partitions, *isolated, self.clients_work)
             }
             Problem::BrokersUnreachable { brokers, partitions } => outages::unreachable(brokers, *partitions),
             Problem::PartitionsLost { partitions, topic, partition } => {
                 outages::lost(*partitions, topic, *partition, connection)
             }
+            Problem::HiddenFailure => outages::hidden_failure(),
+            Problem::RegistryRefusesTopic { partitions } => outages::refused_schemas(*partitions, connection),
             Problem::DiskHangs { broker } => outages::hanging_disk(*broker),
             Problem::BrokerIsolated { broker } => outages::isolated(*broker),
             Problem::ControllerDown { controller, up_to_date, voters } => {

@@ -8,7 +8,7 @@ use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{Command, ReportedStep, printable};
 use crate::problem::is_absent;
 use crate::{
-    Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Witness,
+    Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Topic, Witness,
     WitnessState,
 };
 
@@ -19,7 +19,8 @@ const PROBLEMS_MAX: usize = 100;
 #[serde(rename_all = "camelCase")]
 pub struct StatusReport {
     /// Whether each partition has a leader that accepts messages with acks=all, and no damage stops its consumers.
-    pub clients_work: bool,
+    /// See [`Sample::clients_work`] for the partitions that count.
+    pub clients_work: Option<bool>,
     /// Whether all nodes run and all replicas are in sync, also those of hidden topics.
     /// `None` without `Describe` on the cluster.
     pub can_stop_node: Option<bool>,
@@ -134,7 +135,7 @@ impl Sample {
             }
         };
         Some(StatusReport {
-            clients_work: self.clients_work(),
+            clients_work: self.clients_work,
             can_stop_node: None,
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
@@ -200,22 +201,35 @@ impl Sample {
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
             && self.nodes().all(works)
-            && !self.has_unusable_witness()
+            // A witness frees its space some seconds after the brokers are in sync.
+            && self.witness.as_ref().is_none_or(|it| !it.state.is_unusable() && it.state != WitnessState::Storing)
             && !self.is_taken_over
             && health.in_sync == health.partitions
     }
 
-    pub(crate) fn clients_work(&self) -> bool {
-        let leader_of = |replica: &ReplicaFault| self.topic(&replica.topic)?.partition(replica.partition)?.leader;
+    /// Judges the topics that `covers` selects. Without a controller, only the answers of their leaders are evidence.
+    pub(crate) fn judge(&self, covers: impl Fn(&Topic) -> bool) -> Option<bool> {
+        let topics = || self.topics.iter().filter(|topic| covers(topic));
+        let stops_clients = |replica: &ReplicaFault| {
+            let Some(topic) = self.topic(&replica.topic).filter(|topic| covers(topic)) else { return false };
+            let leads = topic.partition(replica.partition).is_some_and(|it| it.leader == Some(replica.broker));
+            replica.fault.stops_clients() || (replica.fault == Fault::Damaged && leads)
+        };
         let mut faults = self.brokers.iter().flat_map(|broker| &broker.condition.faults);
-        let has_damaged_leader =
-            faults.any(|replica| replica.fault == Fault::Damaged && leader_of(replica) == Some(replica.broker));
+        if faults.any(stops_clients) || topics().flat_map(|topic| &topic.partitions).any(|it| self.fails(it)) {
+            return Some(false);
+        }
+        let leaders_answer = topics().next().is_some() && topics().all(|topic| topic.health.unreported == 0);
+        (leaders_answer || self.contact.quorum.is_active() == Some(true)).then_some(true)
+    }
+
+    fn fails(&self, partition: &Partition) -> bool {
+        // A broker with a bad disk hands over its partitions if it can. Those that it still leads accept no messages.
+        let leader = partition.leader.and_then(|id| self.broker(id));
+        let lacks_disk = leader.is_some_and(|it| it.condition.leads_on_full_disk || it.condition.has_hanging_disk);
         // A full witness stays in the ISR of a quiet partition until the next message.
-        let lacks_witness = self.has_unusable_witness() && self.needing_witness() > 0;
-        self.totals.health.failing() == 0
-            && !lacks_witness
-            && !has_damaged_leader
-            && !self.brokers.iter().any(stops_clients)
+        let lacks_witness = self.has_unusable_witness() && partition.in_sync < partition.in_sync_min;
+        partition.health().failing() > 0 || lacks_disk || lacks_witness
     }
 
     /// Returns the id and the role of each voter, and whether it works.
@@ -252,10 +266,4 @@ impl Sample {
             facts: Some(problem.clone()),
         }
     }
-}
-
-/// A broker with a bad disk hands over its partitions if it can. Those that it still leads accept no messages.
-fn stops_clients(Broker { condition, leader_partitions, .. }: &Broker) -> bool {
-    let leads_without_disk = condition.leads_on_full_disk || (condition.has_hanging_disk && *leader_partitions > 0);
-    leads_without_disk || condition.faults.iter().any(|replica| replica.fault.stops_clients())
 }

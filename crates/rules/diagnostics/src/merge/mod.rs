@@ -74,6 +74,7 @@ impl Merger {
         let now_ms = sample.at_ms;
         let finish = |group| Arc::new(progress::finish(group, &sample.topics, before_ms, now_ms));
         sample.groups = groups.into_iter().map(finish).collect();
+        sample.clients_work = sample.judge(|_| true);
         let mut sample = sample.summed();
         let history = self.previous.history.clone().unwrap_or_default();
         sample.history = Some(history.with(sample.totals.traffic, before_ms, now_ms));

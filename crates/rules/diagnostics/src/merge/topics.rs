@@ -11,7 +11,7 @@ use crate::history::Day;
 use crate::topic::{TrafficHistory, known_sum};
 use crate::{
     Counters, Health, Layout, LogExtent, LogReading, Partition, PartitionLayout, Reading, Sample, Topic, TopicLayout,
-    TopicReading, Traffic,
+    TopicReading, Traffic, WitnessRole,
 };
 
 /// The part of a topic that a broker leads.
@@ -37,6 +37,8 @@ pub(super) fn merge(
     let mut earlier = Cursor::new(&previous.topics, |topic| &topic.name);
     let mut partitions = Vec::new();
     let unreachable = &layout.contact.unreachable;
+    let reaches_controller = |id| layout.contact.quorum.controllers().iter().any(|it| it.id == id && it.is_up_to_date);
+    let reaches_witness = layout.witness.is_some_and(|id| !unreachable.contains(&id));
     let merge = |layout: &TopicLayout| {
         let stalling = layout.in_sync_replicas.iter().filter(|(_, broker)| unreachable.contains(broker));
         let stalled: Vec<i32> = stalling.map(|(partition, _)| *partition).collect();
@@ -45,7 +47,12 @@ pub(super) fn merge(
         partitions.clear();
         partitions.extend(layout.partitions.iter().map(|partition| {
             let before = before.and_then(|before| before.partition(partition.partition));
-            let is_stalled = partition.leader.is_some() && stalled.binary_search(&partition.partition).is_ok();
+            // If only the link between two brokers is cut, the other leader continues with the witness.
+            let has_witness =
+                reaches_witness && partition.witness == Some(WitnessRole::InSync) && partition.in_sync == 1;
+            let continues = has_witness && partition.leader.is_some_and(reaches_controller);
+            let is_stalled =
+                !continues && partition.leader.is_some() && stalled.binary_search(&partition.partition).is_ok();
             Partition { is_stalled, ..merge_partition(partition, leaders_log(partition, led), before) }
         }));
         let mut topic = sum(layout, &partitions);

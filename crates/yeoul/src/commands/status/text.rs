@@ -9,7 +9,11 @@ pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can
 
 /// Formats the verdict, the nodes and the problems.
 pub fn status(report: &StatusReport) -> String {
-    let verdict = if report.clients_work { "Clients can work." } else { "Clients fail." };
+    let verdict = match report.clients_work {
+        Some(true) => "Clients can work.",
+        Some(false) => "Clients fail.",
+        None => "It is unknown whether clients can work.",
+    };
     let mut text = format!("{verdict} {}.\n\n", in_sync(report));
     let witness = report.witness.as_ref();
     let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
@@ -20,7 +24,8 @@ pub fn status(report: &StatusReport) -> String {
         text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
     }
     if report.problems.is_empty() {
-        let is_complete = report.nodes.iter().all(|node| node.state == NodeState::Running);
+        let is_complete =
+            report.clients_work.is_some() && report.nodes.iter().all(|node| node.state == NodeState::Running);
         text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
     }
     text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
@@ -54,8 +59,10 @@ pub fn obstacle(report: &StatusReport) -> String {
             if witness.state == WitnessState::Full { "full" } else { "away" }
         );
     }
+    let is_storing = report.witness.as_ref().is_some_and(|witness| witness.state == WitnessState::Storing);
     match report.problems.first() {
         Some(problem) if problem.severity == Severity::Critical => problem.title.clone(),
+        _ if is_storing => "the witness still stores messages".to_owned(),
         _ => {
             "a replica or a controller is not in sync, a controller does not vote, or a broker does not work".to_owned()
         }
@@ -63,6 +70,9 @@ pub fn obstacle(report: &StatusReport) -> String {
 }
 
 fn in_sync(report: &StatusReport) -> String {
+    if report.partitions == 0 {
+        return "There are no topics that you may describe".to_owned();
+    }
     let [some, all] = [report.partitions_in_sync, report.partitions].map(|count| grouped(count as i128));
     format!("Partitions in sync: {some} of {all}")
 }

@@ -15,6 +15,10 @@ fn healthy() -> Cluster {
     cluster
 }
 
+fn tenant(sample: &Arc<Sample>, name: &str) -> Arc<Sample> {
+    sample.visible_to(Permissions { cluster: false, topic: &|topic| topic == name, ..EVERYTHING })
+}
+
 pub(super) fn report(sample: &Sample) -> StatusReport {
     sample.status_report(&["-b".to_owned(), "host:1".to_owned()], |_| None).unwrap()
 }
@@ -30,7 +34,7 @@ pub(super) fn text(sample: &Sample) -> String {
 #[test]
 fn a_healthy_cluster_can_spare_a_node() {
     let sample = healthy().sample();
-    assert!(sample.problems.is_empty() && report(&sample).clients_work && sample.can_stop_node());
+    assert!(sample.problems.is_empty() && report(&sample).clients_work.unwrap() && sample.can_stop_node());
 }
 
 #[test]
@@ -38,7 +42,7 @@ fn a_minimum_of_one_is_a_warning_that_delays_no_restart() {
     let sample = healthy().with_topic("loose", &[1]).sample();
     assert!(text(&sample).starts_with("Warning: One lost disk can lose messages of topic loose"));
     assert!(text(&sample).ends_with("--alter --add-config min.insync.replicas=2 --topic loose"));
-    assert!(report(&sample).clients_work && sample.can_stop_node());
+    assert!(report(&sample).clients_work.unwrap() && sample.can_stop_node());
     assert_eq!(sample.visible_to(Permissions { topic: &|name| name == "a", ..EVERYTHING }).problems, []);
 }
 
@@ -72,7 +76,7 @@ fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_
     );
     let states: Vec<_> = report(&sample).nodes.iter().map(|node| node.state).collect();
     assert_eq!(states, [NodeState::Running, NodeState::Down, NodeState::Unreachable]);
-    assert!(!report(&sample).clients_work && !sample.can_stop_node());
+    assert!(!report(&sample).clients_work.unwrap() && !sample.can_stop_node());
     assert_eq!((sample.topic("a").unwrap().messages, sample.topic("a").unwrap().size_bytes), (None, None));
     assert_eq!((sample.topic("b").unwrap().messages, sample.totals.traffic), (Some(864_005), None));
     cluster.broker(1).condition.is_isolated = true;
@@ -89,7 +93,7 @@ fn clients_work_without_separate_controllers() {
     cluster.broker(3).condition.is_isolated = true;
     let sample = cluster.sample();
     assert!(text(&sample).contains("Running producers and consumers work") && !text(&sample).contains("cut off"));
-    assert!(report(&sample).clients_work && report(&sample).nodes.len() == 6);
+    assert!(report(&sample).clients_work.unwrap() && report(&sample).nodes.len() == 6);
     let restricted = sample.visible_to(Permissions { cluster: false, ..EVERYTHING });
     assert!(text(&restricted).contains("Start the controllers.") && report(&restricted).nodes.len() == 3);
 }
@@ -107,11 +111,11 @@ fn a_silent_broker_stalls_its_partitions_only_if_it_accepts_no_connection() {
     let mut cluster = healthy();
     cluster.partition("b", 0).in_sync = vec![1, 2];
     cluster.silent.insert(3);
-    assert!(cluster.sample().problems.is_empty() && report(&cluster.sample()).clients_work);
+    assert!(cluster.sample().problems.is_empty() && report(&cluster.sample()).clients_work.unwrap());
     cluster.contact.unreachable = vec![3];
     let sample = cluster.sample();
     assert_eq!(sample.problems, [Problem::BrokersUnreachable { brokers: vec![3], partitions: 3 }]);
-    assert!(!report(&sample).clients_work && report(&only_topic(&sample, "b")).clients_work);
+    assert!(!report(&sample).clients_work.unwrap() && report(&tenant(&sample, "b")).clients_work.unwrap());
 }
 
 #[test]
@@ -129,9 +133,9 @@ fn a_hanging_disk_stops_clients_while_its_broker_leads() {
     let mut cluster = healthy();
     cluster.broker(3).condition.has_hanging_disk = true;
     let sample = cluster.sample();
-    assert!(text(&sample).starts_with("Critical: A disk of broker 3 hangs") && !report(&sample).clients_work);
+    assert!(text(&sample).starts_with("Critical: A disk of broker 3 hangs") && !report(&sample).clients_work.unwrap());
     cluster.partition("a", 2).leader = Some(1);
-    assert!(report(&cluster.sample()).clients_work && !cluster.sample().can_stop_node());
+    assert!(report(&cluster.sample()).clients_work.unwrap() && !cluster.sample().can_stop_node());
 }
 
 #[test]
@@ -144,7 +148,8 @@ fn the_faults_of_a_broker_are_one_problem_for_each_kind_and_name_only_visible_to
         let sample = cluster.sample();
         assert!(text(&sample).contains("This affects 3 partitions, such as partition 0 of a."));
         assert!(text(&only_topic(&sample, "b")).contains("This affects partition 0 of b."));
-        assert_eq!(sample.visible_to(Permissions { cluster: false, ..EVERYTHING }).problems, []);
+        let hidden = Vec::from_iter(fault.stops_clients().then_some(Problem::HiddenFailure));
+        assert_eq!(sample.visible_to(Permissions { cluster: false, ..EVERYTHING }).problems, hidden);
     }
 }
 
@@ -156,12 +161,12 @@ fn clients_fail_if_a_leader_has_no_log_or_a_silent_leader_has_too_few_replicas()
         let mut cluster = healthy();
         cluster.broker(1).condition.faults =
             vec![ReplicaFault { fault, broker: 1, topic: "a".into(), partition: 0, path: None }];
-        assert_eq!(report(&cluster.sample()).clients_work, works);
+        assert_eq!(report(&cluster.sample()).clients_work.unwrap(), works);
     }
     let mut cluster = healthy();
     cluster.partition("a", 2).in_sync = vec![3];
     cluster.silent.insert(3);
-    assert!(!report(&cluster.sample()).clients_work);
+    assert!(!report(&cluster.sample()).clients_work.unwrap());
 }
 
 #[test]

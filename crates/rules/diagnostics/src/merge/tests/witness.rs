@@ -33,25 +33,31 @@ fn an_idle_witness_is_no_broker_and_lasts_by_the_rate_of_the_protected_topics() 
 fn a_missing_broker_is_only_a_warning_while_the_witness_is_in_sync() {
     let sample = pair(&[1, 3], 2, 36 * GB).after_minutes(1);
     assert!(text(&sample).starts_with("Warning: Broker 2 is down") && text(&sample).contains("has the second copy"));
-    assert!(report(&sample).clients_work && !sample.can_stop_node() && sample.totals.health.in_sync == 0);
+    assert!(report(&sample).clients_work.unwrap() && !sample.can_stop_node() && sample.totals.health.in_sync == 0);
 }
 
 #[test]
 fn a_partition_that_the_witness_leads_has_no_leader() {
     let report = report(&pair(&[3], 2, GB).sample());
-    assert!(!report.clients_work && report.problems[0].evidence[1].starts_with("Only the witness is in sync for 2"));
+    assert!(
+        !report.clients_work.unwrap()
+            && report.problems[0].evidence[1].starts_with("Only the witness is in sync for 2")
+    );
 }
 
 #[test]
 fn a_full_witness_stops_clients_only_if_a_broker_is_missing() {
     let sample = pair(&[1, 2], 0, 0).sample();
     assert!(
-        text(&sample).starts_with("Warning: Witness 3 is full") && sample.clients_work() && !sample.can_stop_node()
+        text(&sample).starts_with("Warning: Witness 3 is full")
+            && sample.clients_work.unwrap()
+            && !sample.can_stop_node()
     );
     for in_sync in [&[1, 3][..], &[1]] {
         let sample = pair(in_sync, 2, 0).sample();
         assert!(
-            sample.problems.contains(&Problem::WitnessFull { witness: 3, partitions: 2 }) && !sample.clients_work()
+            sample.problems.contains(&Problem::WitnessFull { witness: 3, partitions: 2 })
+                && !sample.clients_work.unwrap()
         );
     }
 }
@@ -72,7 +78,9 @@ fn a_dead_witness_is_a_single_warning_before_and_after_it_is_fenced() {
     cluster.contact = Contact { quorum: active(&[(1, true), (2, true), (3, false)]), unreachable: Vec::new() };
     for sample in [before, cluster.sample()] {
         assert!(
-            text(&sample).starts_with("Warning: Witness 3 is away") && sample.clients_work() && !sample.can_stop_node()
+            text(&sample).starts_with("Warning: Witness 3 is away")
+                && sample.clients_work.unwrap()
+                && !sample.can_stop_node()
         );
     }
 }
