@@ -24,12 +24,14 @@ pub struct Broker {
     pub disks: Vec<Disk>,
     /// Empty if `process` is `None`. The API shows it as problems.
     #[serde(skip)]
-    pub(crate) condition: Condition,
+    pub condition: Condition,
 }
 
 /// The faults that a running broker has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
+    /// The names of the launch checks that its settings fail.
+    pub failed_checks: Vec<String>,
     /// Whether a disk finishes no write, or has not worked for long enough since.
     pub has_hanging_disk: bool,
     /// Whether neither a controller nor a follower has answered for a session.

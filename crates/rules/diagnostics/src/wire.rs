@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 10;
+const VERSION: u8 = 11;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -291,7 +291,7 @@ macro_rules! structures {
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition, witness }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
+    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }

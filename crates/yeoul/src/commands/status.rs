@@ -33,6 +33,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const EXAMPLES: &str = "\
   yeoul status
   yeoul status --bootstrap-server 127.0.0.1:9092 --output json
+  yeoul status --production
   yeoul status --wait --timeout-seconds 600";
 
 /// Shows the nodes, and each problem with its cause and the next step, as the console does. Exits with 0 if producers
@@ -46,6 +47,9 @@ pub struct StatusArgs {
     /// Exit with 1 if --wait has not ended after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 1800, requires = "wait")]
     timeout_seconds: u64,
+    /// Also run the launch checklist, and exit with 1 unless each check passes
+    #[arg(long)]
+    production: bool,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -69,12 +73,22 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         if args.wait && timeout.is_none() {
             say(format_args!("{}", text::can_stop(&report)));
         }
-        let text = if args.form.output == Output::Json { lag::json_line(&json) } else { text::status(&report) };
+        let text = if args.form.output == Output::Json {
+            lag::json_line(&json)
+        } else {
+            text::status(&report, args.production)
+        };
         // A script needs the exit code also if it has closed the output.
         let written = io::stdout().lock().write_all(text.as_bytes());
         warn_of_unreachable(&report).await;
         timeout.map_or(Ok(()), Err)?;
-        if report.clients_work == Some(true) { Ok(written?) } else { Err(Failure::Reported) }
+        if args.production && report.checks.is_empty() {
+            return Err(Failure::failed(
+                "The launch checklist needs the permission Describe for the cluster, and a broker of this version",
+            ));
+        }
+        let passes = !args.production || report.checks.iter().all(|check| check.passes == Some(true));
+        if passes && report.clients_work == Some(true) { Ok(written?) } else { Err(Failure::Reported) }
     })
 }
 
@@ -189,7 +203,7 @@ async fn report(connection: &Connection, query: &Bytes) -> Result<Option<Answer>
 }
 
 fn without_yeoul(args: &StatusArgs) -> Result<(), Failure> {
-    if args.wait {
+    if args.wait && !args.production {
         return Ok(args.form.remark(text::CAN_STOP)?);
     }
     let command = |tool| Command::new(tool, &args.brokers.words());

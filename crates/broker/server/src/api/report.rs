@@ -15,6 +15,7 @@ use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 use super::Call;
 use crate::Broker;
 use crate::membership::health;
+use crate::monitoring::checklist::Checklist;
 use crate::monitoring::{caches, group_names, sampling};
 use crate::network::{CloseReason, Started};
 use crate::node::long_work::run_blocking;
@@ -25,6 +26,7 @@ pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
 const QUERY_BYTES_MAX: usize = 256 << 10;
 /// The reports that a broker writes at once. Each can copy a part of the sample.
 pub(super) const REPORTS_MAX: usize = 2;
+const NO_BACKUP: &str = "A topic has no backup. Add --production for the remedy and the other launch checks.";
 const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
     each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/client-budgets.md.";
 
@@ -125,6 +127,14 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
         let mut report = visible.status_report(&connection, address).ok_or(ErrorCode::InvalidRequest)?;
         let describes_cluster = access.allows_operation(Operation::Describe, ResourceType::Cluster, "");
         report.can_stop_node = describes_cluster.then(|| sample.can_stop_node());
+        if describes_cluster {
+            let checklist =
+                Checklist { image: &published.image, sample: &sample, visible: &visible, connection: &connection };
+            report.checks = checklist.checks();
+            if !checklist.without_backup(&sample).is_empty() {
+                report.advice.push(NO_BACKUP.to_owned());
+            }
+        }
         if describes_cluster && sample.brokers.len() > 1 && shares_listener(&broker.node.config()) {
             report.advice.push(SHARED_LISTENER.to_owned());
         }

@@ -6,9 +6,11 @@
 //! | `metrics`, `caches` | collect the metrics for a request |
 //! | [`inspection`] | the console's access to the broker |
 //! | `sampling`, `changes` | the sample for the console and `yeoul lag`, and the list of recent changes |
+//! | `checklist` | the checks of `yeoul status --production` |
 
 pub(crate) mod caches;
 pub(crate) mod changes;
+pub(crate) mod checklist;
 pub(crate) mod group_names;
 pub mod http;
 pub mod inspection;

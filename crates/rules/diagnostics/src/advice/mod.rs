@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
-pub use status::{NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
+pub use status::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
 pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized};
 use text::{say, say_n};
 

@@ -43,6 +43,22 @@ pub struct StatusReport {
     /// Improvements of the settings. They are no problems.
     #[serde(default)]
     pub advice: Vec<String>,
+    /// The launch checklist. Empty without `Describe` on the cluster.
+    #[serde(default)]
+    pub checks: Vec<Check>,
+}
+
+/// An item of the launch checklist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Check {
+    /// The subject, such as `replicas`.
+    pub name: String,
+    /// `None` if the result is unknown.
+    pub passes: Option<bool>,
+    /// Says why the check does not pass.
+    pub finding: Option<String>,
+    /// The lines of the remedy. Commands and settings are indented.
+    pub fix: Vec<String>,
 }
 
 /// A [`Witness`] with its disk. The figures are `None` if it did not answer, and without `Describe` on the cluster.
@@ -110,7 +126,7 @@ pub struct ReportedProblem {
 }
 
 impl Sample {
-    /// Returns the report without `can_stop_node`, or `None` if `connection` is too long.
+    /// Returns the report without `can_stop_node` and `checks`, or `None` if `connection` is too long.
     /// `address` returns the address of a broker.
     pub fn status_report(
         &self,
@@ -137,6 +153,7 @@ impl Sample {
         Some(StatusReport {
             clients_work: self.clients_work,
             can_stop_node: None,
+            checks: Vec::new(),
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
             witness: self.witness.as_ref().map(|witness| self.witness_status(witness)),

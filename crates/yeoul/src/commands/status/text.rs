@@ -1,6 +1,6 @@
 //! The output of `yeoul status` (pure).
 
-use diagnostics::advice::{NodeState, NodeStatus, ReportedProblem, StatusReport, grouped};
+use diagnostics::advice::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, grouped};
 use diagnostics::{Severity, WitnessState};
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
@@ -8,7 +8,7 @@ use yeoul_tools::terminal::units::counted;
 pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can stop a node.";
 
 /// Formats the verdict, the nodes and the problems.
-pub fn status(report: &StatusReport) -> String {
+pub fn status(report: &StatusReport, has_checklist: bool) -> String {
     let verdict = match report.clients_work {
         Some(true) => "Clients can work.",
         Some(false) => "Clients fail.",
@@ -28,7 +28,11 @@ pub fn status(report: &StatusReport) -> String {
             report.clients_work.is_some() && report.nodes.iter().all(|node| node.state == NodeState::Running);
         text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
     }
-    text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
+    if has_checklist && !report.checks.is_empty() {
+        text += &checklist(&report.checks);
+    } else {
+        text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
+    }
     if report.can_stop_node.is_none() {
         text += "\nWithout the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.\n";
     }
@@ -67,6 +71,18 @@ pub fn obstacle(report: &StatusReport) -> String {
             "a replica or a controller is not in sync, a controller does not vote, or a broker does not work".to_owned()
         }
     }
+}
+
+fn checklist(checks: &[Check]) -> String {
+    let row = |check: &Check| {
+        let result = check.passes.map_or("unknown", |passes| if passes { "ok" } else { "FAILED" });
+        vec![check.name.clone(), result.to_owned(), or_missing(check.finding.as_ref())]
+    };
+    let mut text = format!("\n{}", aligned(["CHECK", "RESULT", "FINDING"], checks.iter().map(row)));
+    for check in checks.iter().filter(|check| !check.fix.is_empty()) {
+        text += &format!("\nFix: {}\n  {}\n", check.name, check.fix.join("\n  "));
+    }
+    text
 }
 
 fn in_sync(report: &StatusReport) -> String {

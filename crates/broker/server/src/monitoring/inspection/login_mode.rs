@@ -101,7 +101,7 @@ pub(crate) fn tls_listener(config: &BrokerConfig) -> Result<Option<&Listener>, C
     })
 }
 
-fn has_tls(listener: &Listener) -> bool {
+pub(crate) fn has_tls(listener: &Listener) -> bool {
     matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
 }
 
@@ -109,7 +109,7 @@ fn has_sasl(listener: &Listener) -> bool {
     matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
 }
 
-fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
+pub(crate) fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
     has_sasl(listener) || requires_certificate(config, listener)
 }
 

@@ -26,6 +26,7 @@ use protocol::{ApiKey, Principal};
 pub use crate::monitoring::changes::{Change, Changes, Event, SettingOwner};
 pub use login::{BASIC_CHALLENGE, Credential, LoginError, basic_login};
 pub use login_mode::{LoginMode, NoLogin, is_secured, scram_mechanisms};
+pub(crate) use login_mode::{authenticates, has_tls};
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;

@@ -16,6 +16,7 @@ use storage::Log;
 use super::{by_size, groups};
 use crate::Broker;
 use crate::log_dirs::directories::ConfiguredDirectory;
+use crate::monitoring::checklist;
 use crate::node::internal_topics::METADATA;
 use crate::partitions::Partition;
 
@@ -53,6 +54,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
         delays: broker.meters.readers.delays(broker.node.host.clock.monotonic().as_secs()),
         witness: witness_disk(broker),
         condition: Condition {
+            failed_checks: checklist::failed_by(&broker.node.config()),
             has_hanging_disk: broker.node.health.has_hanging_disk.get(),
             is_isolated: broker.node.health.is_isolated.get(),
             is_recovering_controller: broker.node.is_recovering_controller(),
