@@ -229,9 +229,10 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance` and `scrub`.
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
-# The checks of erasures read the JSON of `erase` and `lake drop`, and `tests/run tiering` that of `storage restore`, `claim` and `download`.
+# The checks of erasures read the JSON of `erase` and `lake drop`, and `tests/run tiering` that of `storage restore`, `claim`, `deleted`, `purge` and `download`.
 ELSEWHERE = {"lake drop", "sql", "lag", "status", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check",
-             "local-cluster status", "scrub", "erase", "storage restore", "storage claim", "storage download", *OF_TRANSACTIONS}
+             "local-cluster status", "scrub", "erase", "storage restore", "storage claim", "storage deleted", "storage purge",
+             "storage download", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
                     # `tests/run lag` checks the growth of topics, skips and reservations.

@@ -5,6 +5,7 @@ mod download;
 mod format;
 mod info;
 mod initial_voters;
+mod kept;
 mod objects;
 mod recover;
 mod recover_quorum;
@@ -62,8 +63,12 @@ enum Action {
     Recover(recover::RecoverArgs),
     /// Make this node the only voter, after half or more of the controllers have lost their metadata log for good
     RecoverQuorum(recover_quorum::RecoverQuorumArgs),
-    /// Fill a new cluster from the tier of a lost one
+    /// Fill a new cluster from the tier of a lost one, or bring a deleted topic back
     Restore(restore::RestoreArgs),
+    /// List the deleted topics whose copies the store still keeps
+    Deleted(kept::DeletedArgs),
+    /// Delete the kept copies of a deleted topic now
+    Purge(kept::PurgeArgs),
     /// Let a barred copy of a cluster use the store of the tier, after its owner has stopped for good
     Claim(claim::ClaimArgs),
     /// Copy the tiered records into the log directories of a stopped broker, for the way back to Apache Kafka
@@ -125,6 +130,8 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
         }
         Action::RecoverQuorum(args) => recover_quorum::run(&Host::real(), &args, &mut out),
         Action::Restore(args) => restore::run(&Host::real(), &args, &mut out),
+        Action::Deleted(args) => kept::show(&args, &mut out),
+        Action::Purge(args) => kept::purge(&args, &mut out),
         Action::Claim(args) => claim::run(&args, &mut out),
         Action::Download(args) => download::run(&Host::real(), &args, &mut out),
         Action::Recover(args) => recover::run(&Host::real(), &args, &mut out),

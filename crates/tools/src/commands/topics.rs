@@ -101,7 +101,8 @@ async fn list(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write) ->
 
 async fn delete(cluster: &mut Cluster, args: &TopicsArgs) -> Result<(), Failure> {
     let names = existing(cluster, args).await?;
-    if names.is_empty() { Ok(()) } else { Ok(cluster.delete_topics(&names).await?) }
+    let note = |topic: &str, deadline_ms| tier_notice::print_kept(topic, deadline_ms, &args.brokers.flags());
+    if names.is_empty() { Ok(()) } else { Ok(cluster.delete_topics_noting_copies(&names, note).await?) }
 }
 
 async fn alter(

@@ -1,4 +1,4 @@
-//! Tells the operator that a change of a topic has raised the feature of tiered storage.
+//! Tells the operator that a change of a topic has raised the feature of tiered storage, or has left a copy.
 
 use client::Cluster;
 use config::keys::topic::REMOTE_STORAGE_ENABLE;
@@ -18,6 +18,16 @@ pub(crate) async fn print(cluster: &mut Cluster, was_first: bool) {
              it: see docs/tiering.md."
         ));
     }
+}
+
+/// Prints the notice after the deletion of a topic whose copy stays. `flags` connect the printed commands.
+pub(crate) fn print_kept(topic: &str, deadline_ms: i64, flags: &str) {
+    let deadline = client::erasure::utc(deadline_ms).unwrap_or_else(|| "you purge it".to_owned());
+    super::failure::say(format_args!(
+        "The store keeps a copy of topic {topic} until {deadline}.\n  \
+         To bring it back: yeoul storage restore{flags} --topic {topic}\n  \
+         To delete it now: yeoul storage purge{flags} --topic {topic} --execute"
+    ));
 }
 
 async fn is_raised(cluster: &mut Cluster) -> bool {

@@ -90,6 +90,7 @@ pub(super) fn read_chunks(
 pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> ErasedRecords {
     let erasures = image.erasures.iter().filter(|it| it.request.topic_id == topic_id);
     ErasedRecords::new(topic_id, erasures.flat_map(|it| &it.request.entries).filter(|it| it.partition == partition))
+        .with_wildcard(columns::key::json_wildcard)
 }
 
 /// Removes the erased records from batches of the object `key`. The result has only whole batches.

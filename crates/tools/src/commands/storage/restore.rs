@@ -11,6 +11,7 @@
 //!
 //! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
+mod deleted_topic;
 mod partition;
 mod report;
 mod schemas;
@@ -26,6 +27,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use host::Host;
@@ -47,7 +49,8 @@ use crate::terminal::units::size;
 
 const EXAMPLES: &str = "\
   yeoul storage restore --from s3://bucket/yeoul --dry-run
-  yeoul storage restore --from s3://bucket/yeoul --bootstrap-server 127.0.0.1:9092";
+  yeoul storage restore --from s3://bucket/yeoul --bootstrap-server 127.0.0.1:9092
+  yeoul storage restore --topic orders";
 
 /// Each copy holds up to about 50 MiB.
 const PARALLEL_COPIES: usize = 8;
@@ -57,15 +60,25 @@ const PARALLEL_COPIES: usize = 8;
 #[command(help_template = HELP, before_help = EXAMPLES)]
 pub struct RestoreArgs {
     /// The `rsm.config.url` of the lost cluster. The command only reads there
-    #[arg(long, value_name = "URL")]
-    from: String,
-    /// Read and verify everything, but write nothing. Needs no cluster
+    #[arg(long, value_name = "URL", required_unless_present = "topic")]
+    from: Option<String>,
+    /// Bring this deleted topic back into its running cluster. `yeoul storage deleted` lists such topics
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["from", "backup"])]
+    topic: Option<String>,
+    /// The name for the restored topic [default: its old name]
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "from", value_parser = NonEmptyStringValueParser::new())]
+    new_name: Option<String>,
+    /// The old or new id of the deleted topic, if the store keeps several with its name
+    #[arg(long, value_name = "ID", conflicts_with = "from", allow_hyphen_values = true)]
+    topic_id: Option<String>,
+    /// Read and verify everything, but write nothing. With --from, this needs no cluster
     #[arg(long)]
     dry_run: bool,
     /// The id of the backup or of its cluster, if the store has several
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     backup: Option<String>,
-    /// Properties file with the `rsm.config.*` settings for --from, such as credentials [default: the environment]
+    /// Properties file with the `rsm.config.*` settings for --from or --topic, such as credentials
+    /// [default: the environment]
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
     /// The same for the new cluster's store. Its `rsm.config.url` replaces the one that the cluster reports
@@ -95,22 +108,13 @@ struct Restore<'a> {
 
 /// Restores all that it can, and prints the report. Fails if the report has a problem.
 pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), Failure> {
+    if let Some(topic) = &args.topic {
+        return deleted_topic::run(host, args, topic, out).map_err(with_flags);
+    }
     let report = block_on(async {
         let (source, target) = waiting("looking for the backup", open(args)).await?;
-        let report = RefCell::new(Report::of(&source, target.is_some()));
-        let copies = Semaphore::new(PARALLEL_COPIES);
-        let read_bytes = Cell::new(0);
-        let restore = Restore { host, source, target, accepts_loss: args.accept_loss, copies, read_bytes, report };
-        let topics = restore.source.topics().count();
-        let describe = || {
-            let loaded = restore.target.as_ref().map(|it| format!(", {} on the brokers", size(it.log_bytes.get())));
-            format!(
-                "{} of {topics} topics, {} verified{}",
-                restore.report.borrow().topics,
-                size(restore.read_bytes.get()),
-                loaded.unwrap_or_default()
-            )
-        };
+        let restore = Restore::new(host, args, source, target);
+        let describe = || restore.progress();
         Work::new(describe()).follow(restore.all(args.form, &args.brokers.flags()), describe).await?;
         Ok(restore.report.into_inner())
     })
@@ -121,7 +125,7 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
 async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
     let mut options = store_settings(args.from_config.as_deref())?;
     options.retain(|(key, _)| key != "url");
-    let store = store::open_read_only(&args.from, &options)?;
+    let store = store::open_read_only(args.from.as_deref().unwrap_or_default(), &options)?;
     if args.dry_run {
         return Ok((Source::find(store, args, None).await?, None));
     }
@@ -152,7 +156,25 @@ fn store_settings(file: Option<&Path>) -> Result<Vec<(String, String)>, Failure>
     Ok(properties.iter().filter_map(setting).collect())
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
+    fn new(host: &'a Host, args: &RestoreArgs, source: Source, target: Option<Target>) -> Restore<'a> {
+        let report = RefCell::new(Report::of(&source, target.is_some()));
+        let copies = Semaphore::new(PARALLEL_COPIES);
+        let read_bytes = Cell::new(0);
+        Restore { host, source, target, accepts_loss: args.accept_loss, copies, read_bytes, report }
+    }
+
+    fn progress(&self) -> String {
+        let topics = self.source.topics().count();
+        let loaded = self.target.as_ref().map(|it| format!(", {} on the brokers", size(it.log_bytes.get())));
+        format!(
+            "{} of {topics} topics, {} verified{}",
+            self.report.borrow().topics,
+            size(self.read_bytes.get()),
+            loaded.unwrap_or_default()
+        )
+    }
+
     /// `flags` connect the printed commands to the new cluster.
     async fn all(&self, form: Form, flags: &str) -> Result<(), Failure> {
         // The commands of a dry run must not reach the running source.

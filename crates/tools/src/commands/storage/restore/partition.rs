@@ -52,8 +52,8 @@ pub(super) async fn copy(
     let source = &restore.source;
     let to = restore.target.as_ref().map(|it| (&*it.store, it.folder(topic.id, partition)));
     let present = if let Some((store, folder)) = &to { list(*store, folder).await? } else { Listing::new() };
-    let from = Folder::new(&source.cluster_id, topic.id, generation, partition);
-    let erased = erased_records(&source.image, topic.id, partition);
+    let from = Folder::new(&source.cluster_id, source.stored_id(topic), generation, partition);
+    let erased = erased_records(&source.image, source.stored_id(topic), partition);
     let mut copier = Copier { restore, from, to, erased, present, copied: BTreeMap::new(), damage: Vec::new() };
     let mut listing = list(&*source.store, &copier.from).await?;
     let mut attempts = 1..ATTEMPTS_MAX;
@@ -71,7 +71,7 @@ pub(super) async fn copy(
 /// Estimates the size of a restored partition. The pointer in the backup of the metadata can be much older.
 pub(super) async fn stored_bytes(source: &Source, topic: &Topic, partition: i32) -> Result<u64, Fault> {
     let generation = source.image.tiers.generation(topic.id).unwrap_or_default();
-    let folder = Folder::new(&source.cluster_id, topic.id, generation, partition);
+    let folder = Folder::new(&source.cluster_id, source.stored_id(topic), generation, partition);
     let listing = list(&*source.store, &folder).await?;
     let newest = listing.keys().filter_map(|key| ManifestName::parse(folder.file(key)?)).max_by_key(|it| it.number);
     let Some(newest) = newest else { return Ok(0) };

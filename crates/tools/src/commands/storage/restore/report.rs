@@ -70,6 +70,7 @@ impl Report {
         missing.extend(states.map(|(_, what)| format!("the state of {what}")));
         let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
         missing.extend(brokers.map(|it| format!("the dynamic settings of broker {}", it.name)));
+        missing.extend(image.tiers.restorable().map(|(_, kept)| format!("the kept copy of topic `{}`", kept.name)));
         missing.extend(backup.omitted.iter().cloned());
         let cluster_id = cluster_id.clone();
         let backup_id = id.to_string();
@@ -185,22 +186,6 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload", "HighestLostOffset"]);
-        for it in &self.partitions {
-            let bytes = json!(size(it.bytes as u64));
-            let uploaded = json!(it.last_upload_ms.map(time));
-            let start = json!(it.start_offset);
-            let end = json!(it.end_offset);
-            table.add([
-                json!(it.topic),
-                json!(it.partition),
-                start,
-                end,
-                bytes,
-                uploaded,
-                json!(it.highest_lost_offset),
-            ]);
-        }
         let counts = [(self.topics, "topic"), (self.groups, "group"), (self.acls, "ACL"), (self.erasures, "erasure")];
         let counts = counts.into_iter().chain(self.schemas.map(|count| (count, "schema")));
         format!(
@@ -208,12 +193,24 @@ impl Report {
             self.backup_id,
             self.cluster_id,
             time(self.backup_time_ms),
-            table.text(),
+            ends_table(&self.partitions).text(),
             self.missing.join("\n  "),
             if self.executed { "Restored" } else { "Nothing was changed. The backup has" },
             Vec::from_iter(counts.map(|(count, noun)| counted(count, noun))).join(", ")
         )
     }
+}
+
+pub(super) fn ends_table(ends: &[PartitionEnd]) -> Table {
+    let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload", "HighestLostOffset"]);
+    for it in ends {
+        let bytes = json!(size(it.bytes as u64));
+        let uploaded = json!(it.last_upload_ms.map(time));
+        let start = json!(it.start_offset);
+        let end = json!(it.end_offset);
+        table.add([json!(it.topic), json!(it.partition), start, end, bytes, uploaded, json!(it.highest_lost_offset)]);
+    }
+    table
 }
 
 pub(super) fn time(ms: i64) -> String {

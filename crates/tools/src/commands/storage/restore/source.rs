@@ -30,6 +30,8 @@ pub(super) struct Source {
     pub(super) id: Uuid,
     pub(super) backup: TierMetadata,
     pub(super) image: Image,
+    /// The id that the only topic had before its deletion. `None` for a lost cluster.
+    pub(super) former_topic_id: Option<Uuid>,
     /// The newer backups of the metadata that are unusable.
     pub(super) damage: Vec<String>,
 }
@@ -50,7 +52,7 @@ impl Source {
                 found.extend(Source::load(&store, &cluster_id, id, args.accept_loss).await?);
             }
         }
-        let url = store::printable(&args.from);
+        let url = store::printable(args.from.as_deref().unwrap_or_default());
         if found.len() > 1 {
             found.sort_by_key(|it| it.backup.time_ms);
             let choices: String = found.iter().map(Source::choice).collect();
@@ -83,6 +85,7 @@ impl Source {
                     id,
                     backup,
                     image,
+                    former_topic_id: None,
                     damage,
                 }));
             } else if !accepts_loss {
@@ -94,6 +97,11 @@ impl Source {
             }
         }
         if damage.is_empty() { Ok(None) } else { Err(Failure::Failed(damage.join(". "))) }
+    }
+
+    /// Returns the id in the topic's folder and erasures.
+    pub(super) fn stored_id(&self, topic: &Topic) -> Uuid {
+        self.former_topic_id.unwrap_or(topic.id)
     }
 
     fn choice(&self) -> String {

@@ -65,7 +65,7 @@ fn check(code: i16, message: Option<String>) -> Result<(), ClientError> {
 }
 
 /// Repeats a call while its error is temporary.
-pub(super) async fn retry<T>(
+pub(crate) async fn retry<T>(
     cluster: &Cluster,
     call: impl AsyncFn(&mut Cluster) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
@@ -83,11 +83,20 @@ impl Target {
     pub(super) async fn prepare(
         cluster: Cluster,
         source: &Source,
-        mut options: Vec<(String, String)>,
+        options: Vec<(String, String)>,
     ) -> Result<Target, Failure> {
         let backup_id = source.id;
         let next_producer_id = source.image.producer_ids.next_producer_id;
         send(&cluster, &RestoreTierRequest { backup_id, next_producer_id, ..Default::default() }).await?;
+        Target::open(cluster, backup_id, options).await
+    }
+
+    /// Like [`prepare`](Target::prepare), but changes nothing. `backup_id` names the folder of the receipts.
+    pub(super) async fn open(
+        cluster: Cluster,
+        backup_id: Uuid,
+        mut options: Vec<(String, String)>,
+    ) -> Result<Target, Failure> {
         let described = describe(&cluster).await?;
         let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
         let store = store::open(url.as_ref().unwrap_or(&described.url), &options)?;
