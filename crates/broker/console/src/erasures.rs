@@ -166,6 +166,7 @@ fn request(cx: &Context, receipt: &Receipt) -> Markup {
 fn place_row(cx: &Context, place: &Place) -> Markup {
     let label = match (place.kind, place.node_id) {
         ("tier", _) => t!(cx, "Objects in the tier"),
+        ("restored topic", _) => t!(cx, "Restored topic"),
         (_, None) => t!(cx, "Table"),
         ("witness", Some(id)) => t!(cx, "Witness {id}", id = id),
         (_, Some(id)) => t!(cx, "Broker {id}", id = id),

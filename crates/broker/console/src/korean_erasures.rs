@@ -101,6 +101,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The names of JSON fields, which remain in the schema of the table.",
         "테이블 스키마에 그대로 남는 JSON 필드 이름.",
     ),
+    ("Restored topic", "복원된 토픽"),
+    (
+        "Records in the listed restored topics, which no selection has seen.",
+        "위에 나온 복원된 토픽의 레코드. 삭제 대상을 고를 때 읽지 않았습니다.",
+    ),
     ("Objects in the tier", "계층 저장소의 객체"),
     (
         "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.",

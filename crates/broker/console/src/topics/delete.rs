@@ -49,6 +49,8 @@ struct TopicDeletion {
     active_groups: Vec<String>,
     /// The other groups that lose their committed offsets.
     inactive_groups: Vec<String>,
+    /// For how long the store keeps a copy. With 0, nobody can undo the deletion.
+    kept_ms: i64,
     /// The same change as a command line.
     command: String,
     dry_run: bool,
@@ -66,6 +68,7 @@ pub(super) fn permission<'a>(cx: &Context, topic: &'a str) -> (Operation, Resour
 async fn effects(cx: &Context, topic: &Topic) -> Result<TopicDeletion> {
     let (operation, kind, resource) = permission(cx, &topic.name);
     cx.require(operation, kind, resource)?;
+    super::kept::check_protection(cx, &topic.name)?;
     let sample = cx.sample().await?;
     let sampled = sampled(&sample, topic);
     let groups = |is_active: bool| {
@@ -83,6 +86,7 @@ async fn effects(cx: &Context, topic: &Topic) -> Result<TopicDeletion> {
         messages_per_second: sampled.and_then(|topic| topic.traffic).map(|traffic| traffic.messages_per_second),
         active_groups: groups(true),
         inactive_groups: groups(false),
+        kept_ms: cx.inspector().kept_retention_ms(topic),
         command: command.to_string(),
         dry_run: true,
     })
@@ -158,7 +162,10 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, error: Option<&Error>) -
     let active = &deletion.active_groups;
     let inactive = &deletion.inactive_groups;
     let effects = html! {
-        li.critical { b { (size) } " " (t!(cx, "You cannot undo this.")) }
+        li.critical { b { (size) } @if deletion.kept_ms == 0 { " " (t!(cx, "You cannot undo this.")) } }
+        @if deletion.kept_ms > 0 {
+            li { (t!(cx, "The store keeps the messages up to the last upload for {duration}. `yeoul storage restore --topic` brings them back.", duration = cx.duration(deletion.kept_ms))) }
+        }
         @if is_internal(&deletion.topic) {
             li.critical { b { (t!(cx, "The cluster itself uses this topic.")) } " " (t!(cx, "All groups or transactions lose their state.")) }
         }

@@ -48,6 +48,8 @@ pub(crate) struct Header {
     pub(super) messages: Option<u64>,
     /// It needs the permission `DescribeConfigs`.
     pub(super) retention: Option<Retention>,
+    /// `yeoul.deletion.protection`. It needs the permission `DescribeConfigs`.
+    pub(super) protected: Option<bool>,
 }
 
 impl Header {
@@ -67,6 +69,7 @@ impl Header {
             size_bytes: topic.size_bytes,
             tier: topic.tier(),
             messages: topic.messages,
+            protected: may_see_settings.then(|| cx.inspector().is_protected(&topic.name)),
             retention: topic.retention.filter(|_| may_see_settings),
         }
     }
@@ -236,7 +239,11 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
     });
     let since = header.tier.and_then(|tier| tier.waiting_since_ms).map(|ms| cx.time(ms, Precision::Minute));
     let waiting = since.map(|time| t!(cx, "oldest segment waiting for its upload since {time}", time = time));
-    [traffic, size, parts, waiting, retention, Some(health_text(cx, header))].into_iter().flatten().collect()
+    let protection = (header.protected == Some(true)).then(|| t!(cx, "protected from deletion"));
+    [traffic, size, parts, waiting, retention, protection, Some(health_text(cx, header))]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn health_text(cx: &Context, header: &Header) -> Markup {

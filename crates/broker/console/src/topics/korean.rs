@@ -3,6 +3,24 @@
 pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{local} local, {tiered} tiered", "로컬 {local}, 계층형 스토리지 {tiered}"),
     ("oldest segment waiting for its upload since {time}", "가장 오래된 세그먼트가 {time}부터 업로드 대기 중"),
+    ("protected from deletion", "삭제 보호됨"),
+    ("Deleted topics that you can restore", "복원할 수 있는 삭제된 토픽"),
+    (
+        "The store keeps a copy of **{topic}** until {time}.",
+        "저장소가 **{topic}** 토픽의 사본을 {time}까지 보관합니다.",
+    ),
+    (
+        "`yeoul storage deleted` lists all copies, and `yeoul storage purge` deletes one now.",
+        "모든 사본은 `yeoul storage deleted`로 보고, 바로 지우려면 `yeoul storage purge`를 실행하세요.",
+    ),
+    (
+        "This topic is protected from deletion. To end that, set `yeoul.deletion.protection` to `false` in [its settings](url).",
+        "삭제 보호가 켜진 토픽입니다. 해제하려면 [토픽 설정](url)에서 `yeoul.deletion.protection`을 `false`로 바꾸세요.",
+    ),
+    (
+        "The store keeps the messages up to the last upload for {duration}. `yeoul storage restore --topic` brings them back.",
+        "마지막으로 업로드한 메시지까지는 저장소에 {duration} 동안 보관되며, `yeoul storage restore --topic`으로 복원할 수 있습니다.",
+    ),
     ("Topic {topic} was not created.", "{topic} 토픽을 만들지 못했습니다."),
     (
         "The cluster has {n} brokers, and {replicas} replicas were requested. Request {n} or fewer.",

@@ -76,6 +76,8 @@ struct TopicList {
     sorting: Sorting,
     paging: Paging,
     topics: Vec<TopicRow>,
+    /// The newest 50 copies of deleted topics whose name contains `q`.
+    kept: Vec<super::kept::KeptCopy>,
     #[serde(flatten)]
     freshness: Freshness,
 }
@@ -134,6 +136,7 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
             internal: count(Show::Internal),
         },
         topics: rows.into_iter().map(row).collect(),
+        kept: super::kept::gather(&cx, part),
         freshness: Freshness::of(&sample),
         q: query.q,
         show,
@@ -191,6 +194,7 @@ fn render(cx: &Context, list: &TopicList) -> Page {
                 (ui::pages(cx, &list.paging))
             }
         }
+        (super::kept::section(cx, &list.kept))
     };
     Page::new(Section::Topics, t!(cx, "Topics"), body).live()
 }

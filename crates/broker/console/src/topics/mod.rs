@@ -6,6 +6,7 @@ mod delete_messages;
 mod erase;
 mod grow;
 mod header;
+mod kept;
 pub(crate) mod korean;
 mod leaders;
 mod list;

@@ -179,6 +179,16 @@ impl Inspector {
         self.broker().map(|broker| broker.node.published().image.clone()).unwrap_or_default()
     }
 
+    /// Returns whether a topic has `yeoul.deletion.protection=true`.
+    pub fn is_protected(&self, topic: &str) -> bool {
+        controller::is_protected(&self.image(), topic)
+    }
+
+    /// Returns for how many milliseconds the store would keep a topic's copy after its deletion.
+    pub fn kept_retention_ms(&self, topic: &metadata::Topic) -> i64 {
+        controller::kept_retention_ms(&self.image(), &self.config(), topic)
+    }
+
     /// Returns the clock and the source of random bytes.
     pub fn host(&self) -> &Host {
         &self.0.host
