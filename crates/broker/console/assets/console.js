@@ -66,6 +66,7 @@ async function update() {
 
 function exchange(part) {
   const old = document.getElementById(part.id)
+  for (const details of part.querySelectorAll("details[id]")) details.open = document.getElementById(details.id)?.open
   if (!old || old.isEqualNode(part)) return
   const isSelected = !getSelection().isCollapsed && getSelection().containsNode(old, true)
   if (isSelected) return

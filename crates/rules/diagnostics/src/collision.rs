@@ -159,15 +159,20 @@ impl GroupIdCollision {
         let new_group = format!("{group_id}-{}", plain(self.second.name.as_deref().unwrap_or("2")));
         let copy = command(&["--reset-offsets"], &[("--group", &new_group), ("--from-group", group_id)]);
         let copy = has_offsets.then(|| [copy, command(&["--all-topics", "--execute"], &[])].concat());
-        let owner = plain(self.first.name.as_deref().unwrap_or(group_id));
+        let owner = self.owner(group_id);
         let reserve = self.condition().map(|(flag, value)| {
             command(&["--reserve", "--adopt"], &[("--group", group_id), ("--owner", &owner), (flag, &value)])
         });
         Separation { new_group, copy, reserve }
     }
 
+    /// Returns the name of the first application for a reservation.
+    pub(crate) fn owner(&self, group_id: &str) -> String {
+        plain(self.first.name.as_deref().unwrap_or(group_id))
+    }
+
     /// Returns the flag and the value of a condition that only the first application meets.
-    fn condition(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn condition(&self) -> Option<(&'static str, String)> {
         let first = &self.first;
         let second = &self.second;
         if first.principal != second.principal && second.principal.is_some() && first.principal.is_some() {

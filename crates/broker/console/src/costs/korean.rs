@@ -83,9 +83,9 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Bytes per event", "이벤트 크기(바이트)"),
     ("Local retention, hours", "로컬 보존 기간(시간)"),
     ("{count} events a day are a write rate of {rate}.", "하루 이벤트 {count}개는 쓰기 속도 {rate}에 해당합니다."),
-    ("{choice} (tiered)", "{choice} + 계층형 저장소"),
+    ("{choice} (tiered)", "{choice} + 계층 저장소"),
     (
         "The tiered row keeps up to {hours} hours on the brokers' disks. A local retention sets that time, and gives one zone and MSK Standard a tier too.",
-        "계층형 저장소 행은 브로커 디스크에 최대 {hours}시간만 보존합니다. 로컬 보존 기간을 입력하면 이 시간이 바뀌고, 단일 가용 영역과 MSK Standard에도 계층형 저장소가 적용됩니다.",
+        "계층 저장소 행은 브로커 디스크에 최대 {hours}시간만 보존합니다. 로컬 보존 기간을 입력하면 이 시간이 바뀌고, 단일 가용 영역과 MSK Standard에도 계층 저장소가 적용됩니다.",
     ),
 ];

@@ -1,6 +1,6 @@
-//! The note at the top of a group's page: the advice of `diagnostics` in the reader's language, with links.
+//! The note below the chart of a group's page: the advice of `diagnostics` in the reader's language, with links.
 
-use diagnostics::advice::{Page, Sentence, Step, Value};
+use diagnostics::advice::{Action, Page, Sentence, Step, Value};
 
 use super::group::GroupDetails;
 use crate::prelude::*;
@@ -22,22 +22,58 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
                     "{n} members have no partition, because the group has more members than partitions."
                 )) }
             }
-            @if !advice.steps.is_empty() {
-                h3 { (t!(cx, "What to do")) }
-                ol { @for each in &advice.steps { (step(cx, &view.id, each)) } }
+            @if !advice.steps.is_empty() { h3 { (t!(cx, "What to do")) } (remedy(cx, &view.id, &advice.steps)) }
+            @if !advice.alternatives.is_empty() {
+                details #alternatives {
+                    summary { (tn!(cx, advice.alternatives.len(), "{n} alternative", "{n} alternatives")) }
+                    @for steps in &advice.alternatives { (remedy(cx, &view.id, steps)) }
+                }
             }
         }
     }
 }
 
+fn remedy(cx: &Context, group: &str, steps: &[Step]) -> Markup {
+    match steps {
+        [only] => html! { div.remedy { (step(cx, group, only)) } },
+        _ => html! { ol.remedy { @for each in steps { li { (step(cx, group, each)) } } } },
+    }
+}
+
 fn step(cx: &Context, group: &str, step: &Step) -> Markup {
     html! {
-        li {
-            (sentence(cx, group, &step.text))
-            @if let Some(command) = &step.command { (ui::code(cx, command.to_string())) }
-            @if let Some(note) = step.note() { (sentence(cx, group, &note)) }
-        }
+        (sentence(cx, group, &step.text))
+        @if let Some(command) = &step.command { (ui::code(cx, command.to_string())) }
+        @if let Some(note) = step.note() { (sentence(cx, group, &note)) }
+        @if let Some(action) = &step.action { p { (button(cx, group, action)) } }
     }
+}
+
+/// Returns the link to the preview of an action.
+fn button(cx: &Context, group: &str, action: &Action) -> Markup {
+    let (label, url, permission) = match action {
+        Action::Skip(topic, partition, offset) => (
+            t!(cx, "Skip without a copy"),
+            urls::group(group).join("skip").with("topic", topic).with("partition", partition).with("offset", offset),
+            (Operation::Read, ResourceType::Group, group),
+        ),
+        Action::Reserve(owner, flag, value) => (
+            t!(cx, "Reserve group"),
+            urls::group(group).join("reserve").with("owner", owner).with(flag.trim_start_matches('-'), value),
+            (Operation::AlterConfigs, ResourceType::Group, group),
+        ),
+        Action::RaiseRetention(topic, setting, value) => (
+            t!(cx, "Raise retention"),
+            urls::topic(topic).join("settings").join(setting).with("value", value),
+            (Operation::AlterConfigs, ResourceType::Topic, &**topic),
+        ),
+        Action::Grow(topic, partitions) => (
+            t!(cx, "Add partitions"),
+            urls::topic(topic).join("add-partitions").with("partitions", partitions),
+            (Operation::Alter, ResourceType::Topic, &**topic),
+        ),
+    };
+    ui::change(cx, &[permission], html! { a.button.main href=(url) { (label) } })
 }
 
 /// Translates a sentence. `group` is the target of its links to a group.

@@ -282,4 +282,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Reserve group {group}", "{group} 그룹 예약"),
     ("It rejects {n} current members.", "현재 멤버 {n}개가 거부됩니다."),
+    ("Skip without a copy", "사본 없이 건너뛰기"),
+    ("Raise retention", "보존 한도 늘리기"),
+    ("{n} alternatives", "다른 방법 {n}가지"),
 ];

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Advice, Case, Page, Sentence, Step, Value, count, name, number, say, topic};
+use super::{Action, Advice, Case, Page, Sentence, Step, Value, count, name, number, say, topic};
 use crate::problem::CRITICAL_MS;
 use crate::{BEHIND_MS, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason};
 
@@ -199,13 +199,15 @@ impl Case<'_> {
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
         let start = say!("Restart {second} with `group.id={id}`.", second = second(), id = name(&separation.new_group));
+        let action =
+            collision.condition().map(|(flag, value)| Action::Reserve(collision.owner(&self.group.id), flag, value));
         let reserve =
             say!("Reserve the group for {first}, so that the broker rejects other applications:", first = first());
         advice
             .because(say!("{first} and {second} use the same `group.id`.", first = first(), second = second()))
             .then_all(separation.copy.map(|words| copy.run(command(words))))
             .then(start)
-            .then_all(separation.reserve.map(|words| reserve.run(command(words))))
+            .then_all(separation.reserve.map(|words| reserve.run(command(words)).offering(action)))
     }
 
     /// During the grace period, the two sides can still be versions of a single application.

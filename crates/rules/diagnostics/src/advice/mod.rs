@@ -59,6 +59,21 @@ pub struct Step {
     pub command: Option<Command>,
     /// Whether the command only shows a preview until the reader adds `--execute`, or removes `--dry-run`.
     pub previews: bool,
+    /// The same change in the console.
+    pub action: Option<Action>,
+}
+
+/// A change for which the console has a preview.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Skips the record of a topic's partition at an offset.
+    Skip(Arc<str>, i32, i64),
+    /// Reserves the group: the owner, the flag of a condition, and its value.
+    Reserve(String, &'static str, String),
+    /// Sets a limit of a topic's retention.
+    RaiseRetention(Arc<str>, String, i64),
+    /// Grows a topic to this number of partitions.
+    Grow(Arc<str>, usize),
 }
 
 impl Advice {
@@ -105,13 +120,13 @@ impl Advice {
 
 impl From<Sentence> for Step {
     fn from(text: Sentence) -> Step {
-        Step { text, command: None, previews: false }
+        Step { text, command: None, previews: false, action: None }
     }
 }
 
 impl Sentence {
     fn run(self, command: Command) -> Step {
-        Step { text: self, command: Some(command), previews: false }
+        Step { text: self, command: Some(command), previews: false, action: None }
     }
 
     fn preview(self, command: Command) -> Step {
@@ -120,6 +135,10 @@ impl Sentence {
 }
 
 impl Step {
+    fn offering(self, action: impl Into<Option<Action>>) -> Step {
+        Step { action: action.into(), ..self }
+    }
+
     /// Returns the sentence that follows a command with a preview.
     pub fn note(&self) -> Option<Sentence> {
         let is_dry_run = self.command.as_ref()?.to_string().ends_with(" --dry-run");

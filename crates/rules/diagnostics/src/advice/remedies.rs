@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Case, Command, Page, Step, Value, count, name, number, say, topic};
+use super::{Action, Case, Command, Page, Step, Value, count, name, number, say, topic};
 use crate::capacity::HEADROOM;
 use crate::{GroupType, Quota, RewoundPartition};
 
@@ -22,13 +22,17 @@ impl Case<'_> {
         );
         let saved = derived_topic(read, "skipped");
         let next = offset.saturating_add(1);
+        let is_committed = self
+            .group
+            .partitions()
+            .any(|(of, it)| of.topic == *read && it.partition == partition && it.committed_offset == Some(offset));
         let skip = if self.has_plain_consumers() {
             let command = self.on_group("--skip").option("--topic", format!("{read}:{partition}"));
             say!(
                 "If the consumer cannot process the record, skip it. The group keeps running, and topic {saved} gets a copy:",
                 saved = name(&saved)
             )
-            .preview(command.option("--to-offset", next).option("--save-to", &saved))
+            .preview(command.option("--to-offset", next).option("--save-to", &saved)).offering(is_committed.then(|| Action::Skip(Arc::clone(read), partition, offset)))
         } else {
             say!("If the consumer cannot process the record, stop all members, and skip it:")
                 .preview(self.reset(read, &[partition]).option("--to-offset", next))
@@ -100,7 +104,10 @@ impl Case<'_> {
             && self.has_plain_consumers()
             && !is_compacted
             && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX))
-        .then(|| text.preview(command.flag("--keep-key-order").flag("--dry-run")))
+        .then(|| {
+            text.preview(command.flag("--keep-key-order").flag("--dry-run"))
+                .offering(Action::Grow(Arc::clone(read), partitions))
+        })
     }
 
     /// The new limit is at least twice the old limit. A limit on bytes also covers twice the rate of the producers.
@@ -127,6 +134,7 @@ impl Case<'_> {
             url = Value::Link(Page::Settings(Arc::clone(read)))
         )
         .run(command.option("--add-config", format!("{setting}={}", limit.saturating_mul(2))))
+        .offering(Action::RaiseRetention(Arc::clone(read), setting.to_owned(), limit.saturating_mul(2)))
     }
 
     pub(super) fn end_transaction(self, id: Option<&str>, is_known: bool, at: (&str, i32, i64)) -> Vec<Step> {
