@@ -16,7 +16,10 @@ const ON: &str = "remote.storage.enable=true";
 const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
 fn node(broker_id: i32, fenced: bool, features: &[&str]) -> MetadataRecord {
-    let features = features.iter().map(|name| BrokerFeature { name: (*name).into(), ..Default::default() }).collect();
+    let features = features
+        .iter()
+        .map(|name| BrokerFeature { name: (*name).into(), max_supported_version: 2, ..Default::default() })
+        .collect();
     RegisterBrokerRecord { broker_id, broker_epoch: 10, fenced, features, ..Default::default() }.into()
 }
 
@@ -366,4 +369,83 @@ fn only_a_topic_that_apache_kafka_has_tiered_prevents_the_start() {
     cluster
         .apply(&[ConfigRecord { resource_type: ResourceType::TOPIC.0, resource_name: "t".into(), name, value }.into()]);
     assert!(check_foreign_tiers(cluster.image()).unwrap_err().starts_with("topic t uses"));
+}
+
+const BACKUP_ON: &str = "yeoul.backup.enable=true";
+const BACKUP_OFF: &str = "yeoul.backup.enable=false";
+
+#[test]
+fn the_backup_of_the_cluster_covers_any_number_of_present_and_future_topics_but_no_internal_one() {
+    let cluster = &mut cluster();
+    let topic = |number: u128| TopicRecord { name: format!("t{number}"), topic_id: Uuid(number.to_be_bytes()) }.into();
+    cluster.apply(&Vec::from_iter((10..10_010).map(topic)));
+    cluster.apply(&[TopicRecord { name: "__consumer_offsets".into(), topic_id: Uuid([7; 16]) }.into()]);
+    assert_eq!(alter(cluster, "", BACKUP_ON), "");
+    assert_eq!((cluster.image().features.level(TIER_VERSION), cluster.image().tiers.topics().count()), (2, 10_001));
+    assert!(alter(cluster, "__consumer_offsets", BACKUP_ON).contains("is internal"));
+    let new = create_topics_request::CreatableTopic {
+        name: "new".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![new], ..Default::default() };
+    let id = cluster.run(|context| create_topics(context, &request)).topics[0].topic_id;
+    assert_eq!((cluster.image().tiers.is_backed_up(id), cluster.image().tiers.generation(id)), (true, Some(0)));
+}
+
+#[test]
+fn a_topic_gets_a_new_folder_only_when_it_switches_between_backup_and_tiering() {
+    let cluster = &mut cluster();
+    for (name, settings, is_backed_up, is_tiered, former_folders) in [
+        ("", BACKUP_ON, true, false, 0),
+        ("", "log.cleanup.policy=compact", true, false, 0),
+        ("t", "cleanup.policy=delete", true, false, 0),
+        ("t", ON, false, true, 1),
+        ("t", BACKUP_ON, false, true, 1),
+        ("t", OFF, true, false, 2),
+        ("", BACKUP_OFF, true, false, 2),
+        ("t", BACKUP_OFF, false, false, 3),
+        ("", BACKUP_ON, false, false, 3),
+    ] {
+        assert_eq!(alter(cluster, name, settings), "");
+        let tiers = &cluster.image().tiers;
+        let state = (tiers.is_backed_up(TOPIC), tiers.is_tiered(TOPIC), tiers.deletions().count());
+        assert_eq!(state, (is_backed_up, is_tiered, former_folders), "{name}: {settings}");
+    }
+    assert!(!lowers(cluster, 3));
+}
+
+#[test]
+fn a_file_starts_the_backup_when_all_nodes_are_ready_but_never_overrules_the_cluster() {
+    let cluster = &mut cluster();
+    let follows_file = |cluster: &mut TestCluster| {
+        cluster.run(|context| Decision { records: backup_from_file(context, 1, 20), reply: () });
+        cluster.image().tiers.is_backed_up(TOPIC)
+    };
+    assert!(!follows_file(cluster));
+    cluster.apply(&[node(1, false, &[TIER_VERSION, TIER_STORE, "yeoul.backup.enable"])]);
+    for (other, words) in [
+        (node(2, true, &[]), "runs Apache Kafka"),
+        (node(2, false, &[TIER_VERSION]), "has no store"),
+        (node(2, false, &[TIER_VERSION, TIER_STORE, "yeoul.tier.default.store"]), "has no store"),
+    ] {
+        cluster.apply(&[other]);
+        assert!(alter(cluster, "t", BACKUP_ON).contains(words) && !follows_file(cluster));
+    }
+    cluster.apply(&[node(2, false, &[TIER_VERSION, TIER_STORE])]);
+    assert!(follows_file(cluster));
+    assert_eq!(alter(cluster, "", BACKUP_OFF), "");
+    assert!(!follows_file(cluster));
+}
+
+#[test]
+fn a_restore_of_a_backed_up_topic_keeps_its_pointers_or_fails() {
+    let (mut cluster, mut request) = prepared();
+    request.settings[0].name = "yeoul.acks.flush".into();
+    assert_eq!(cluster.run(|context| restore_tier(context, &request)).error_code, ErrorCode::InvalidRequest.code());
+    request.settings[0].name = "yeoul.backup.enable".into();
+    assert_eq!(cluster.run(|context| restore_tier(context, &request)).error_code, 0);
+    let image = cluster.image();
+    assert_eq!((image.features.level(TIER_VERSION), image.tiers.backup_end(request.topic_id, 0)), (2, Some(9)));
 }

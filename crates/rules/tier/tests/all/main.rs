@@ -2,6 +2,7 @@
 
 mod adoption;
 mod backup;
+mod copy;
 mod deletion;
 mod formats;
 mod gap;
