@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use chrono::DateTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -133,6 +134,8 @@ pub struct NameReport {
 pub struct Separation {
     /// A group id for the second application.
     pub new_group: String,
+    /// Previews a reset to the time at which the second application joined. `None` if no message can be missed.
+    pub rewind: Option<Vec<String>>,
     /// Copies the committed offsets to the new group. `None` if the group has none.
     pub copy: Option<Vec<String>>,
     /// Reserves the group for the first application. `None` if neither a name nor a principal tells it from the second.
@@ -163,7 +166,17 @@ impl GroupIdCollision {
         let reserve = self.condition().map(|(flag, value)| {
             command(&["--reserve", "--adopt"], &[("--group", group_id), ("--owner", &owner), (flag, &value)])
         });
-        Separation { new_group, copy, reserve }
+        let rewind = if has_offsets { self.rewind(group_id) } else { None };
+        Separation { new_group, rewind, copy, reserve }
+    }
+
+    fn rewind(&self, group_id: &str) -> Option<Vec<String>> {
+        if matches!(self.kind, CollisionKind::RejectedJoin | CollisionKind::ForeignAssignment | CollisionKind::Topics) {
+            return None;
+        }
+        let joined = DateTime::from_timestamp_millis(self.second.joined_ms.unwrap_or(self.since_ms))?;
+        let time = joined.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
+        Some(command(&["--reset-offsets", "--all-topics"], &[("--group", group_id), ("--to-datetime", &time)]))
     }
 
     /// Returns the name of the first application for a reservation.

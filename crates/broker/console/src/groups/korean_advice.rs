@@ -2,6 +2,10 @@
 
 /// English sentences with their translations.
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    (
+        "Each application has missed the messages that the other has read. Stop both, and go back to when they met. The preview counts the messages to read again. Choose an earlier time if the group was behind then, or shared before:",
+        "두 애플리케이션은 서로 상대가 읽은 메시지를 놓쳤습니다. 둘 다 멈추고 그룹을 같이 쓰기 시작한 시점으로 되돌리세요. 다시 읽을 메시지 수는 미리 보기에 나옵니다. 그때 랙이 있었거나 그 전에도 같이 썼다면 더 이른 시각을 지정하세요.",
+    ),
     ("awaits the next commit", "다음 커밋 대기 중"),
     ("It is not known yet whether {group} keeps up", "{group} 그룹이 잘 따라가고 있는지 아직 알 수 없습니다"),
     ("{group} falls behind", "{group} 그룹이 뒤처지고 있습니다"),
@@ -308,7 +312,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Stop {second}, and copy the offsets to a new group:",
         "{second} 애플리케이션을 멈추고 오프셋을 새 그룹에 복사하세요.",
     ),
-    ("Restart {second} with `group.id={id}`.", "{second} 애플리케이션을 `group.id={id}` 설정으로 다시 시작하세요."),
+    (
+        "Restart {second} with `group.id={id}`, and run {first} as before.",
+        "{second} 애플리케이션을 `group.id={id}` 설정으로 다시 시작하고, {first} 애플리케이션은 그대로 실행하세요.",
+    ),
     (
         "Reserve the group for {first}, so that the broker rejects other applications:",
         "브로커가 다른 애플리케이션을 거부하도록 그룹을 {first} 애플리케이션 전용으로 예약하세요.",

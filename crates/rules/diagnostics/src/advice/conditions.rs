@@ -197,14 +197,23 @@ impl Case<'_> {
         let second = || name(collision.second.label());
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
+        let rewind = say!(
+            "Each application has missed the messages that the other has read. Stop both, and go back to when they met. The preview counts the messages to read again. Choose an earlier time if the group was behind then, or shared before:"
+        );
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
-        let start = say!("Restart {second} with `group.id={id}`.", second = second(), id = name(&separation.new_group));
+        let start = say!(
+            "Restart {second} with `group.id={id}`, and run {first} as before.",
+            first = first(),
+            second = second(),
+            id = name(&separation.new_group)
+        );
         let action =
             collision.condition().map(|(flag, value)| Action::Reserve(collision.owner(&self.group.id), flag, value));
         let reserve =
             say!("Reserve the group for {first}, so that the broker rejects other applications:", first = first());
         advice
             .because(say!("{first} and {second} use the same `group.id`.", first = first(), second = second()))
+            .then_all(separation.rewind.map(|words| rewind.preview(command(words))))
             .then_all(separation.copy.map(|words| copy.run(command(words))))
             .then(start)
             .then_all(separation.reserve.map(|words| reserve.run(command(words)).offering(action)))

@@ -13,6 +13,9 @@ use super::flags::General;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::say;
 
+const REWIND: &str = "Each has missed the records that the other has read. Stop both, and go back to when they met. Choose\n     \
+    an earlier time if the group was behind then, or shared before. This counts the records; add --execute to reset:";
+
 /// Prints the findings and the reservations of some groups.
 /// A failure prints nothing, because the description is complete without them.
 pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &General) {
@@ -95,8 +98,12 @@ fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) 
     };
     let separation = collision.separation(&report.group, report.has_offsets);
     let steps = [
+        separation.rewind.map(|rewind| format!("{REWIND}{}", command(rewind))),
         separation.copy.map(|copy| format!("Copy the offsets to a new group:{}", command(copy))),
-        Some(format!("Restart the second application with group.id={}", printable(&separation.new_group))),
+        Some(format!(
+            "Run the first application as before, and the second with group.id={}",
+            printable(&separation.new_group)
+        )),
         separation.reserve.map(|reserve| format!("Reserve the name for the first application:{}", command(reserve))),
     ];
     let numbered = steps.into_iter().flatten().zip(1..).map(|(step, number)| format!("  {number}. {step}"));

@@ -7,7 +7,8 @@ use protocol::ErrorCode;
 
 use super::reset::{self, Goal, PartitionOffsets, Scenario, Target, TopicChoice};
 use crate::java::order::{name_hash, sort_as_java_map};
-use crate::terminal::failure::Failure;
+use crate::scripts::is_called_as_script;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::table::Report;
 
 /// An offset for each partition.
@@ -60,7 +61,21 @@ pub async fn determine(
     for (partition, target) in &targets {
         warn_of_adjustment(partition, target, report)?;
     }
+    if scenarios.values().any(|scenario| matches!(scenario, Scenario::ToTime(_))) && !is_called_as_script() {
+        count_moves(&targets, committed);
+    }
     Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
+}
+
+/// A time does not show how far a group moves, nor in which direction.
+fn count_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
+    let moves =
+        targets.iter().filter_map(|(it, target)| Some(i128::from(target.offset()) - i128::from(*committed.get(it)?)));
+    let repeated: i128 = moves.clone().map(|by| (-by).max(0)).sum();
+    let skipped: i128 = moves.map(|by| by.max(0)).sum();
+    if !committed.is_empty() {
+        say(format_args!("Records to read again: {repeated}. Unread records to skip: {skipped}."));
+    }
 }
 
 /// Prints a warning if the new offset differs from the requested one.
