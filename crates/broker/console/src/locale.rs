@@ -6,6 +6,7 @@ use maud::{Markup, Render, html};
 
 use crate::texts::t;
 
+pub(crate) const KOREAN_UNITS: [&str; 5] = ["일", "일", "시간", "분", "초"];
 pub(crate) const SECOND_MS: i64 = 1000;
 pub(crate) const MINUTE_MS: i64 = 60 * SECOND_MS;
 pub(crate) const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -84,10 +85,7 @@ impl Locale {
 
     /// Formats a duration with at most two units: `41 s`, `3 h 10 min`, `11 days`. A negative duration is 0.
     pub(crate) fn duration(&self, ms: i64) -> String {
-        advice::duration(
-            ms,
-            if self.language == Language::Korean { ["일", "일", "시간", "분", "초"] } else { ENGLISH_UNITS },
-        )
+        advice::duration(ms, if self.language == Language::Korean { KOREAN_UNITS } else { ENGLISH_UNITS })
     }
 
     /// Formats the change of a duration: `+1 h`, `−18 min`.

@@ -10,9 +10,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use diagnostics::advice::Phrase;
 use maud::{Markup, PreEscaped, Render};
 
-use crate::locale::Language;
+use crate::locale::{KOREAN_UNITS, Language};
 use crate::names::visible;
 
 /// Translates a sentence and fills its placeholders: `t!(cx, "Topic {topic} is empty.", topic = name)`.
@@ -59,6 +60,14 @@ pub(crate) fn translate(language: Language, key: &str, english: &str, arguments:
     let mut html = String::new();
     fill(sentence, arguments, &mut html);
     PreEscaped(html)
+}
+
+/// Translates a text of a broker's report for a command. `None` if this version lacks the sentence.
+pub fn in_korean(text: &str, phrases: &[Phrase]) -> Option<String> {
+    Some(match phrases.iter().find(|phrase| phrase.text == text) {
+        Some(phrase) => phrase.translated(KOREAN.get(phrase.key.as_str())?, KOREAN_UNITS),
+        None => (*KOREAN.get(text)?).to_owned(),
+    })
 }
 
 /// Shows the marks in a text of the program that has no translation, such as the description of a setting.

@@ -1,6 +1,7 @@
 //! `yeoul lag`: shows how far each group is behind, the cause, and the remedy.
 //! The broker applies the rules of `diagnostics`.
 
+mod language;
 mod text;
 
 use std::io::{self, IsTerminal, Write};
@@ -18,6 +19,7 @@ use yeoul_tools::terminal::interrupt::Interrupt;
 use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::table::{Form, Output};
 
+pub(super) use self::language::Language;
 pub(super) use self::text::json_line;
 
 /// How long the command waits for a broker that still measures. A rate needs two samples that are 4 seconds apart.
@@ -147,8 +149,8 @@ async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output:
             return Err(Failure::failed(format_args!("The lag is unknown. {INCOMPLETE}")));
         }
         _ if output == Output::Json => json_line(json),
-        (Some(_), Some(group)) => text::group(group),
-        _ => text::list(report, &query.connection),
+        (Some(_), Some(group)) => text::group(group, Language::of_user()),
+        _ => text::list(report, &query.connection, Language::of_user()),
     };
     io::stdout().lock().write_all(text.as_bytes())?;
     if query.group.is_none() && !report.is_complete {

@@ -76,7 +76,7 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         let text = if args.form.output == Output::Json {
             lag::json_line(&json)
         } else {
-            text::status(&report, args.production)
+            text::status(&report, args.production, lag::Language::of_user())
         };
         // A script needs the exit code also if it has closed the output.
         let written = io::stdout().lock().write_all(text.as_bytes());

@@ -74,7 +74,7 @@ impl Case<'_> {
 
     fn measuring(self) -> Advice {
         Advice::new(say!("{group} is behind, and the broker still measures the cause", group = self.name()))
-            .summary(say!("measuring"), "ask again in a few seconds")
+            .summary(say!("measuring"), say!("ask again in a few seconds"))
             .because(say!("The broker must see several commits. This usually takes less than a minute."))
     }
 
@@ -94,7 +94,7 @@ impl Case<'_> {
             url = Value::Link(Page::DeleteGroup)
         );
         Advice::new(say!("{group} has no running consumer", group = self.name()))
-            .summary(say!("no members"), "start the application")
+            .summary(say!("no members"), say!("start the application"))
             .because(committed_ms.map(|ms| say!("The last commit was {time} ago.", time = self.since(ms))))
             .then(start)
             .or([delete.run(self.on_group("--delete"))])
@@ -119,7 +119,7 @@ impl Case<'_> {
             topic = topic(read)
         );
         Advice::new(headline)
-            .summary(say!("open transaction"), "end the transaction")
+            .summary(say!("open transaction"), say!("end the transaction"))
             .because(cause)
             .because(since_ms.map(|ms| say!("The transaction has been open for {time}.", time = self.since(ms))))
             .because(expires_ms.map(|ms| say!("Its coordinator aborts it in {time}.", time = self.until(ms))))
@@ -140,7 +140,7 @@ impl Case<'_> {
         let explanation =
             say!("That client is a member. It called `seek`, or `auto.offset.reset` replaced an invalid offset.");
         Advice::new(headline)
-            .summary(say!("rewind"), "wait, or undo the rewind")
+            .summary(say!("rewind"), say!("wait, or undo the rewind"))
             .because(cause)
             .because(by_member.then_some(explanation))
             .then(say!("If the rewind was intended, wait. Messages left to repeat: {left}.", left = count(left)))
@@ -150,7 +150,7 @@ impl Case<'_> {
         let time = |ms| say!("The rebalance began {time} ago.", time = self.since(ms));
         let members = self.on_group("--describe").flag("--members");
         Advice::new(say!("{group} is rebalancing", group = self.name()))
-            .summary(say!("rebalancing"), "wait, or restart the member that hangs")
+            .summary(say!("rebalancing"), say!("wait, or restart the member that hangs"))
             .because(say!("The members wait for a new assignment of the partitions."))
             .because(since_ms.map(time))
             .because(last.map(rebalance_cause))
@@ -162,12 +162,12 @@ impl Case<'_> {
             let step = say!(
                 "A member needs longer than `max.poll.interval.ms` between two polls. Lower `max.poll.records` or the size of your batches, or raise that interval."
             );
-            ("lower max.poll.records", step)
+            (say!("lower max.poll.records"), step)
         } else {
             let step = say!(
                 "A member crashes, or loses its connection. Read its log. If it only pauses, raise its session timeout."
             );
-            ("read the member's log", step)
+            (say!("read the member's log"), step)
         };
         let headline = say!(
             "{group} lost a member {count} times in {time}",
@@ -196,7 +196,7 @@ impl Case<'_> {
             group = self.name(),
             topic = topic(read)
         ))
-        .summary(say!("unread topic"), format!("subscribe to {read}, or delete its offsets"))
+        .summary(say!("unread topic"), say!("subscribe to {topic}, or delete its offsets", topic = topic(read)))
         .then(say!("If the application needs this topic, add the topic to its subscription."))
         .or([delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read))])
     }
@@ -217,7 +217,7 @@ impl Case<'_> {
         };
         let end = until_ms.filter(|ms| *ms > self.sample.at_ms);
         Advice::new(headline)
-            .summary(say!("withheld partition"), "wait")
+            .summary(say!("withheld partition"), say!("wait"))
             .because(cause)
             .because(end.map(|ms| say!("The wait lasts at least {time} more.", time = self.until(ms))))
             .then_all(self.idle_members(read).filter(|_| waits_for.is_some()).map(Into::into))
@@ -242,7 +242,7 @@ impl Case<'_> {
             count = count(dropouts),
             topic = topic(at.0)
         );
-        self.stuck(cause, at, since_ms).summary(say!("failing record or crash"), "read the member's log")
+        self.stuck(cause, at, since_ms).summary(say!("failing record or crash"), say!("read the member's log"))
     }
 
     fn stuck_partition(self, member: Option<&Client>, at: (&Arc<str>, i32, i64), since_ms: Option<i64>) -> Advice {
@@ -252,16 +252,23 @@ impl Case<'_> {
                 "The consumers assign their own partitions of {topic}. The consumer of this partition has stopped, or it retries a record.",
                 topic = topic(read)
             );
-            return self.stuck(cause, at, since_ms).summary(say!("failing record or crash"), "read the consumer's log");
+            return self
+                .stuck(cause, at, since_ms)
+                .summary(say!("failing record or crash"), say!("read the consumer's log"));
         };
         let cause = say!(
             "Member {member} advances in other partitions. It has paused this partition of {topic}, or it retries a record.",
             member = client(member),
             topic = topic(read)
         );
-        self.stuck(cause, at, since_ms)
-            .summary(say!("failing record"), format!("fix the consumer, or skip offset {offset} of {read}:{partition}"))
-            .then(say!("If the group then stands still at the next offset, restart the member. It may have paused the partition."))
+        let remedy = say!(
+            "fix the consumer, or skip offset {offset} of {place}",
+            offset = number(offset),
+            place = name(&format!("{read}:{partition}"))
+        );
+        self.stuck(cause, at, since_ms).summary(say!("failing record"), remedy).then(say!(
+            "If the group then stands still at the next offset, restart the member. It may have paused the partition."
+        ))
     }
 
     fn last_message(self, read: &Arc<str>, partition: i32, offset: i64) -> Advice {
@@ -276,7 +283,7 @@ impl Case<'_> {
             offset = number(offset)
         );
         Advice::new(headline)
-            .summary(say!("last record uncommitted"), "read the consumer's log")
+            .summary(say!("last record uncommitted"), say!("read the consumer's log"))
             .because(say!("Either the consumer commits the offset of its last message instead of the next offset, or it hangs or fails on that message."))
             .then(check)
             .or([say!("If the consumer hangs, restart it.")])
@@ -294,7 +301,7 @@ impl Case<'_> {
         let child = withheld
             .find(|withheld| withheld.topic == *read && withheld.parent.is_some_and(|(parent, _)| parent == partition));
         Advice::new(headline)
-            .summary(say!("deleted offset"), "stop the members, and reset the offset")
+            .summary(say!("deleted offset"), say!("stop the members, and reset the offset"))
             .because(cause)
             .because(child.map(|withheld| {
                 say!(
@@ -350,7 +357,7 @@ impl Case<'_> {
         Advice::new(headline)
             .summary(
                 say!("stalled member"),
-                format!("restart {} on {}", printable(&member.client_id), printable(&member.host)),
+                say!("restart {member} on {host}", member = name(&member.client_id), host = name(&member.host)),
             )
             .because(cause)
             .because(offset.map(place))
@@ -371,7 +378,7 @@ impl Case<'_> {
             |quota: &Quota| say!("The quota `{key}` is {limit}.", key = name(&quota.key), limit = count(quota.limit));
         let ask = || say!("You may not describe the quota. Ask an administrator to raise it.").into();
         Advice::new(say!("{group} is throttled by a quota", group = self.name()))
-            .summary(say!("quota"), "raise the quota")
+            .summary(say!("quota"), say!("raise the quota"))
             .because(cause)
             .because(quota.map(limit))
             .then(quota.map_or_else(ask, |quota| self.raise_quota(quota)))
@@ -385,7 +392,7 @@ impl Case<'_> {
             share = Value::Share(time_share)
         );
         Advice::new(say!("{group} waits for the disk of broker {broker}", group = self.name(), broker = number(broker)))
-            .summary(say!("slow disk"), "relieve the disk")
+            .summary(say!("slow disk"), say!("relieve the disk"))
             .because(cause)
             .then(
                 say!("Find the other consumers that read from the disk, and pause those that can wait:")
@@ -408,7 +415,7 @@ impl Case<'_> {
                 partition = number(partition)
             );
             let advice =
-                Advice::new(headline).summary(say!("hot partition"), "spread the messages, or use a share group");
+                Advice::new(headline).summary(say!("hot partition"), say!("spread the messages, or use a share group"));
             return advice.because(cause).then(spread(read, partition)).or(self.ordered_share_group());
         };
         self.hot_key(cause, read, partition, hot)
@@ -435,7 +442,7 @@ impl Case<'_> {
             group = self.name(),
             partition = number(partition)
         ))
-        .summary(say!("hot key"), "use a key with more values")
+        .summary(say!("hot key"), say!("use a key with more values"))
         .because(cause)
         .because(frequency)
         .then(spread(read, partition))
@@ -465,7 +472,7 @@ impl Case<'_> {
                 let whole =
                     say!("Each member gets whole partitions, so the member with the most partitions must keep up too.");
                 advice
-                    .summary(say!("too slow"), format!("run {needed} members"))
+                    .summary(say!("too slow"), say!("run {needed} members", needed = count(needed)))
                     .because((self.group.group_type != GroupType::Share).then_some(whole))
                     .then(say!(
                         "Run {needed} members instead of {members}.",
@@ -474,7 +481,11 @@ impl Case<'_> {
                     ))
             }
             Capacity::Partitions { needed, .. } => {
-                let remedy = if self.has_plain_consumers() { "use a share group" } else { "make the members faster" };
+                let remedy = if self.has_plain_consumers() {
+                    say!("use a share group")
+                } else {
+                    say!("make the members faster")
+                };
                 advice
                     .summary(say!("too slow"), remedy)
                     .because(say!(

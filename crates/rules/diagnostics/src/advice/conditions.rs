@@ -30,7 +30,7 @@ impl Case<'_> {
                 protocol = name(&self.group.protocol_type)
             )),
             _ if &*self.group.state == "NotReady" => Advice::new(say!("{group} waits for topics", group = group))
-                .summary(say!("missing topic"), "read the application's log")
+                .summary(say!("missing topic"), say!("read the application's log"))
                 .because(say!("A topic of the application is missing, or has the wrong number of partitions. The log of the application names it.")),
             _ if !matches!(&*self.group.state, "Stable" | "Empty" | "Dead") => self.rebalancing(self.group.state_since_ms, None),
             (Lag::Unknown { reason }, _) => {
@@ -121,7 +121,7 @@ impl Case<'_> {
         let advice = if advice.cause.is_some() {
             advice
         } else {
-            base.summary(say!("offset beyond the end"), "reset the offset")
+            base.summary(say!("offset beyond the end"), say!("reset the offset"))
         };
         let cause = say!(
             "A committed offset is beyond the end of a partition of {topic}, so the group can miss messages.",
@@ -179,8 +179,11 @@ impl Case<'_> {
             _ => say!("{group} lost {n} unread messages", group = self.name(), n = count(messages)),
         };
         let retention_ms = self.group.topic(lost).and_then(|read| read.retention_ms);
-        let advice =
-            if advice.cause.is_some() { advice } else { advice.summary(say!("lost messages"), "raise the retention") };
+        let advice = if advice.cause.is_some() {
+            advice
+        } else {
+            advice.summary(say!("lost messages"), say!("raise the retention"))
+        };
         Advice { headline, ..advice }
             .because(say!("Topic {topic} deleted messages before the group read them.", topic = topic(lost)))
             .or(retention_ms.map(|ms| self.gain_time(lost, "retention.ms", ms)))
@@ -188,7 +191,7 @@ impl Case<'_> {
 
     pub(super) fn second_application(self) -> Advice {
         let advice = Advice::new(say!("Two applications share group {group}", group = self.name()))
-            .summary(say!("second application"), "give each application its own group");
+            .summary(say!("second application"), say!("give each application its own group"));
         let Some((collision, separation)) = self.group.collision.as_ref().zip(self.group.separation()) else {
             return advice;
         };
@@ -222,7 +225,7 @@ impl Case<'_> {
     /// During the grace period, the two sides can still be versions of a single application.
     fn foreign_assignment(self) -> Advice {
         Advice::new(say!("A member of {group} has partitions of a topic that it does not read", group = self.name()))
-            .summary(say!("second application or deployment"), "finish the deployment, or separate the applications")
+            .summary(say!("second application or deployment"), say!("finish the deployment, or separate the applications"))
             .then(say!("If the two are versions of the same application, finish the deployment. Otherwise, separate them with the next steps."))
     }
 }

@@ -28,7 +28,9 @@ use std::sync::Arc;
 pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
 pub use status::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
-pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized};
+pub use text::{
+    Command, ENGLISH_UNITS, Page, Phrase, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized,
+};
 use text::{say, say_n};
 
 use crate::{Diagnosis, Group, GroupType, Problem, Sample};
@@ -40,8 +42,8 @@ pub struct Advice {
     pub headline: Sentence,
     /// The cause in two or three words, for a table. `None` if the group needs no help.
     pub cause: Option<Sentence>,
-    /// The first remedy in a few English words, for a table.
-    pub remedy: Option<String>,
+    /// The first remedy in a few words, for a table.
+    pub remedy: Option<Sentence>,
     /// The facts that show the cause.
     pub evidence: Vec<Sentence>,
     /// The steps of the recommended remedy, in their order.
@@ -88,8 +90,19 @@ impl Advice {
         }
     }
 
-    fn summary(self, cause: Sentence, remedy: impl Into<String>) -> Advice {
-        Advice { cause: Some(cause), remedy: Some(remedy.into()), ..self }
+    fn summary(self, cause: Sentence, remedy: Sentence) -> Advice {
+        Advice { cause: Some(cause), remedy: Some(remedy), ..self }
+    }
+
+    fn phrases(&self) -> Vec<Phrase> {
+        let steps = self.steps.iter().chain(self.alternatives.iter().flatten()).map(|step| &step.text);
+        [&self.headline]
+            .into_iter()
+            .chain(&self.remedy)
+            .chain(&self.evidence)
+            .chain(steps)
+            .filter_map(Phrase::of)
+            .collect()
     }
 
     fn because(mut self, evidence: impl Into<Option<Sentence>>) -> Advice {

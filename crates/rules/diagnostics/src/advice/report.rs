@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Case, Step, printable};
+use super::{Case, Phrase, Step, printable};
 use crate::{
     Diagnosis, Group, GroupIdCollision, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason, Sample, Trend,
 };
@@ -77,6 +77,9 @@ pub struct GroupLag {
     pub alternatives: Vec<Vec<ReportedStep>>,
     /// The 1,000 partitions with the largest lag. Empty in a list.
     pub partitions: Vec<PartitionLag>,
+    /// The parts of the texts. A list has only those of the remedy.
+    #[serde(default)]
+    pub phrases: Vec<Phrase>,
 }
 
 /// A [`Step`] as text.
@@ -147,7 +150,8 @@ impl Sample {
             bytes <= LIST_BYTES_MAX
         };
         let entry = |group: &Group| {
-            let entry = Case { sample: self, group, connection: &[] }.entry(problems.get(&*group.id).copied());
+            let mut entry = Case { sample: self, group, connection: &[] }.entry(problems.get(&*group.id).copied());
+            entry.phrases.retain(|phrase| Some(&phrase.text) == entry.remedy.as_ref());
             GroupLag { evidence: Vec::new(), steps: Vec::new(), alternatives: Vec::new(), ..entry }
         };
         let mut entries: Vec<GroupLag> = groups.into_iter().take_while(fits).map(entry).collect();
@@ -186,9 +190,10 @@ impl Case<'_> {
             is_measuring: diagnosis == Some(Diagnosis::Measuring)
                 || group.progress.lag == Lag::Unknown { reason: Reason::NotMeasuredYet }
                 || (lacks_trend && diagnosis.is_none() && group.progress.lag.ms().is_some()),
+            phrases: advice.phrases(),
             headline: advice.headline.to_string(),
             cause: advice.cause.map(|cause| cause.to_string()),
-            remedy: advice.remedy,
+            remedy: advice.remedy.map(|remedy| remedy.to_string()),
             evidence: advice
                 .evidence
                 .iter()

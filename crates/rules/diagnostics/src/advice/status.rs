@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::report::{CONNECTION_BYTES_MAX, step};
-use super::{Command, ReportedStep, printable};
+use super::{Command, Phrase, ReportedStep, printable};
 use crate::problem::is_absent;
 use crate::{
     Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Topic, Witness,
@@ -120,6 +120,9 @@ pub struct ReportedProblem {
     pub evidence: Vec<String>,
     /// The remedies.
     pub steps: Vec<ReportedStep>,
+    /// The parts of the texts.
+    #[serde(default)]
+    pub phrases: Vec<Phrase>,
     /// The problem as data, as in the console's API. `None` after decoding.
     #[serde(skip_deserializing)]
     pub facts: Option<Problem>,
@@ -280,6 +283,7 @@ impl Sample {
             title: advice.headline.to_string(),
             evidence: advice.evidence.iter().map(ToString::to_string).collect(),
             steps: advice.steps.iter().map(step).collect(),
+            phrases: advice.phrases(),
             facts: Some(problem.clone()),
         }
     }

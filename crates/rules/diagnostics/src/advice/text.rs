@@ -6,6 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
 
 /// The longest name that a text shows in full. Each topic name fits.
@@ -80,23 +82,54 @@ pub enum Page {
 
 impl fmt::Display for Sentence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut rest = self.english;
-        while let Some(at) = rest.find(['{', '[', ']']) {
-            let (text, marked) = rest.split_at(at);
-            formatter.write_str(text)?;
-            let end = match marked.as_bytes()[0] {
-                b'{' => marked.find('}'),
-                b']' => marked.find(')'),
-                _ => None,
-            };
-            let (mark, after) = marked.split_at(end.unwrap_or(0) + 1);
-            if let Some((_, value)) = self.values.iter().find(|(key, _)| *key == mark.trim_matches(['{', '}'])) {
-                value.fmt(formatter)?;
-            }
-            rest = after;
-        }
-        formatter.write_str(rest)
+        formatter
+            .write_str(&filled(self.english, |name| Some(self.values.iter().find(|it| it.0 == name)?.1.to_string())))
     }
+}
+
+/// The parts of a text in a report, from which a command can translate it. A text without values is its own key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Phrase {
+    /// The English text.
+    pub text: String,
+    /// See [`Sentence::key`].
+    pub key: String,
+    /// The name and the English text of each value, and the milliseconds of a duration.
+    values: Vec<(String, String, Option<i64>)>,
+}
+
+impl Phrase {
+    pub(super) fn of(sentence: &Sentence) -> Option<Phrase> {
+        let ms = |value: &Value| if let Value::Duration(ms) = value { Some(*ms) } else { None };
+        let values =
+            Vec::from_iter(sentence.values.iter().map(|(name, it)| ((*name).to_owned(), it.to_string(), ms(it))));
+        (!values.is_empty()).then(|| Phrase { text: sentence.to_string(), key: sentence.key.to_owned(), values })
+    }
+
+    /// Fills a translation of the key. `units` are those of [`duration`].
+    pub fn translated(&self, template: &str, units: [&str; 5]) -> String {
+        filled(template, |name| {
+            let (_, text, ms) = self.values.iter().find(|it| it.0 == name)?;
+            Some(ms.map_or_else(|| text.clone(), |ms| duration(ms, units)))
+        })
+    }
+}
+
+fn filled(mut template: &str, value: impl Fn(&str) -> Option<String>) -> String {
+    let mut text = String::new();
+    while let Some(at) = template.find(['{', '[', ']']) {
+        let (before, marked) = template.split_at(at);
+        let end = match marked.as_bytes()[0] {
+            b'{' => marked.find('}'),
+            b']' => marked.find(')'),
+            _ => None,
+        };
+        let (mark, after) = marked.split_at(end.unwrap_or(0) + 1);
+        text += before;
+        text.extend(value(mark.trim_matches(['{', '}'])));
+        template = after;
+    }
+    text + template
 }
 
 impl fmt::Display for Value {

@@ -5,18 +5,26 @@ use diagnostics::advice::{Command, GroupLag, LagReport, PartitionLag, ReportedSt
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 
+use super::Language;
+
 const PARTITIONS_MAX: usize = 12;
 
 /// Formats the table of all groups, and the command that explains the worst group.
-pub fn list(report: &LagReport, connection: &[String]) -> String {
+pub fn list(report: &LagReport, connection: &[String], language: Language) -> String {
     let Some(worst) = report.groups.first() else {
         return "There are no groups that you may describe. A group appears when a consumer with a group.id starts.\n"
             .to_owned();
     };
     let row = |group: &GroupLag| {
+        let say = |text: &str| language.say(text, &group.phrases);
         let cause = group.cause.as_deref().or(group.is_measuring.then_some("measuring"));
         let figures = [group.members.to_string(), count(group.lag), time(group.lag_ms), trend(group.trend).to_owned()];
-        [&[printable(&group.group)], &figures[..], &[or_missing(cause), or_missing(group.remedy.as_ref())]].concat()
+        [
+            &[printable(&group.group)],
+            &figures[..],
+            &[or_missing(cause.map(say)), or_missing(group.remedy.as_deref().map(say))],
+        ]
+        .concat()
     };
     let mut text =
         aligned(["GROUP", "MEMBERS", "LAG", "LAG-TIME", "TREND", "CAUSE", "REMEDY"], report.groups.iter().map(row));
@@ -36,13 +44,17 @@ pub fn list(report: &LagReport, connection: &[String]) -> String {
 }
 
 /// Formats the headline, the evidence, the partitions and the steps of a group.
-pub fn group(group: &GroupLag) -> String {
+pub fn group(group: &GroupLag, language: Language) -> String {
+    let say = |text: &str| language.say(text, &group.phrases);
     let lag = count(group.lag);
     let time = time(group.lag_ms);
     let trend = trend(group.trend);
-    let mut text =
-        format!("{}\n\nLag: {lag}   Lag time: {time}   Trend: {trend}   Members: {}\n", group.headline, group.members);
-    text.extend(group.evidence.iter().map(|sentence| format!("{sentence}\n")));
+    let mut text = format!(
+        "{}\n\nLag: {lag}   Lag time: {time}   Trend: {trend}   Members: {}\n",
+        say(&group.headline),
+        group.members
+    );
+    text.extend(group.evidence.iter().map(|sentence| say(sentence) + "\n"));
     if !group.partitions.is_empty() {
         let titles = ["TOPIC", "PARTITION", "OFFSET", "LAG", "LAG-TIME", "READ/S", "WRITTEN/S", "MEMBER"];
         text += &format!("\n{}", aligned(titles, group.partitions.iter().take(PARTITIONS_MAX).map(partition)));
@@ -51,9 +63,9 @@ pub fn group(group: &GroupLag) -> String {
         text += "… and more partitions with less lag\n";
     }
     if !group.steps.is_empty() {
-        text += &remedy("What to do", &group.steps);
+        text += &remedy("What to do", &group.steps, say);
     }
-    text.extend(group.alternatives.iter().map(|steps| remedy("Alternative", steps)));
+    text.extend(group.alternatives.iter().map(|steps| remedy("Alternative", steps, say)));
     text
 }
 
@@ -66,13 +78,13 @@ fn partition(row: &PartitionLag) -> Vec<String> {
 }
 
 /// Only the steps of a sequence have numbers.
-fn remedy(title: &str, steps: &[ReportedStep]) -> String {
-    let mut text = format!("\n{title}\n");
+fn remedy(title: &str, steps: &[ReportedStep], say: impl Fn(&str) -> String) -> String {
+    let mut text = format!("\n{}\n", say(title));
     for (step, number) in steps.iter().zip(1..) {
         let label = if steps.len() > 1 { format!("{number}.") } else { String::new() };
-        text += &format!("{label:2} {}\n", step.text);
+        text += &format!("{label:2} {}\n", say(&step.text));
         text.extend(step.command.iter().map(|command| format!("     {command}\n")));
-        text.extend(step.note.iter().map(|note| format!("   {note}\n")));
+        text.extend(step.note.iter().map(|note| format!("   {}\n", say(note))));
     }
     text
 }

@@ -5,21 +5,23 @@ use diagnostics::{Severity, WitnessState};
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 
+use crate::commands::lag::Language;
+
 pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can stop a node.";
 
 /// Formats the verdict, the nodes and the problems.
-pub fn status(report: &StatusReport, has_checklist: bool) -> String {
+pub fn status(report: &StatusReport, has_checklist: bool, language: Language) -> String {
     let verdict = match report.clients_work {
         Some(true) => "Clients can work.",
         Some(false) => "Clients fail.",
         None => "It is unknown whether clients can work.",
     };
-    let mut text = format!("{verdict} {}.\n\n", in_sync(report));
+    let mut text = format!("{} {}.\n\n", language.say(verdict, &[]), in_sync(report));
     let witness = report.witness.as_ref();
     let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
     text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
     text.extend(witness.map(|witness| format!("\n{}\n", witness.summary.join("\n  "))));
-    text.extend(report.problems.iter().map(problem));
+    text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {
         text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
     }
@@ -106,12 +108,13 @@ fn node(node: &NodeStatus, is_witness: bool) -> Vec<String> {
     vec![id, address, state.to_owned(), controller, or_missing(node.leads), version]
 }
 
-fn problem(problem: &ReportedProblem) -> String {
-    let label = if problem.severity == Severity::Critical { "Critical" } else { "Warning" };
-    let mut text = format!("\n{label}: {}\n", problem.title);
-    text.extend(problem.evidence.iter().map(|sentence| format!("  {sentence}\n")));
+fn problem(problem: &ReportedProblem, language: Language) -> String {
+    let say = |text: &str| language.say(text, &problem.phrases);
+    let label = if problem.severity == Severity::Critical { say("Critical:") } else { say("Warning:") };
+    let mut text = format!("\n{label} {}\n", say(&problem.title));
+    text.extend(problem.evidence.iter().map(|sentence| format!("  {}\n", say(sentence))));
     for step in &problem.steps {
-        text += &format!("  {}\n", step.text);
+        text += &format!("  {}\n", say(&step.text));
         text.extend(step.command.iter().map(|command| format!("    {command}\n")));
     }
     text
