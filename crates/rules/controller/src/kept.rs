@@ -13,7 +13,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid, metadata_record};
 
-use crate::{Context, Refusal, coordinator_topics, copies, restored_generation};
+use crate::{Context, Refusal, copies, restored_generation};
 
 /// The expired copies in one request.
 const EXPIRIES_MAX: usize = 100;
@@ -37,28 +37,30 @@ fn retention_ms(before: &Image, after: &Image, config: &BrokerConfig, topic: &To
     }
 }
 
-/// The schemas can be in the store although nobody has asked for a backup.
+/// A tiered topic has only the setting.
 fn has_backup(image: &Image, topic: &Topic) -> bool {
     let own = image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_ENABLE);
     own.or(image.configs.of_all_brokers().get(broker::YEOUL_BACKUP_ENABLE)) == Some(true)
-        || (image.tiers.is_backed_up(topic.id) && &*topic.name != coordinator_topics::SCHEMAS)
+        || image.tiers.is_backed_up(topic.id)
 }
 
 /// Adds the records that keep the copies which a decision would delete.
-pub fn keep_copies(context: &mut Context<'_>, mut records: Vec<MetadataRecord>, now_ms: i64) -> Vec<MetadataRecord> {
+/// They come first, because a failover can drop the later batches of a large decision.
+pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_ms: i64) -> Vec<MetadataRecord> {
     let image = context.image;
-    let ended = Vec::from_iter(records.iter().filter_map(|record| match record {
+    let ended = Vec::from_iter(decided.iter().filter_map(|record| match record {
         MetadataRecord::RemoveTopic(it) => Some((image.topics.by_id(it.topic_id)?, true)),
         MetadataRecord::TierTopic(it) if !it.is_tiered => Some((image.topics.by_id(it.topic_id)?, false)),
         _ => None,
     }));
     if ended.is_empty() {
-        return records;
+        return decided;
     }
     let mut after = image.clone();
-    for record in records.iter().filter(|it| matches!(it, MetadataRecord::Config(_))) {
+    for record in decided.iter().filter(|it| matches!(it, MetadataRecord::Config(_))) {
         after.apply(record, &mut Delta::default()).expect("a ConfigRecord always applies");
     }
+    let mut records = Vec::new();
     for (topic, is_removed) in ended {
         // An absent broker can still have the logs of a deleted topic, so no further restore may use its id.
         if is_removed && let Ok((deletion, origin)) = find(image, topic.id) {
@@ -77,6 +79,7 @@ pub fn keep_copies(context: &mut Context<'_>, mut records: Vec<MetadataRecord>, 
             records.push(record(&TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() }, kept));
         }
     }
+    records.extend(decided);
     records
 }
 

@@ -74,7 +74,7 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
         (_, None) if reply.was_restored => Ok(Vec::new()),
         (_, None) if request.restores_kept => {
             let receipts = kept::check_restore(image, request)?;
-            Ok([create(context, request, &reply)?, receipts].concat())
+            Ok([receipts, create(context, request, &reply)?].concat())
         }
         (_, None) => create(context, request, &reply),
         _ => invalid("A request restores one topic or one erasure."),

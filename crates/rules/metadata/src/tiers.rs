@@ -85,7 +85,7 @@ impl Tiers {
     /// Returns the folders to delete. `swept_ms` is the time of the first deletion in milliseconds since 1970, or -1
     /// before it.
     pub fn deletions(&self) -> impl Iterator<Item = &TierDeletionRecord> {
-        self.deletions.values()
+        self.deletions.values().filter(|it| self.has_ended(it))
     }
 
     /// Returns the copies that the store still has of deleted topics, or after the end of a backup.
@@ -106,7 +106,12 @@ impl Tiers {
 
     /// Returns one of the [deletions](Tiers::deletions).
     pub fn deletion(&self, topic_id: Uuid, generation: i64) -> Option<&TierDeletionRecord> {
-        self.deletions.get(&(topic_id, generation))
+        self.deletions.get(&(topic_id, generation)).filter(|it| self.has_ended(it))
+    }
+
+    /// The record that keeps a copy precedes the end of its topic, which a failover can drop.
+    fn has_ended(&self, deletion: &TierDeletionRecord) -> bool {
+        self.generation(deletion.topic_id) != Some(deletion.generation)
     }
 
     pub(crate) fn apply(
@@ -144,7 +149,9 @@ impl Tiers {
 
     /// Drops the pointers of a topic, and adds the deletion of its folder.
     pub(crate) fn remove_topic(&mut self, topic_id: Uuid) {
-        if let Some(generation) = self.generation(topic_id) {
+        if let Some(generation) = self.generation(topic_id)
+            && !self.deletions.contains_key(&(topic_id, generation))
+        {
             let deletion = TierDeletionRecord { topic_id, generation, ..Default::default() };
             self.deletions.insert_mut((topic_id, generation), deletion);
         }
@@ -161,6 +168,6 @@ impl Tiers {
             std::iter::once(first.into()).chain(pointers)
         });
         let id = self.ids.clone().map(MetadataRecord::from);
-        id.into_iter().chain(topics).chain(self.deletions().cloned().map(MetadataRecord::from))
+        id.into_iter().chain(topics).chain(self.deletions.values().cloned().map(MetadataRecord::from))
     }
 }
