@@ -12,7 +12,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
+    backups, deletions, downloads, kept,
+    lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -23,7 +24,7 @@ LAYOUTS = {
     "total loss": Layout([replicas.new_replica, total_loss.total_loss], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
-    "erasure": Layout([backups.erasure], SINGLE),
+    "erasure": Layout([backups.erasure, kept.mistaken_deletion], SINGLE),
 }
 LONG_LAYOUTS = {
     "single uploader": Layout(uploads.SINGLE_SCENARIOS, SINGLE),

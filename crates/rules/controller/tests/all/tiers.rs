@@ -1,5 +1,7 @@
 //! Tests tiered topics: the feature, their settings, their pointers, and the deletion of their folders.
 
+mod kept;
+
 use controller::*;
 use metadata::{Loader, ResourceType, TIER_STORE, TIER_VERSION};
 use protocol::messages::commit_tier_request::NewestBackup;

@@ -1,0 +1,169 @@
+//! Tests the protection of topics, and the copies that outlive them.
+
+use metadata::ERASURE_VERSION;
+
+use super::*;
+
+const DEADLINE_MS: i64 = 3 * 86_400_000;
+const ERASURE: Uuid = Uuid([7; 16]);
+
+fn set(cluster: &mut TestCluster, name: &str, value: &str) {
+    let record = ConfigRecord {
+        resource_type: ResourceType::TOPIC.0,
+        resource_name: "t".into(),
+        name: name.into(),
+        value: Some(value.into()),
+    };
+    cluster.apply(&[record.into()]);
+}
+
+/// Deletes the topic `t` at the time 0.
+fn delete(cluster: &mut TestCluster) -> ErrorCode {
+    let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
+    let response = cluster.run(|context| {
+        let Decision { records, reply } = delete_topics(context, &request, 5);
+        Decision { records: keep_copies(context, records, 0), reply }
+    });
+    response.responses[0].error_code.into()
+}
+
+fn with_backup() -> TestCluster {
+    let mut cluster = tiered();
+    set(&mut cluster, "yeoul.backup.enable", "true");
+    cluster
+}
+
+fn deleted() -> TestCluster {
+    let mut cluster = with_backup();
+    assert_eq!(delete(&mut cluster), ErrorCode::None);
+    cluster
+}
+
+fn expire(cluster: &mut TestCluster, now_ms: i64) {
+    let deletions = expired_copies(cluster.image(), now_ms);
+    commit(cluster, &CommitTierRequest { broker_id: 1, broker_epoch: 10, deletions, ..Default::default() });
+}
+
+fn restoration(cluster: &TestCluster, name: &str) -> RestoreTierRequest {
+    let (_, kept) = cluster.image().tiers.restorable().next().expect("a kept copy");
+    RestoreTierRequest {
+        restores_kept: true,
+        topic_name: name.into(),
+        topic_id: kept.new_topic_id,
+        partitions: kept.partitions.clone(),
+        ..Default::default()
+    }
+}
+
+fn send(cluster: &mut TestCluster, request: &RestoreTierRequest) -> ErrorCode {
+    cluster.run(|context| restore_tier(context, request)).error_code.into()
+}
+
+/// Adds an erasure in a topic `t` that waits only for the tier.
+fn add_erasure(cluster: &mut TestCluster, topic_id: Uuid) {
+    let places = vec![ErasurePlace { node_id: ErasurePlace::TIER, ..Default::default() }];
+    cluster.apply(&[
+        FeatureLevelRecord { name: ERASURE_VERSION.into(), feature_level: 1 }.into(),
+        ErasureRecord { erasure_id: ERASURE, topic_id, topic_name: "t".into(), ..Default::default() }.into(),
+        ErasureChangeRecord { erasure_id: ERASURE, places, completed_ms: -1 }.into(),
+    ]);
+}
+
+fn can_confirm(cluster: &TestCluster) -> bool {
+    cluster.image().erasures.iter().all(|it| partitions_to_rewrite(cluster.image(), it).is_some())
+}
+
+#[test]
+fn only_an_explicit_false_ends_the_protection() {
+    let cluster = &mut cluster();
+    assert_eq!(alter(cluster, "t", "yeoul.deletion.protection=true"), "");
+    assert!(alter(cluster, "t", "retention.ms=1").contains("protected"));
+    assert!(alter(cluster, "", "log.cleanup.policy=compact").contains("protected"));
+    assert_eq!(alter(cluster, "t", "segment.ms=1000"), "");
+    let empty = alter_configs_request::AlterConfigsResource {
+        resource_type: ResourceType::TOPIC.0,
+        resource_name: "t".into(),
+        configs: Vec::new(),
+    };
+    let request = AlterConfigsRequest { resources: vec![empty], validate_only: false };
+    assert_eq!(cluster.run(|context| alter_configs(context, &request, Listener::Broker)).responses[0].error_code, 0);
+    assert_eq!(delete(cluster), ErrorCode::PolicyViolation);
+    assert_eq!(alter(cluster, "t", "yeoul.deletion.protection=false retention.ms=1"), "");
+    assert_eq!(delete(cluster), ErrorCode::None);
+}
+
+#[test]
+fn nothing_is_kept_without_the_backup_or_with_a_retention_of_0() {
+    let mut brief = with_backup();
+    set(&mut brief, "yeoul.backup.deleted.retention.ms", "0");
+    for mut cluster in [tiered(), brief] {
+        delete(&mut cluster);
+        assert_eq!(sweep(&mut cluster, 0), [0]);
+    }
+}
+
+#[test]
+fn a_copy_is_deleted_only_after_its_expiry_and_with_its_unfinished_restore() {
+    let cluster = &mut deleted();
+    let request = restoration(cluster, "t");
+    expire(cluster, DEADLINE_MS - 1);
+    assert!(sweep(cluster, DEADLINE_MS).is_empty() && !lowers(cluster, 3));
+    expire(cluster, DEADLINE_MS);
+    assert_eq!(send(cluster, &request), ErrorCode::ResourceNotFound);
+    assert_eq!(sweep(cluster, DEADLINE_MS).len(), 2);
+    assert_eq!(cluster.image().tiers.kept().count(), 0);
+}
+
+#[test]
+fn half_a_deletion_never_deletes_the_folder_of_a_live_topic() {
+    let cluster = &mut with_backup();
+    cluster.run(|context| {
+        let mut records = keep_copies(context, vec![RemoveTopicRecord { topic_id: TOPIC }.into()], 0);
+        records.truncate(1);
+        Decision { records, reply: () }
+    });
+    expire(cluster, DEADLINE_MS);
+    assert!(sweep(cluster, DEADLINE_MS).is_empty());
+}
+
+#[test]
+fn a_restore_can_be_repeated_but_never_reuses_the_id_of_a_deleted_topic() {
+    let cluster = &mut deleted();
+    let first = restoration(cluster, "t");
+    let renamed = restoration(cluster, "u");
+    assert_eq!([send(cluster, &first), send(cluster, &first)], [ErrorCode::None; 2]);
+    assert_eq!(send(cluster, &renamed), ErrorCode::TopicAlreadyExists);
+    delete(cluster);
+    let second = restoration(cluster, "t");
+    assert!(![TOPIC, first.topic_id].contains(&second.topic_id));
+    assert_eq!(send(cluster, &second), ErrorCode::None);
+    assert_eq!(send(cluster, &RestoreTierRequest { purges_kept: true, ..second }), ErrorCode::None);
+    assert_eq!(sweep(cluster, 0), [0]);
+}
+
+#[test]
+fn an_erasure_waits_until_the_objects_of_each_copy_with_its_name_are_deleted() {
+    for topic_id in [TOPIC, Uuid([3; 16])] {
+        let cluster = &mut deleted();
+        add_erasure(cluster, topic_id);
+        assert!(!can_confirm(cluster));
+        expire(cluster, DEADLINE_MS);
+        assert!(!can_confirm(cluster));
+        sweep(cluster, DEADLINE_MS);
+        assert!(can_confirm(cluster));
+    }
+}
+
+#[test]
+fn a_restore_must_apply_each_erasure_and_the_receipt_of_a_later_one_names_it() {
+    let cluster = &mut deleted();
+    add_erasure(cluster, TOPIC);
+    let request = restoration(cluster, "u");
+    assert_eq!(send(cluster, &request), ErrorCode::InvalidRequest);
+    assert_eq!(
+        send(cluster, &RestoreTierRequest { applied_erasures: vec![ERASURE], ..request.clone() }),
+        ErrorCode::None
+    );
+    let place = &cluster.image().erasures.get(ERASURE).unwrap().places[&ErasurePlace::RESTORED];
+    assert!(place.obstacle.contains(&request.topic_id.to_string()));
+}
