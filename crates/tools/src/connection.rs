@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
@@ -19,6 +20,19 @@ use crate::terminal::progress::waiting;
 
 /// Where `yeoul server` listens by default, and where the other commands connect by default.
 pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
+
+/// Whether a profile or a variable takes the place of [`DEFAULT_BROKER`] for this user.
+static HAS_OTHER_DEFAULT: AtomicBool = AtomicBool::new(false);
+
+/// Makes suggested commands name even [`DEFAULT_BROKER`], because they would otherwise reach another cluster.
+pub fn note_other_default() {
+    HAS_OTHER_DEFAULT.store(true, Ordering::Relaxed);
+}
+
+/// Returns whether a command without flags connects to this address.
+pub fn is_default(address: &str) -> bool {
+    address == DEFAULT_BROKER && !HAS_OTHER_DEFAULT.load(Ordering::Relaxed)
+}
 
 /// How long a person waits before a wrong address is an error.
 const CONNECT_FOR: Duration = Duration::from_secs(3);
@@ -89,7 +103,9 @@ impl Brokers {
 
     /// Returns these flags for a command that the user can paste, each after a space. Omits the default address.
     pub fn flags(&self) -> String {
-        let omitted = if self.bootstrap_server.iter().all(|it| it == DEFAULT_BROKER) { 2 } else { 0 };
+        // The file can have another address.
+        let is_implied = self.command_config.is_none() && self.bootstrap_server.iter().all(|it| is_default(it));
+        let omitted = if is_implied { 2 } else { 0 };
         self.words().iter().skip(omitted).map(|word| format!(" {}", config::shell_word(word))).collect()
     }
 

@@ -1,9 +1,8 @@
 //! Checks the conventions of the command line on every command.
 
-use clap::{Arg, Command, CommandFactory, Parser};
+use clap::{Arg, Command};
 
-use crate::Cli;
-use crate::command_line::normalized;
+use crate::command_line::{normalized, program};
 
 /// The page that describes all commands in a table, one row for each.
 const PAGE: &str = include_str!("../../../docs/commands.md");
@@ -41,7 +40,7 @@ impl Leaf {
 }
 
 fn all() -> Command {
-    let mut all = Cli::command();
+    let mut all = program();
     all.build();
     all
 }
@@ -107,7 +106,7 @@ fn every_example_can_be_parsed() {
     assert!(calls.len() > 80, "only {} calls were found", calls.len());
     for call in calls {
         let line = normalized(call.iter().map(Into::into).collect());
-        assert!(Cli::try_parse_from(line).is_ok(), "{}", call.join(" "));
+        assert!(program().try_get_matches_from(line).is_ok(), "{}", call.join(" "));
     }
 }
 
@@ -125,6 +124,7 @@ fn every_flag_has_a_help_text() {
 fn every_command_with_a_bootstrap_server_accepts_a_client_config_file() {
     for leaf in leaves().iter().filter(|leaf| leaf.has("bootstrap-server")) {
         assert!(leaf.has("command-config"), "{}", leaf.name());
+        assert!(leaf.has("profile") || leaf.name() == "profile add", "{}", leaf.name());
     }
 }
 

@@ -1,24 +1,22 @@
-//! The command line before clap parses it: names of Kafka's scripts, short forms of commands, and the default address
-//! of the broker.
+//! The command line before clap parses it: names of Kafka's scripts, and short forms of commands.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 
 use clap::{Command, CommandFactory};
-use yeoul_tools::connection::DEFAULT_BROKER;
-use yeoul_tools::java::deprecated_flags;
-use yeoul_tools::scripts::{command_called, is_script, script};
+use yeoul_tools::scripts::{command_called, is_called_as_script, is_script, script};
 
-use crate::{Cli, plain_words};
+use crate::{Cli, plain_words, target_cluster};
 
 /// Short forms of commands.
 const SHORT_FORMS: [(&str, &str); 2] = [("produce", "console-producer"), ("consume", "console-consumer")];
 
-/// The first command also accepts `bootstrap.servers` in its settings, and so applies the default address itself.
-/// The second command works without a cluster.
-const WITHOUT_DEFAULT_BROKER: [&str; 2] = ["producer-perf-test", "plan"];
-
 /// Flags of the program that take a value and may precede the command.
 const LOG_FLAGS: [&str; 2] = ["--log-level", "--log-format"];
+
+/// The definition of all commands. Kafka's scripts know no profiles.
+pub fn program() -> Command {
+    if is_called_as_script() { Cli::command() } else { target_cluster::with_profile_flag(Cli::command()) }
+}
 
 /// The script of Kafka's that the command line names: as the program, or as in `yeoul kafka-topics.sh`.
 pub fn named_script(arguments: &[OsString]) -> Option<&str> {
@@ -35,8 +33,7 @@ pub fn normalized(arguments: Vec<OsString>) -> Vec<OsString> {
         }
         None => {
             let line = with_plain_query(with_two_hyphens(with_full_name(with_flags(arguments))));
-            let program = Cli::command();
-            with_default_broker(&program, with_plain_words(&program, line))
+            with_plain_words(&program(), line)
         }
     }
 }
@@ -87,41 +84,21 @@ fn with_full_name(mut line: Vec<OsString>) -> Vec<OsString> {
 
 /// Replaces plain words by flags, as in `yeoul produce greetings`.
 fn with_plain_words(program: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
-    if let Some(at) = command_at(&line)
-        && let Some(tool) = program.find_subcommand(&line[at])
-        && let Some(flags) = plain_words::as_flags(program, tool, &line[at + 1..])
-    {
+    let Some(mut at) = command_at(&line) else { return line };
+    if line[at] == "groups" && plain_words::names_group(program, &line[at + 1..]) {
+        line[at] = "consumer-groups".into();
+    }
+    let Some(mut tool) = program.find_subcommand(&line[at]) else { return line };
+    let mut parent = program;
+    if let Some(inner) = line.get(at + 1).and_then(|word| tool.find_subcommand(word)) {
+        parent = tool;
+        tool = inner;
+        at += 1;
+    }
+    if let Some(flags) = plain_words::as_flags(parent, tool, &line[at + 1..]) {
         line.splice(at + 1.., flags);
     }
     line
-}
-
-/// Adds the default address where a command connects to a cluster and the line has no address.
-fn with_default_broker(program: &Command, mut line: Vec<OsString>) -> Vec<OsString> {
-    if let Some(at) = command_at(&line)
-        && !WITHOUT_DEFAULT_BROKER.iter().any(|name| line[at] == *name)
-        && !line[at..].iter().any(|word| names_broker(word))
-        && deprecated_flags::with_flags(&line[at..]).is_none()
-        && connects(program, &line[at], line.len() == at + 1)
-    {
-        line.splice(at + 1..at + 1, ["--bootstrap-server", DEFAULT_BROKER].map(OsString::from));
-    }
-    line
-}
-
-/// Whether a command connects to a cluster. Without arguments, some commands print their help instead.
-fn connects(program: &Command, name: &OsStr, has_no_arguments: bool) -> bool {
-    program.find_subcommand(name).is_some_and(|command| {
-        let prints_help = command.is_arg_required_else_help_set() && has_no_arguments;
-        !prints_help && command.get_arguments().any(|flag| flag.get_long() == Some("bootstrap-server"))
-    })
-}
-
-/// Whether a word is a flag for the address of the cluster, maybe in its short form.
-fn names_broker(word: &OsStr) -> bool {
-    let word = word.to_string_lossy();
-    let flag = word.trim_start_matches('-');
-    flag.len() < word.len() && (flag.starts_with("boot") || matches!(flag, "b" | "C"))
 }
 
 /// The index of the command in the command line.
@@ -132,6 +109,8 @@ fn command_at(line: &[OsString]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsStr;
+
     use super::*;
 
     fn told(line: &str) -> String {
@@ -140,34 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn a_script_of_kafkas_is_the_command_and_gets_no_address() {
+    fn a_script_of_kafkas_is_the_command() {
         assert_eq!(told("/opt/bin/kafka-topics.sh --list"), "yeoul topics --list");
         assert_eq!(told("kafka-topics"), "yeoul topics");
         assert_eq!(told("yeoul kafka-server-start.sh -daemon a.properties"), "yeoul server --daemon a.properties");
-        assert!(told("yeoul kafka-topics.sh --list").starts_with("yeoul topics --bootstrap-server"));
+        assert_eq!(told("yeoul kafka-topics.sh --list"), "yeoul topics --list");
         assert_eq!(told("kafka-server-start.sh -daemon a.properties"), "yeoul server --daemon a.properties");
-    }
-
-    #[test]
-    fn a_command_connects_to_the_default_broker_unless_the_line_names_one() {
-        let flag = "--bootstrap-server 127.0.0.1:9092";
-        assert_eq!(told("./yeoul topics --list"), format!("./yeoul topics {flag} --list"));
-        assert_eq!(told("yeoul cluster cluster-id"), format!("yeoul cluster {flag} cluster-id"));
-        for line in [
-            "yeoul topics --bootstrap-server=a:1 --list",
-            "yeoul topics -bootstrap-server a:1 --list",
-            "yeoul cluster cluster-id -b a:1",
-            "yeoul metadata-quorum --bootstrap-controller a:1 describe --status",
-            "yeoul producer-perf-test --producer-props bootstrap.servers=a:1",
-            "yeoul plan --write 10MiB/s",
-            "yeoul e2e-latency",
-            "yeoul e2e-latency a:1 t 3 1 8",
-            "yeoul storage random-uuid",
-            "yeoul server",
-            "yeoul",
-        ] {
-            assert_eq!(told(line), line);
-        }
     }
 
     #[test]
@@ -176,6 +133,6 @@ mod tests {
         assert_eq!(told("yeoul version"), "yeoul --version");
         assert_eq!(told("yeoul help storage format"), "yeoul storage format --help");
         assert_eq!(told("yeoul --log-level debug consume -b a:1"), "yeoul --log-level debug console-consumer -b a:1");
-        assert!(told("yeoul produce --topic t").starts_with("yeoul console-producer --bootstrap-server"));
+        assert_eq!(told("yeoul produce --topic t"), "yeoul console-producer --topic t");
     }
 }

@@ -24,7 +24,7 @@ const SECTIONS: [(&str, &str); 7] = [
         "producer-perf-test consumer-perf-test share-consumer-perf-test e2e-latency verifiable-producer verifiable-consumer \
          verifiable-share-consumer",
     ),
-    ("Setup commands", "install-tools completion"),
+    ("Setup commands", "profile install-tools completion"),
 ];
 
 /// Gives the program a help that lists its commands in sections.

@@ -8,7 +8,10 @@ mod commands;
 mod help;
 mod logging;
 mod plain_words;
+mod private_files;
+mod profiles;
 mod stop_signals;
+mod target_cluster;
 mod tips;
 
 use std::ffi::OsString;
@@ -16,14 +19,15 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{ArgAction, CommandFactory, Parser};
+use clap::{ArgAction, Parser};
 use yeoul_tools::java::{deprecated_flags, kafka_syntax};
 use yeoul_tools::terminal::failure::{self, EXIT_FAILURE, EXIT_USAGE, Failure};
 use yeoul_tools::terminal::json_log::is_json;
-use yeoul_tools::{HELP, KAFKA_RELEASE, is_kafka_tool, scripts};
+use yeoul_tools::{HELP, KAFKA_RELEASE, connection, is_kafka_tool, scripts};
 
 use commands::Command;
 use logging::LogArgs;
+use target_cluster::{Defaults, Target, Typed};
 
 /// A Kafka-compatible broker and its command-line tools.
 #[derive(Debug, Parser)]
@@ -67,7 +71,12 @@ fn main() -> ExitCode {
         return Failure::Failed(reason).report(true);
     }
     let line = command_line::normalized(arguments);
-    let cli = match kafka_syntax::parse::<Cli>(help::with_sections(Cli::command()), &line) {
+    let mut program = help::with_sections(command_line::program());
+    let reminder = match choose_cluster(&mut program, &line) {
+        Ok(reminder) => reminder,
+        Err(failure) => return failure.report(names_kafka_tool(line.into_iter())),
+    };
+    let cli = match kafka_syntax::parse::<Cli>(program, &line) {
         Ok(cli) => cli,
         Err(mut error) => {
             if line.iter().any(|word| word == "server") {
@@ -96,8 +105,35 @@ fn main() -> ExitCode {
     };
     match warn_of_deprecated_flags(&line).and_then(|()| cli.command.run(loggers)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(imitates_kafka),
+        Err(failure) => {
+            if let (Failure::Failed(_), Some(target)) = (&failure, reminder) {
+                failure::say(format_args!("{target}"));
+            }
+            failure.report(imitates_kafka)
+        }
     }
+}
+
+/// Gives `program` the cluster for this line, and names it before a destructive command.
+/// Returns it if a failure should name it, because the user may have forgotten the profile.
+fn choose_cluster(program: &mut clap::Command, line: &[OsString]) -> Result<Option<Target>, Failure> {
+    let defaults = Defaults::of_user();
+    if defaults.are_set() {
+        connection::note_other_default();
+    }
+    if scripts::is_called_as_script() {
+        return Ok(None);
+    }
+    // The caller parses an invalid line again, and reports it.
+    let Ok(matches) = kafka_syntax::matches(program.clone(), line) else { return Ok(None) };
+    let Some(typed) = Typed::of(program, &matches) else { return Ok(None) };
+    let target = defaults.choose(&typed)?;
+    *program = target.apply(std::mem::take(program));
+    if typed.is_destructive() && target.is_implicit() {
+        failure::say(format_args!("{target}"));
+        return Ok(None);
+    }
+    Ok(Some(target).filter(Target::is_remembered))
 }
 
 /// Prints Kafka's warnings about deprecated flags.
@@ -146,6 +182,8 @@ fn names_kafka_tool(arguments: impl Iterator<Item = OsString>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
 
     fn code(line: &str) -> u8 {
@@ -154,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        command_line::program().debug_assert();
     }
 
     #[test]

@@ -9,11 +9,15 @@ use clap::{Arg, Command};
 use yeoul_tools::java::kafka_syntax::{SortedWords, sort_words};
 
 /// The commands that accept words, and the flag that a name stands for.
-const NAME_FLAGS: [(&str, &str); 8] = [
+const NAME_FLAGS: [(&str, &str); 12] = [
     ("console-producer", "--topic"),
     ("console-consumer", "--topic"),
     ("console-share-consumer", "--topic"),
     ("topics", "--topic"),
+    ("erase", "--topic"),
+    ("cache", "--topic"),
+    ("scrub", "--topic"),
+    ("drop", "--topic"),
     ("consumer-groups", "--group"),
     ("share-groups", "--group"),
     ("streams-groups", "--group"),
@@ -21,7 +25,7 @@ const NAME_FLAGS: [(&str, &str); 8] = [
 ];
 
 /// Flags that say nothing about the action that the user means.
-const NEUTRAL_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "output", "log-level", "log-format"];
+const NEUTRAL_FLAGS: [&str; 6] = ["bootstrap-server", "command-config", "profile", "output", "log-level", "log-format"];
 
 /// Returns the words after the name of `tool` with flags in the place of plain words.
 /// `None` if the words stay as they are.
@@ -42,6 +46,14 @@ pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option
     // A second name repeats the flag, so the command uses it or rejects it.
     flags.extend(plain.into_iter().flat_map(|name| [OsString::from(name_flag), name]));
     Some(flags)
+}
+
+/// Whether the words after `groups` name a group. That tool only lists, so `consumer-groups` takes such a line.
+pub fn names_group(program: &Command, words: &[OsString]) -> bool {
+    program.find_subcommand("groups").is_some_and(|tool| {
+        let SortedWords { given, plain, .. } = sort_words(program, tool, words);
+        !given.into_iter().any(is_action) && plain.first().is_some_and(|word| word != "list")
+    })
 }
 
 fn is_action(flag: &Arg) -> bool {
@@ -69,7 +81,7 @@ mod tests {
 
     fn read(line: &str) -> String {
         let words = normalized(line.split(' ').map(OsString::from).collect()).join(OsStr::new(" "));
-        words.into_string().unwrap().replace(" --bootstrap-server 127.0.0.1:9092", "")
+        words.into_string().unwrap()
     }
 
     #[test]
@@ -85,6 +97,9 @@ mod tests {
             ("topics orders", "topics --describe --topic orders"),
             ("topics create list --partitions 3", "topics --partitions 3 --create --topic list"),
             ("groups", "groups --list"),
+            ("groups a --profile p", "consumer-groups --profile p --describe --group a"),
+            ("erase orders --key k", "erase --key k --topic orders"),
+            ("lake drop orders --location l", "lake drop --location l --topic orders"),
             ("consumer-groups delete a b", "consumer-groups --delete --group a --group b"),
         ] {
             assert_eq!(read(&format!("yeoul {typed}")), format!("yeoul {meant}"));
@@ -99,7 +114,7 @@ mod tests {
             "yeoul console-producer --topic a b",
             "yeoul topics --topic a --partitions 3",
             "yeoul topics remove a",
-            "yeoul groups a",
+            "yeoul groups --list a",
         ] {
             assert_eq!(read(line), line);
         }

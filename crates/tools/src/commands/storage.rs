@@ -159,7 +159,7 @@ fn config_of(properties: &Properties) -> Result<BrokerConfig, Failure> {
 async fn connect(brokers: &Brokers) -> Result<Cluster, Failure> {
     let options =
         Settings::read(brokers.command_config.as_deref(), &[])?.client(REPORT_CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?;
-    // The command line adds the default address only if all subcommands connect.
+    // Under the name of Kafka's script, the program chooses no address.
     let servers =
         if brokers.bootstrap_server.is_empty() { &[DEFAULT_BROKER.to_owned()] } else { &brokers.bootstrap_server[..] };
     crate::connection::connect(servers, ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..options }).await

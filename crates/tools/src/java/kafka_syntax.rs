@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::{Arg, ArgAction, Command, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 
 use crate::commands;
 use crate::java::deprecated_flags;
@@ -44,10 +44,17 @@ const BY_JOPT: [&str; 23] = [
 /// # Errors
 /// Returns clap's error for invalid arguments. Requests for help and for the version are errors too.
 pub fn parse<C: Parser>(program: Command, line: &[OsString]) -> Result<C, clap::Error> {
-    let mut command = program.mut_subcommands(with_kafka_syntax);
+    C::from_arg_matches_mut(&mut matches(program, line)?).map_err(|error| error.format(&mut C::command()))
+}
+
+/// Like [`parse`], but returns clap's untyped result.
+///
+/// # Errors
+/// Those of [`parse`].
+pub fn matches(program: Command, line: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let command = program.mut_subcommands(with_kafka_syntax);
     let line = for_clap(&command, line);
-    let mut matches = command.try_get_matches_from_mut(line)?;
-    C::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    command.try_get_matches_from(line)
 }
 
 fn with_kafka_syntax(command: Command) -> Command {
@@ -75,11 +82,9 @@ fn with_jopt_syntax(arg: Arg) -> Arg {
 
 /// Rewrites the words of a jopt-simple command line in clap's syntax.
 fn for_clap(command: &Command, line: &[OsString]) -> Vec<OsString> {
-    let tool = line.iter().enumerate().find_map(|(at, word)| {
-        let tool = command.find_subcommand(word).filter(|tool| BY_JOPT.contains(&tool.get_name()))?;
-        Some((at + 1, tool))
-    });
-    let Some((begin, tool)) = tool else { return line.to_vec() };
+    // Only the first command counts. A later word can be a topic with the name of a tool.
+    let tool = line.iter().enumerate().skip(1).find_map(|(at, word)| Some((at + 1, command.find_subcommand(word)?)));
+    let Some((begin, tool)) = tool.filter(|(_, tool)| BY_JOPT.contains(&tool.get_name())) else { return line.to_vec() };
     if let Some(words) = deprecated_flags::with_flags(&line[begin - 1..]) {
         return [line[..begin].to_vec(), words].concat();
     }
@@ -196,6 +201,12 @@ mod tests {
         let flags = Flags { list: true, topic: Some("a".to_owned()), state: None };
         assert_eq!(parsed("yeoul features --li --to a"), Some(Tool::Features(flags)));
         assert_eq!(parsed("yeoul topics --li"), None);
+    }
+
+    #[test]
+    fn a_value_with_the_name_of_a_tool_does_not_change_the_syntax() {
+        let flags = Flags { list: false, topic: Some("topics".to_owned()), state: Some(Some("a".to_owned())) };
+        assert_eq!(parsed("yeoul features --topic topics --st a"), Some(Tool::Features(flags)));
     }
 
     #[test]

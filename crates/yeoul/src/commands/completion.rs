@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 use clap_complete::{Shell, generate};
 use yeoul_tools::HELP;
 use yeoul_tools::terminal::failure::Failure;
 
-use crate::Cli;
+use crate::command_line::program;
 
 const EXAMPLES: &str = "\
   source <(yeoul completion bash)
@@ -31,7 +31,7 @@ pub fn run(args: &CompletionArgs) -> Result<(), Failure> {
 
 fn script(shell: Shell) -> Vec<u8> {
     let mut script = Vec::new();
-    generate(shell, &mut Cli::command(), "yeoul", &mut script);
+    generate(shell, &mut program(), "yeoul", &mut script);
     script
 }
 
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_script_of_every_shell_contains_every_flag_of_every_command() {
-        let mut all = Cli::command();
+        let mut all = program();
         all.build();
         let mut counts = BTreeMap::new();
         count(&all, &mut counts);

@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 use tokio::task::{LocalSet, block_in_place, spawn_local};
 use tokio::time::sleep;
 use yeoul_tools::HELP;
-use yeoul_tools::connection::{DEFAULT_BROKER, block_on};
+use yeoul_tools::connection::{block_on, is_default};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::waiting;
 
@@ -234,7 +234,7 @@ fn greeting(
     data: &Path,
     has_duckdb: bool,
 ) -> String {
-    let broker = if address == DEFAULT_BROKER { String::new() } else { format!(" --bootstrap-server {address}") };
+    let broker = if is_default(address) { String::new() } else { format!(" --bootstrap-server {address}") };
     let query = "select product, sum(total) as won from orders group by all order by won desc limit 5";
     let third =
         if has_duckdb { format!("sql{broker} '{query}'") } else { format!("topics{broker} --describe --topic orders") };
@@ -264,6 +264,8 @@ fn greeting(
 
 #[cfg(test)]
 mod tests {
+    use yeoul_tools::connection::DEFAULT_BROKER;
+
     use super::*;
 
     #[test]

@@ -4,7 +4,7 @@
 #[path = "../../../data/lake/src/flags.rs"]
 mod flags;
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -13,6 +13,8 @@ use std::process::Command;
 use yeoul_tools::HELP;
 use yeoul_tools::terminal::failure::Failure;
 
+use crate::command_line::normalized;
+
 const PROGRAM: &str = "yeoul-lake";
 
 /// Writes topics to Apache Iceberg tables, and serves them through a REST catalog.
@@ -20,16 +22,13 @@ const PROGRAM: &str = "yeoul-lake";
 #[command(help_template = HELP, before_help = flags::EXAMPLES)]
 pub struct LakeArgs {
     #[command(flatten)]
-    _flags: flags::Flags,
+    flags: flags::Flags,
 }
 
 /// Replaces this process with `yeoul-lake` from the directory of this program, or else from the `PATH`.
 /// Returns only after a failure.
-pub fn run() -> Result<(), Failure> {
-    let mut words: Vec<_> = std::env::args_os().skip(1).collect();
-    if let Some(command) = words.iter().position(|word| word == "lake") {
-        words.remove(command);
-    }
+pub fn run(args: &LakeArgs) -> Result<(), Failure> {
+    let words = words_for_lake(&args.flags, normalized(std::env::args_os().collect()));
     let own = std::env::current_exe().unwrap_or_default();
     let beside = Some(own.with_file_name(PROGRAM)).filter(|path| path.is_absolute() && path.exists());
     let error = Command::new(beside.unwrap_or_else(|| PROGRAM.into())).args(words).exec();
@@ -39,6 +38,28 @@ pub fn run() -> Result<(), Failure> {
         }
         _ => format!("cannot start {PROGRAM}: {error}"),
     }))
+}
+
+/// Returns the arguments for `yeoul-lake`. It knows no profiles, so it gets the chosen cluster as flags.
+fn words_for_lake(flags: &flags::Flags, mut line: Vec<OsString>) -> Vec<OsString> {
+    const CLUSTER_FLAGS: [&str; 3] = ["--bootstrap-server", "--command-config", "--profile"];
+    if let Some(command) = line.iter().position(|word| word == "lake") {
+        line.remove(command);
+    }
+    let mut words: Vec<OsString> = vec!["--bootstrap-server".into(), flags.bootstrap_server.clone().into()];
+    if let Some(file) = &flags.command_config {
+        words.extend([OsString::from("--command-config"), file.into()]);
+    }
+    let mut typed = line.into_iter().skip(1);
+    while let Some(word) = typed.next() {
+        let text = word.to_string_lossy().into_owned();
+        if CLUSTER_FLAGS.contains(&text.as_str()) {
+            typed.next();
+        } else if !text.split_once('=').is_some_and(|(flag, _)| CLUSTER_FLAGS.contains(&flag)) {
+            words.push(word);
+        }
+    }
+    words
 }
 
 /// Names the command that puts `yeoul-lake` beside the program `own`.

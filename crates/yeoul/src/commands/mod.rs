@@ -12,6 +12,7 @@ mod lake;
 mod local_cluster;
 mod migrate;
 mod plan;
+mod profile;
 mod rebalance;
 mod running_brokers;
 mod scrub;
@@ -71,6 +72,8 @@ pub enum Command {
     Plan(plan::PlanArgs),
     /// Write topics to Apache Iceberg tables, and serve them through a REST catalog
     Lake(lake::LakeArgs),
+    /// Remember the address and the login of a cluster
+    Profile(profile::ProfileArgs),
     /// Create links to this program with the names of Kafka's scripts
     InstallTools(install_tools::InstallToolsArgs),
     /// Print the completion script for a shell
@@ -113,8 +116,9 @@ impl Command {
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::Plan(args) => plan::run(&args),
+            Command::Profile(args) => profile::run(&args),
             Command::InstallTools(args) => install_tools::run(&args),
-            Command::Lake(_) => lake::run(),
+            Command::Lake(args) => lake::run(&args),
             Command::Completion(args) => completion::run(&args),
             Command::Tool(tool) => tool.run(),
         }

@@ -27,7 +27,7 @@ use storage::StorageError;
 use storage::files::{meta_properties, names};
 use tokio::task::JoinHandle;
 use yeoul_tools::HELP;
-use yeoul_tools::connection::{DEFAULT_BROKER, read_properties, resolve_references};
+use yeoul_tools::connection::{is_default, read_properties, resolve_references};
 use yeoul_tools::scripts::is_called_as_script;
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
@@ -716,7 +716,7 @@ fn greeting(
     let other_address = other_address.map(|text| format!("({text})\n")).unwrap_or_default();
     let console = console.map(|url| format!("Console: {url}\n")).unwrap_or_default();
     let registry = registry.map(|url| format!("Schema registry: {url}\n")).unwrap_or_default();
-    let mut broker = if address == DEFAULT_BROKER { String::new() } else { format!(" --bootstrap-server {address}") };
+    let mut broker = if is_default(address) { String::new() } else { format!(" --bootstrap-server {address}") };
     if protocol != SecurityProtocol::Plaintext {
         broker.push_str(" --command-config client.properties");
     }

@@ -19,9 +19,7 @@ use super::payload::{FastRandom, Payload};
 use super::producer_figures::{Total, Window};
 use super::transactions::{Sender, Transactions};
 use crate::commands::HELP;
-use crate::connection::DEFAULT_BROKER;
 use crate::connection::{Settings, block_on, connect, now_ms, producer_options, transaction_options};
-use crate::scripts::is_called_as_script;
 use crate::send_rate::due;
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::interrupt::{Interrupt, exit_on_second_signal};
@@ -194,7 +192,6 @@ impl ProducerPerfArgs {
     fn servers(&self, settings: &Settings) -> Result<Vec<String>, Failure> {
         match settings.text(BOOTSTRAP_SERVERS) {
             Some(list) if self.bootstrap_server.is_empty() => Ok(vec![list.to_owned()]),
-            None if self.bootstrap_server.is_empty() && !is_called_as_script() => Ok(vec![DEFAULT_BROKER.to_owned()]),
             None if self.bootstrap_server.is_empty() => Err(Failure::Usage(
                 "At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or \
                  --command-config must be specified."

@@ -193,6 +193,7 @@ fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
          \x20 {status}\n\
          \x20 {restart}\n\
          \n\
+         To omit the addresses from now on: {program} profile add local --bootstrap-server {addresses} --use\n\
          You can also pause, resume, stop and add a node. Changes in the cluster appear below. Stop with Ctrl-C.\n"
     )
 }
