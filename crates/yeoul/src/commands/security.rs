@@ -1,10 +1,10 @@
 //! `yeoul security init`: creates everything that a secured broker or cluster and its first client need.
 
 mod plan;
+mod services;
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -21,11 +21,15 @@ use yeoul_tools::scram_credential;
 use yeoul_tools::terminal::failure::Failure;
 
 use plan::{AUTHORITY, CLIENT_KEY_STORE, MECHANISMS, NODE_KEY_STORE, NODE_NAME, Node, Plan, SERVER_SETTINGS};
+use services::Services;
+
+use crate::private_files::{create, create_folder};
 
 const EXAMPLES: &str = "\
   yeoul security init
   yeoul security init /etc/yeoul --host kafka.example.com --host 10.0.0.5
-  yeoul security init /var/lib/yeoul --nodes one.example.com,two.example.com,three.example.com";
+  yeoul security init /var/lib/yeoul --nodes one.example.com,two.example.com,three.example.com
+  yeoul security init --nodes a,b,c --racks 1,2,3 --store s3://bucket/yeoul --backup --remote-http --registry";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The authority outlives several generations of certificates.
@@ -73,6 +77,8 @@ struct InitArgs {
     /// Elliptic curve of the keys. P-384 is stronger; P-256 needs less CPU time for each new connection
     #[arg(long, default_value = "P-384", value_parser = curves())]
     curve: Curve,
+    #[command(flatten)]
+    services: Services,
 }
 
 fn curves() -> impl TypedValueParser<Value = Curve> {
@@ -88,6 +94,9 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
             "--witness needs exactly two hosts in --nodes. Three brokers need no witness.".to_owned(),
         ));
     }
+    if !args.services.racks.is_empty() && args.services.racks.len() != args.nodes.len() {
+        return Err(Failure::Usage("--racks needs one rack for each host in --nodes.".to_owned()));
+    }
     let hosts = [&args.nodes, args.witness.as_slice()].concat();
     let plan = Plan {
         has_witness: args.witness.is_some(),
@@ -95,13 +104,17 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
         directory: plan::directory(&std::path::absolute(&args.directory)?).map_err(Failure::Failed)?,
         user: args.user.clone(),
         password: HEXLOWER.encode(&random(&host)),
+        services: args.services.clone(),
     };
+    for node in &plan.nodes {
+        config_of(&plan, node)?;
+    }
     let files = files(&host, &plan, args.curve, args.days).map_err(Failure::failed)?;
     check_absent(
         files.iter().map(|(path, _)| path.clone()).chain(plan.nodes.iter().map(|node| plan.data(node).into())),
     )?;
     for (path, content) in &files {
-        write(path, content).map_err(|error| Failure::failed(format_args!("{}: {error}", path.display())))?;
+        create(path, content.expose()).map_err(|error| Failure::failed(format_args!("{}: {error}", path.display())))?;
     }
     let cluster_id = Uuid::from_random(random(&host)).to_string();
     for node in &plan.nodes {
@@ -110,7 +123,8 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     Ok(write!(io::stdout(), "{}", plan.instructions(&super::server::program()))?)
 }
 
-fn random(host: &Host) -> [u8; 16] {
+/// Returns bytes for a password, a salt or an id.
+pub(super) fn random(host: &Host) -> [u8; 16] {
     let mut bytes = [0; 16];
     host.random.fill(&mut bytes);
     bytes
@@ -149,22 +163,27 @@ fn check_absent(mut paths: impl Iterator<Item = PathBuf>) -> Result<(), Failure>
     )))
 }
 
-/// Creates a file that only its owner can read.
-fn write(path: &Path, content: &Secret) -> io::Result<()> {
-    path.parent().map_or(Ok(()), create_folder)?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(content.expose())?;
-    file.sync_all()
-}
-
-fn create_folder(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+/// Returns the checked settings of a node.
+fn config_of(plan: &Plan, node: &Node) -> Result<BrokerConfig, Failure> {
+    let text = plan.server_settings(node);
+    // The other files and the printed commands depend on the generated settings.
+    let is_repeated = |key: &str| text.lines().filter(|line| line.starts_with(&format!("{key}="))).count() > 1;
+    if let Some((key, _)) = plan.services.overrides.iter().find(|(key, _)| is_repeated(key)) {
+        return Err(Failure::Usage(format!(
+            "The command already sets {key}. Change it in {SERVER_SETTINGS} afterwards."
+        )));
+    }
+    let properties = Properties::parse(&text).map_err(Failure::failed)?;
+    let (config, notices) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| Failure::failed(&errors[0]))?;
+    match notices.iter().find(|notice| plan.services.overrides.iter().any(|(key, _)| *key == notice.key)) {
+        Some(notice) => Err(Failure::Usage(format!("--override {}: {}", notice.key, notice.message))),
+        None => Ok(config),
+    }
 }
 
 /// Formats the log directory with the credentials of the user. The password then never appears on a command line.
 fn format(host: &Host, plan: &Plan, node: &Node, cluster_id: &str) -> Result<(), Failure> {
-    let properties = Properties::parse(&plan.server_settings(node)).map_err(Failure::failed)?;
-    let (config, _) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| Failure::failed(&errors[0]))?;
+    let config = config_of(plan, node)?;
     let credential =
         |name| scram_credential(&format!("{name}=[name={},password={}]", plan.user, plan.password), &*host.random);
     let records = MECHANISMS.into_iter().map(credential).collect::<Result<_, _>>()?;

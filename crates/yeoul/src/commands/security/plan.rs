@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use config::HostPort;
 
+use super::services::Services;
+use crate::private_files::escaped;
+
 pub const AUTHORITY: &str = "ca.crt";
 pub const CLIENT_KEY_STORE: &str = "client.pem";
 pub const NODE_KEY_STORE: &str = "node.pem";
@@ -20,7 +23,7 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
 const CONTROLLERS_MAX: usize = 3;
 
 /// A node with three listeners: CLIENTS on `port`, CONTROLLER on the next port, and NODES on the port after that.
-/// The HTTP listener has the fourth port.
+/// The HTTP listener has the fourth port, and the schema registry the fifth.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Node {
     id: usize,
@@ -59,7 +62,7 @@ pub fn nodes(cluster: &[String], names: &[String], first_port: u16) -> Result<Ve
             return Err(format!("clients cannot connect to `{host}`: name the host or address of the node"));
         }
         let port = usize::from(first_port) + 10 * hosts[..index].iter().filter(|earlier| *earlier == host).count();
-        let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 2);
+        let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 3);
         let mut names: Vec<String> = names.iter().chain([host]).cloned().chain(LOOPBACK.map(str::to_owned)).collect();
         names.sort();
         names.dedup();
@@ -97,6 +100,7 @@ pub struct Plan {
     pub has_witness: bool,
     pub user: String,
     pub password: String,
+    pub services: Services,
 }
 
 impl Plan {
@@ -144,7 +148,8 @@ impl Plan {
         let mechanisms = MECHANISMS.join(",");
         let replicas = self.brokers().len().min(3);
         let in_sync = self.nodes.len().min(3).div_ceil(2);
-        let http_port = node.http_port();
+        let http = self.http_settings(node);
+        let services = self.services.settings(id - 1, (!is_witness).then(|| node.bound(4)));
         format!(
             "process.roles={roles}
 node.id={id}
@@ -159,8 +164,7 @@ listener.security.protocol.map=CLIENTS:SASL_SSL,NODES:SSL,CONTROLLER:SSL
 inter.broker.listener.name=NODES
 controller.listener.names=CONTROLLER
 
-# The console accepts the users of CLIENTS. For other machines, set `:{http_port}` and yeoul.http.ssl.enable=true.
-yeoul.http.listener=127.0.0.1:{http_port}
+{http}
 
 ssl.keystore.type=PEM
 ssl.keystore.location={folder}/{NODE_KEY_STORE}
@@ -184,8 +188,36 @@ transaction.state.log.replication.factor={replicas}
 transaction.state.log.min.isr={in_sync}
 share.coordinator.state.topic.replication.factor={replicas}
 share.coordinator.state.topic.min.isr={in_sync}
-"
+{services}"
         )
+    }
+
+    fn http_settings(&self, node: &Node) -> String {
+        let port = node.http_port();
+        let users = "# The console accepts the users of CLIENTS.";
+        // A witness has no logins that could protect the listener.
+        if self.services.remote_http && self.brokers().contains(node) {
+            let all = if node.host.contains(':') { "[::]" } else { "" };
+            return format!("{users}\nyeoul.http.listener={all}:{port}\nyeoul.http.ssl.enable=true");
+        }
+        format!(
+            "{users} For other machines, set `:{port}` and yeoul.http.ssl.enable=true.\n\
+             yeoul.http.listener=127.0.0.1:{port}"
+        )
+    }
+
+    /// Says where the first node serves the console and the registry.
+    fn sites(&self) -> String {
+        let Some(node) = self.nodes.first() else { return String::new() };
+        let mut text = "Sign in to the console with the same name and password".to_owned();
+        text += &match self.services.remote_http {
+            true => format!(": https://{}", node.address(3)),
+            false => format!(", on the machine of the first node: http://127.0.0.1:{}", node.http_port()),
+        };
+        if self.services.registry {
+            text += &format!("\nThe schema registry accepts the same users: https://{}", node.address(4));
+        }
+        text
     }
 
     /// Returns the names and contents of the files with client settings.
@@ -197,7 +229,8 @@ share.coordinator.state.topic.min.isr={in_sync}
         let with_certificate = self.bootstrap_servers(2);
         let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={folder}/{AUTHORITY}");
         let client = format!(
-            "# For Java clients, and the tools of Yeoul and Apache Kafka, with the bootstrap servers {with_password}
+            "# For Java clients, and the tools of Yeoul and Apache Kafka
+bootstrap.servers={with_password}
 security.protocol=SASL_SSL
 sasl.mechanism={mechanism}
 sasl.jaas.config={SCRAM_MODULE} required username=\"{user}\" password=\"{password}\";
@@ -239,10 +272,9 @@ ssl.ca.location={directory}/{AUTHORITY}
             _ => "Copy each folder node-N to the same path on its host, and start all nodes:",
         };
         let starts: String = self.nodes.iter().map(start).collect();
-        let http_port = self.nodes.first().map_or(0, Node::http_port);
+        let sites = self.sites();
         let settings = shell_word(&format!("{directory}/client.properties"));
-        let connect =
-            format!("--bootstrap-server {} --command-config {settings}", shell_word(&self.bootstrap_servers(0)));
+        let connect = format!("--command-config {settings}");
         format!(
             "Created a certificate authority, certificates and the user {user} in {directory}:
   client.properties       the password of {user}, for Java clients and the tools of Yeoul and Apache Kafka
@@ -256,23 +288,16 @@ ssl.ca.location={directory}/{AUTHORITY}
 Connect as {user}:
   {program} topics {connect} --create --topic orders
 
-Sign in to the console with the same name and password, on the machine of the first node: http://127.0.0.1:{http_port}
+To omit that flag from now on: {program} profile add secure {connect} --use
+
+{sites}
 
 Add a user, and give it permissions:
-  {program} configs {connect} --alter --user shop --add-config 'SCRAM-SHA-512=[password=CHOOSE-ONE]'
+  {program} users add shop {connect}
   {program} acls {connect} --add --allow-principal User:shop --producer --topic orders
 "
         )
     }
-}
-
-/// Escapes a value of a properties file, which Java reads as ISO 8859-1.
-fn escaped(value: &str) -> String {
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii() && byte != b'\\' => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    value.encode_utf16().map(escape).collect()
 }
 
 #[cfg(test)]
@@ -290,6 +315,7 @@ mod tests {
             has_witness: false,
             user: "admin".into(),
             password: "secret".into(),
+            services: Services::default(),
         }
     }
 
@@ -303,6 +329,18 @@ mod tests {
         let bound = |names| config(&plan(&[], names), 0).network.listeners[0].host.clone();
         assert_eq!([bound(&[]), bound(&["a.example", "::1"]), bound(&["fd00::1"])], ["127.0.0.1", "", "::"]);
         assert!(nodes(&[], &["0.0.0.0".into()], 9092).is_err() && nodes(&[], &[], 65_534).is_err());
+    }
+
+    #[test]
+    fn the_flags_open_the_listeners_of_brokers_with_tls_and_switch_the_backup_on() {
+        let store = Some("s3://bucket/여울".to_owned());
+        let services = Services { remote_http: true, registry: true, backup: true, store, ..Services::default() };
+        let plan = Plan { has_witness: true, services, ..plan(&["a", "b", "w"], &[]) };
+        let broker = config(&plan, 1);
+        assert!(broker.monitoring.http_uses_tls && broker.monitoring.registry_listener.is_some());
+        assert_eq!(broker.tier.url, plan.services.store);
+        assert!(plan.server_settings(&plan.nodes[1]).contains("\nyeoul.backup.enable=true\n"));
+        assert!(config(&plan, 2).monitoring.registry_listener.is_none());
     }
 
     #[test]
