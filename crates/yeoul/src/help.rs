@@ -12,13 +12,16 @@ const SECTIONS: [(&str, &str); 7] = [
         "demo server stop status topics console-producer console-consumer lag consumer-groups sql configs",
     ),
     ("Group commands", "groups share-groups console-share-consumer streams-groups streams-application-reset"),
-    ("Data commands", "lake cache get-offsets delete-records erase transactions log-dirs scrub dump-log storage"),
+    (
+        "Data commands",
+        "schemas lake cache get-offsets delete-records erase transactions log-dirs scrub dump-log storage",
+    ),
     (
         "Cluster commands",
         "local-cluster plan migrate health wait rebalance reassign-partitions leader-election cluster metadata-quorum features \
          broker-api-versions client-metrics",
     ),
-    ("Security commands", "security acls delegation-tokens"),
+    ("Security commands", "security users acls delegation-tokens"),
     (
         "Test commands",
         "producer-perf-test consumer-perf-test share-consumer-perf-test e2e-latency verifiable-producer verifiable-consumer \

@@ -9,7 +9,7 @@ use config::ConfigError;
 use hyper::Uri;
 use protocol::Secret;
 use reqwest::header::{self, HeaderValue};
-use reqwest::{Client, RequestBuilder, StatusCode};
+use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use tls::http::cause;
 use tokio::time::timeout;
 
@@ -149,14 +149,20 @@ impl Endpoint {
         self.send(request.body(json)).await
     }
 
-    /// Sends a POST request with JSON and the header `Authorization`.
+    /// Sends a request with a method such as `PUT`, maybe with the header `Authorization` and with JSON.
     ///
     /// # Errors
-    /// Those of [`get_as`](Endpoint::get_as). The server may have processed the body.
-    pub async fn post_json_as(&self, authorization: &Secret, json: Bytes) -> io::Result<Response> {
-        let request = self.client.post(self.url.to_string()).header(header::AUTHORIZATION, sensitive(authorization)?);
-        let request = request.header(header::CONTENT_TYPE, "application/json");
-        self.send(request.body(json)).await
+    /// Those of [`get_as`](Endpoint::get_as). The server may have processed the request.
+    pub async fn call(&self, method: &str, authorization: Option<&Secret>, json: Option<&str>) -> io::Result<Response> {
+        let method = Method::from_bytes(method.as_bytes()).map_err(io::Error::other)?;
+        let mut request = self.client.request(method, self.url.to_string());
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, sensitive(authorization)?);
+        }
+        if let Some(json) = json {
+            request = request.header(header::CONTENT_TYPE, "application/json").body(json.to_owned());
+        }
+        self.send(request).await
     }
 
     async fn send(&self, request: RequestBuilder) -> io::Result<Response> {

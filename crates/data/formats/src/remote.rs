@@ -270,7 +270,7 @@ impl Client {
 
     /// Returns the JSON of the response to a GET request. `target` is a percent-encoded path, maybe with a query.
     pub async fn get_text(&self, target: &str) -> Result<String, Error> {
-        let (status, body) = self.send_with_retries(target, None).await?;
+        let (status, body) = self.send_with_retries("GET", target, None).await?;
         self.interpret(target, status, &body).map(|IgnoredAny| String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -284,14 +284,19 @@ impl Client {
 
     /// Sends GET, or POST if there is a body.
     async fn request<T: DeserializeOwned>(&self, target: &str, body: Option<&str>) -> Result<T, Error> {
-        let (status, body) = self.send_with_retries(target, body).await?;
+        self.call(if body.is_some() { "POST" } else { "GET" }, target, body).await
+    }
+
+    /// Sends any request of Confluent's API. `target` is as for [`Client::get_text`], and `body` is JSON.
+    pub async fn call<T: DeserializeOwned>(&self, method: &str, target: &str, body: Option<&str>) -> Result<T, Error> {
+        let (status, body) = self.send_with_retries(method, target, body).await?;
         self.interpret(target, status, &body)
     }
 
-    async fn send_with_retries(&self, target: &str, body: Option<&str>) -> Result<(u16, Vec<u8>), Error> {
+    async fn send_with_retries(&self, method: &str, target: &str, body: Option<&str>) -> Result<(u16, Vec<u8>), Error> {
         let deadline = Instant::now() + self.retry_for;
         loop {
-            match self.send(target, body).await {
+            match self.send(method, target, body).await {
                 Err(Error::Unavailable(_)) | Ok((429 | 500.., _)) if Instant::now() < deadline => {
                     sleep(RETRY_PAUSE).await
                 }
@@ -300,13 +305,16 @@ impl Client {
         }
     }
 
-    async fn send(&self, target: &str, body: Option<&str>) -> Result<(u16, Vec<u8>), Error> {
+    async fn send(&self, method: &str, target: &str, body: Option<&str>) -> Result<(u16, Vec<u8>), Error> {
         let response = match &*self.route {
-            Route::Proxy(proxy) if body.is_none() => Some((200, proxy.get(target).await?.into_bytes())),
+            Route::Proxy(proxy) if method == "GET" => Some((200, proxy.get(target).await?.into_bytes())),
             Route::None | Route::Proxy(_) => None,
-            Route::Http(sites) => Some(site::send(sites, target, body).await.map_err(|why| self.unavailable(why))?),
+            Route::Http(sites) => {
+                Some(site::send(sites, method, target, body).await.map_err(|why| self.unavailable(why))?)
+            }
             Route::Kafka(brokers) => {
-                let sent = timeout(REQUEST_TIMEOUT, async { brokers.lock().await.send(target, body).await }).await;
+                let sent =
+                    timeout(REQUEST_TIMEOUT, async { brokers.lock().await.send(method, target, body).await }).await;
                 sent.map_err(|_| self.unavailable("no broker responds"))?.map_err(|why| self.unavailable(why))?
             }
         };
@@ -391,11 +399,13 @@ impl Version {
     }
 }
 
-fn subject_path(subject: &str) -> String {
+/// Returns the percent-encoded path of a subject.
+pub fn subject_path(subject: &str) -> String {
     format!("/subjects/{}", escaped(subject))
 }
 
-fn escaped(subject: &str) -> impl fmt::Display {
+/// Percent-encodes a subject for a path or a query.
+pub fn escaped(subject: &str) -> impl fmt::Display {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(subject, ESCAPED)
 }
@@ -409,14 +419,19 @@ struct Brokers {
 
 impl Brokers {
     /// Returns `None` if the broker is not Yeoul.
-    async fn send(&mut self, target: &str, body: Option<&str>) -> Result<Option<(u16, Vec<u8>)>, ClientError> {
+    async fn send(
+        &mut self,
+        method: &str,
+        target: &str,
+        body: Option<&str>,
+    ) -> Result<Option<(u16, Vec<u8>)>, ClientError> {
         let connection = match self.connection.take().filter(Connection::is_open) {
             Some(connection) => connection,
             None => self.cluster.current_connection().await?.open_as(REPORT_CLIENT_ID).await?,
         };
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let request = CallRegistryRequest {
-            method: if body.is_some() { "POST" } else { "GET" }.into(),
+            method: method.into(),
             path: path.into(),
             query: query.into(),
             body: body.unwrap_or_default().to_owned().into(),

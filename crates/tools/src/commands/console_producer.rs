@@ -20,6 +20,7 @@ use tokio::time::sleep;
 pub use arguments::ConsoleProducerArgs;
 use arguments::Plan;
 use encoding::Encoder;
+pub use encoding::SchemaChoice;
 use stall::Counts;
 
 use crate::automatic_topics::create_if_missing;

@@ -7,7 +7,7 @@ mod client_metrics;
 mod cluster;
 mod configs;
 mod console_consumer;
-mod console_producer;
+pub(crate) mod console_producer;
 pub(crate) mod consumer_groups;
 mod delegation_tokens;
 mod delete_records;

@@ -66,6 +66,16 @@ pub enum Output {
     Json,
 }
 
+impl Output {
+    /// Prints a result on standard output: the text or the JSON, and a line break.
+    pub fn print(self, text: impl Display, json: &Value) -> io::Result<()> {
+        match self {
+            Output::Text => writeln!(io::stdout(), "{text}"),
+            Output::Json => writeln!(io::stdout(), "{json}"),
+        }
+    }
+}
+
 /// Rows with column titles.
 #[derive(Clone, Debug)]
 pub struct Table {

@@ -15,12 +15,14 @@ mod plan;
 mod profile;
 mod rebalance;
 mod running_brokers;
+mod schemas;
 mod scrub;
 mod security;
 mod server;
 mod sql;
 mod status;
 mod stop;
+mod users;
 
 use ::server::Loggers;
 use clap::Subcommand;
@@ -48,6 +50,10 @@ pub enum Command {
     LocalCluster(local_cluster::LocalClusterArgs),
     /// Set up TLS, logins and permissions
     Security(security::SecurityArgs),
+    /// List, add and delete users, and replace their passwords
+    Users(users::UsersArgs),
+    /// List, show, check, register and delete schemas
+    Schemas(schemas::SchemasArgs),
     /// Spread partitions evenly over brokers and racks, or drain and remove brokers
     Rebalance(rebalance::RebalanceArgs),
     /// Move a cluster from Apache Kafka to Yeoul, or back
@@ -105,6 +111,8 @@ impl Command {
             Command::Stop(args) => stop::run(&args),
             Command::LocalCluster(args) => local_cluster::run(&args),
             Command::Security(args) => security::run(&args),
+            Command::Users(args) => users::run(&args),
+            Command::Schemas(args) => schemas::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
             Command::Status(args) => status::run(&args),

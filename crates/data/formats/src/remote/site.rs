@@ -66,7 +66,7 @@ impl Site {
         secrets.iter().filter(|it| !it.is_empty()).fold(message, |message, it| message.replace(it, "***"))
     }
 
-    async fn send(&self, target: &str, body: Option<&str>) -> io::Result<(u16, Vec<u8>)> {
+    async fn send(&self, method: &str, target: &str, body: Option<&str>) -> io::Result<(u16, Vec<u8>)> {
         let endpoint = Endpoint {
             url: Url::parse(&format!("{}{target}", self.url)).ok_or_else(|| io::Error::other("invalid path"))?,
             client: self.endpoint.client.clone(),
@@ -74,21 +74,21 @@ impl Site {
             response_bytes_max: registry::BODY_BYTES_MAX,
         };
         let login = self.login.as_ref().map(|login| Secret::from(format!("Basic {}", BASE64.encode(login.expose()))));
-        let response = match (&login, body.map(|body| body.to_owned().into())) {
-            (None, None) => endpoint.get().await?,
-            (None, Some(json)) => endpoint.post_json(json).await?,
-            (Some(login), None) => endpoint.get_as(login).await?,
-            (Some(login), Some(json)) => endpoint.post_json_as(login, json).await?,
-        };
+        let response = endpoint.call(method, login.as_ref(), body).await?;
         Ok((response.status.as_u16(), response.body.into()))
     }
 }
 
 /// Returns the status and the body from the first site that works, or else the result of the last site.
-pub(super) async fn send(sites: &[Site], target: &str, body: Option<&str>) -> Result<(u16, Vec<u8>), String> {
+pub(super) async fn send(
+    sites: &[Site],
+    method: &str,
+    target: &str,
+    body: Option<&str>,
+) -> Result<(u16, Vec<u8>), String> {
     let mut result = Err(io::ErrorKind::NotFound.into());
     for site in sites {
-        result = site.send(target, body).await;
+        result = site.send(method, target, body).await;
         if matches!(result, Ok((..500, _))) {
             break;
         }

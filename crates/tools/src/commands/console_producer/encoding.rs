@@ -16,6 +16,7 @@ const JSON_KEYWORDS: [&str; 3] = ["$schema", "$id", "properties"];
 pub enum SchemaChoice {
     /// The latest version of the topic's subject.
     Latest,
+    /// A registered schema.
     Id(i32),
     /// A schema to register.
     Text(Source),

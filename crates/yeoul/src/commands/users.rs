@@ -1,0 +1,173 @@
+//! `yeoul users`: manages the users that log in with SCRAM (KIP-554). No password appears on a command line.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use client::{Cluster, ScramChange, ScramUser};
+use config::shell_word;
+use data_encoding::HEXLOWER;
+use host::Host;
+use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
+use serde_json::{Value, json};
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::table::{Output, Table};
+
+use super::security::random;
+
+const EXAMPLES: &str = "\
+  yeoul users add shop
+  yeoul users add shop --password-file secret.txt
+  yeoul users list";
+
+/// The arguments of `users`.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct UsersArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
+    /// Output format: text, or one line of JSON
+    #[arg(long, global = true, value_enum, value_name = "FORMAT", default_value_t)]
+    output: Output,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the users that have a SCRAM password
+    #[command(help_template = HELP, before_help = "yeoul users list")]
+    List,
+    /// Add a user for SCRAM-SHA-256 and SCRAM-SHA-512
+    #[command(help_template = HELP, before_help = EXAMPLES, alias = "create")]
+    Add(Login),
+    /// Replace the password of a user
+    #[command(help_template = HELP, before_help = "yeoul users password shop")]
+    Password(Login),
+    /// Delete the password of a user. Its ACLs stay
+    #[command(help_template = HELP, before_help = "yeoul users delete shop --execute", alias = "remove")]
+    Delete {
+        /// Name of the user
+        name: String,
+        /// Delete it [default: only a preview]
+        #[arg(long)]
+        execute: bool,
+    },
+}
+
+#[derive(Args, Debug)]
+struct Login {
+    /// Name of the user
+    name: String,
+    /// File with the password, or `-` for standard input [default: print a random password]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+/// Runs the command.
+pub fn run(args: &UsersArgs) -> Result<(), Failure> {
+    block_on(async {
+        let mut cluster = args.brokers.connect().await?;
+        let mut all = cluster.describe_scram_users(None).await?;
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut users = Users { cluster, all, output: args.output, flags: args.brokers.flags() };
+        match &args.action {
+            None | Some(Action::List) => users.list(),
+            Some(Action::Add(login)) => users.add(login).await,
+            Some(Action::Password(login)) => users.set_password(login, users.find(&login.name)?.iterations).await,
+            Some(Action::Delete { name, execute }) => users.delete(name, *execute).await,
+        }
+    })
+}
+
+struct Users {
+    cluster: Cluster,
+    all: Vec<ScramUser>,
+    output: Output,
+    /// The connection flags for suggested commands.
+    flags: String,
+}
+
+impl Users {
+    fn find(&self, name: &str) -> Result<ScramUser, Failure> {
+        let missing = || Failure::Failed(format!("There is no user `{name}`. `yeoul users{}` lists them.", self.flags));
+        self.all.iter().find(|user| user.name == name).cloned().ok_or_else(missing)
+    }
+
+    fn list(&self) -> Result<(), Failure> {
+        let mut table = Table::new(&["USER", "MECHANISMS"]);
+        for user in &self.all {
+            let mechanisms: Value = user.iterations.iter().map(|(mechanism, _)| mechanism.name()).collect();
+            table.add([json!(user.name), mechanisms]);
+        }
+        Ok(write!(io::stdout(), "{}", table.show(self.output))?)
+    }
+
+    async fn add(&mut self, login: &Login) -> Result<(), Failure> {
+        let name = shell_word(&login.name);
+        if self.find(&login.name).is_ok() {
+            let command = format!("yeoul users password {name}{}", self.flags);
+            return Err(Failure::Failed(format!("The user {name} exists. To replace its password, run: {command}")));
+        }
+        self.set_password(login, ScramMechanism::ALL.map(|mechanism| (mechanism, ITERATIONS_MIN)).into()).await?;
+        let permissions = "--producer --consumer --topic TOPIC --group GROUP";
+        say(format_args!(
+            "Give it permissions: yeoul acls{} --add --allow-principal User:{name} {permissions}",
+            self.flags
+        ));
+        Ok(())
+    }
+
+    async fn set_password(&mut self, login: &Login, credentials: Vec<(ScramMechanism, i32)>) -> Result<(), Failure> {
+        let host = Host::real();
+        let given = login.password_file.as_deref().map(read_password).transpose()?;
+        let password = given.unwrap_or_else(|| HEXLOWER.encode(&random(&host)));
+        let change = |(mechanism, iterations): (ScramMechanism, i32)| {
+            let salt = random(&host).to_vec();
+            let salted_password = mechanism.salted_password(password.as_bytes(), &salt, iterations.unsigned_abs());
+            ScramChange::Upsert { mechanism, iterations, salt, salted_password }
+        };
+        let name = &login.name;
+        self.alter(name, credentials.into_iter().map(change).collect()).await?;
+        let generated = login.password_file.is_none().then_some(password);
+        let text = match &generated {
+            Some(password) => format!("The user `{name}` has this password, which no command shows again: {password}"),
+            None => format!("The user `{name}` now has the given password."),
+        };
+        Ok(self.output.print(text, &json!({"user": name, "password": generated}))?)
+    }
+
+    async fn delete(&mut self, name: &str, execute: bool) -> Result<(), Failure> {
+        let user = self.find(name)?;
+        let text = if execute {
+            self.alter(name, user.iterations.iter().map(|it| ScramChange::Delete(it.0)).collect()).await?;
+            let command = format!("yeoul acls{} --list --principal User:{}", self.flags, shell_word(name));
+            format!("Deleted the user `{name}`. Its open connections, delegation tokens and ACLs stay: {command}")
+        } else {
+            format!("This is a preview. Add --execute to delete the user `{name}`, whose password then stops working.")
+        };
+        Ok(self.output.print(text, &json!({"user": name, "executed": execute}))?)
+    }
+
+    /// A request can change only one credential of a user.
+    async fn alter(&mut self, name: &str, changes: Vec<ScramChange>) -> Result<(), Failure> {
+        let mut note = "";
+        for change in changes {
+            let altered = self.cluster.alter_scram_user(name, &[change]).await;
+            altered.map_err(|error| Failure::Failed(format!("Cannot change the user `{name}`: {error}{note}")))?;
+            note = "\nOne of its two mechanisms has changed. Delete the user, and add it again if you need it.";
+        }
+        Ok(())
+    }
+}
+
+fn read_password(file: &Path) -> Result<String, Failure> {
+    let text = if file == Path::new("-") { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(file) };
+    let text = text.map_err(|error| Failure::Failed(format!("{}: {error}", file.display())))?;
+    match Vec::from_iter(text.lines())[..] {
+        [password] if !password.is_empty() => Ok(password.to_owned()),
+        _ => Err(Failure::failed("--password-file must contain exactly one line, with the password.")),
+    }
+}
