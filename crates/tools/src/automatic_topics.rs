@@ -1,18 +1,21 @@
 //! Topics that the broker creates when a client uses them.
-//! `yeoul produce` and `yeoul consume` report them, because the name may be mistyped.
+//! The name may be mistyped, so `yeoul produce` reports them, and `yeoul consume` creates none.
 
 use std::time::Duration;
 
 use client::{ClientError, ClientOptions, Cluster, NewTopic};
 use protocol::ErrorCode;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::hints::for_missing;
 
 /// How long a broker may take to create a topic. Apache Kafka creates it after the response.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a consumer looks for its topic before it starts. If no broker responds, the consumer logs it.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a broker may need to learn of a topic that the previous command has created.
+const PROPAGATION: Duration = Duration::from_secs(1);
 
 /// Lets the broker create the topic if it does not exist. Fails with the reason if the broker does not create it.
 pub async fn create_if_missing(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
@@ -21,13 +24,7 @@ pub async fn create_if_missing(cluster: &mut Cluster, topic: &str) -> Result<(),
 
 /// Reports in the background whether the broker creates the topic of a consumer.
 pub async fn report_if_missing(servers: &[String], options: &ClientOptions, topic: &str) {
-    let options = ClientOptions { connect_for: Duration::ZERO, ..options.clone() };
-    let search = async {
-        let mut cluster = Cluster::connect(&servers.join(","), options).await?;
-        let is_missing = is_missing(lookup(&mut cluster, topic, false).await?);
-        Ok::<_, ClientError>((cluster, is_missing))
-    };
-    if let Ok(Ok((mut cluster, true))) = timeout(LOOKUP_TIMEOUT, search).await {
+    if let Some(mut cluster) = cluster_without(servers, options, topic).await {
         let topic = topic.to_owned();
         tokio::spawn(async move {
             if let Err(failure) = create(&mut cluster, &topic).await {
@@ -35,6 +32,28 @@ pub async fn report_if_missing(servers: &[String], options: &ClientOptions, topi
             }
         });
     }
+}
+
+/// Fails with a similar name if the cluster says that the topic does not exist.
+pub async fn reject_if_missing(servers: &[String], options: &ClientOptions, topic: &str) -> Result<(), Failure> {
+    let Some(mut cluster) = cluster_without(servers, options, topic).await else { return Ok(()) };
+    sleep(PROPAGATION).await;
+    let topics = cluster.metadata(None, false).await?.topics;
+    let names = Vec::from_iter(topics.iter().filter_map(|it| it.name.as_deref()));
+    if names.contains(&topic) {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("The topic `{topic}` does not exist. {}", for_missing(topic, names, "topics"))))
+}
+
+/// Returns the cluster if it responds in time, and lacks the topic.
+async fn cluster_without(servers: &[String], options: &ClientOptions, topic: &str) -> Option<Cluster> {
+    let options = ClientOptions { connect_for: Duration::ZERO, ..options.clone() };
+    let search = async {
+        let mut cluster = Cluster::connect(&servers.join(","), options).await.ok()?;
+        is_missing(lookup(&mut cluster, topic, false).await.ok()?).then_some(cluster)
+    };
+    timeout(LOOKUP_TIMEOUT, search).await.ok()?
 }
 
 /// Returns the error code of a topic in the metadata.

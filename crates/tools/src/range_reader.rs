@@ -1,41 +1,55 @@
-//! Reads a range of offsets in one partition.
+//! Reads ranges of offsets.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, Start};
+use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, Start, TopicPartition};
 use tokio::time::Instant;
 
 use crate::terminal::failure::Failure;
 
-/// Reads the committed records of a range. A copy of an aborted record would look committed.
+/// A range of offsets for each partition.
+pub(crate) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
+
+/// Reads each partition to the end of its range.
 pub(crate) struct RangeReader {
     consumer: Consumer,
-    end: i64,
+    /// The ranges whose end the reader has not reached.
+    ranges: Ranges,
     /// The reader fails if no position changes for this long.
     timeout: Duration,
 }
 
 impl RangeReader {
+    /// Reads the committed records of a range. A copy of an aborted record would look committed.
     pub(crate) async fn new(
         cluster: &Cluster,
-        (topic, partition): &(String, i32),
+        partition: &TopicPartition,
         range: Range<i64>,
     ) -> Result<RangeReader, Failure> {
-        // A reset would pass over the records that retention deletes during the copy.
-        let options =
-            ConsumerOptions { read_committed: true, reset: Start::Fail, creates_topics: false, ..Default::default() };
-        let start = (topic.clone(), *partition, Start::At(range.start));
-        Ok(RangeReader {
-            consumer: Consumer::assign(cluster.duplicate().await?, options, vec![start]),
-            end: range.end,
-            timeout: cluster.options().retry_for,
-        })
+        let options = ConsumerOptions { read_committed: true, ..Default::default() };
+        Ok(RangeReader::of_all(cluster.duplicate().await?, options, [(partition.clone(), range)].into()))
     }
 
-    /// Returns the next records, which can be none. `None` after the end of the range.
+    /// Reads several partitions at once.
+    pub(crate) fn of_all(cluster: Cluster, options: ConsumerOptions, mut ranges: Ranges) -> RangeReader {
+        // A reset would pass over the records that retention deletes in the meantime.
+        let options = ConsumerOptions { reset: Start::Fail, creates_topics: false, ..options };
+        let timeout = cluster.options().retry_for;
+        ranges.retain(|_, range| range.start < range.end);
+        RangeReader { consumer: Consumer::assign(cluster, options, starts(&ranges)), ranges, timeout }
+    }
+
+    /// Returns the next records, which can be none. `None` after the end of all ranges.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>, Failure> {
-        if self.consumer.offsets().into_iter().any(|(_, offset)| offset >= self.end) {
+        for (partition, offset) in self.consumer.offsets() {
+            if self.ranges.get(&partition).is_some_and(|range| offset >= range.end) {
+                self.ranges.remove(&partition);
+                self.consumer.unassign(&partition);
+            }
+        }
+        if self.ranges.is_empty() {
             return Ok(None);
         }
         let before = self.consumer.offsets();
@@ -44,10 +58,18 @@ impl RangeReader {
             let polled = self.consumer.poll().await;
             let mut records = polled.map_err(|error| Failure::Failed(format!("Cannot read the records: {error}")))?;
             if self.consumer.offsets() != before {
-                records.retain(|record| record.offset < self.end);
+                records.retain(|record| {
+                    let range = self.ranges.get(&(record.topic.to_string(), record.partition));
+                    range.is_some_and(|range| record.offset < range.end)
+                });
                 return Ok(Some(records));
             }
         }
-        Err(Failure::failed("Cannot read the records: their leaders have sent none within --timeout."))
+        Err(Failure::Failed(format!("Cannot read the records: their leaders have sent none for {:?}.", self.timeout)))
     }
+}
+
+/// Returns the starts of the ranges for [`Consumer::assign`].
+pub(crate) fn starts(ranges: &Ranges) -> Vec<(String, i32, Start)> {
+    ranges.iter().map(|((topic, partition), range)| (topic.clone(), *partition, Start::At(range.start))).collect()
 }

@@ -8,6 +8,7 @@ mod internal;
 mod json;
 mod reader;
 mod share_arguments;
+mod window;
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -22,8 +23,8 @@ use decoding::{Decoding, Texts};
 use reader::Reader;
 pub use share_arguments::ConsoleShareConsumerArgs;
 
-use crate::automatic_topics::report_if_missing;
-use crate::connection::{block_on, connect_in_background};
+use crate::automatic_topics::{reject_if_missing, report_if_missing};
+use crate::connection::{block_on, connect, connect_in_background};
 use crate::java;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::{Failure, say};
@@ -85,6 +86,13 @@ enum End {
     Failed(Failure),
 }
 
+impl From<ClientError> for End {
+    fn from(error: ClientError) -> End {
+        let is_failure = error.is_no_cluster() || (error.is_denied() && !is_called_as_script());
+        if is_failure { End::Failed(error.into()) } else { End::CannotRead(error.to_string()) }
+    }
+}
+
 impl Printer {
     async fn print(&mut self, interrupt: &mut Interrupt) -> Result<(), Failure> {
         let (mut consumer, mut decoding) = tokio::select! {
@@ -112,10 +120,7 @@ impl Printer {
             self.polled = match next(consumer, self.plan.timeout).await {
                 Ok(Some(records)) => records,
                 Ok(None) => return End::CannotRead("no record arrived before the timeout".to_owned()),
-                Err(error) if error.is_no_cluster() || (error.is_denied() && !is_called_as_script()) => {
-                    return End::Failed(error.into());
-                }
-                Err(error) => return End::CannotRead(error.to_string()),
+                Err(end) => return end,
             };
             if let Err(failure) = self.write(decoding).await {
                 return End::Failed(failure);
@@ -208,16 +213,21 @@ fn log(record: &ConsumerRecord) {
 }
 
 async fn consumer(plan: &Plan) -> Result<(Reader, Decoding), Failure> {
-    let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
+    let cluster = match plan.source {
+        Source::Window(_) => connect(&plan.servers, plan.client.clone()).await?,
+        _ => connect_in_background(&plan.servers, plan.client.clone()).await?,
+    };
     let decoding = Decoding::new(&plan.decoding, &cluster)?;
-    if let Some(topic) = plan.source.topic().filter(|_| !is_called_as_script()) {
-        report_if_missing(&plan.servers, &plan.client, topic).await;
+    match plan.source.topic() {
+        Some(topic) if !plan.consumer.creates_topics => reject_if_missing(&plan.servers, &plan.client, topic).await?,
+        Some(topic) if !is_called_as_script() => report_if_missing(&plan.servers, &plan.client, topic).await,
+        _ => {}
     }
-    Ok((Reader::new(cluster, plan.consumer.clone(), &plan.source), decoding))
+    Ok((Reader::new(cluster, plan.consumer.clone(), &plan.source).await?, decoding))
 }
 
 /// Returns the next records, or `None` after the timeout.
-async fn next(consumer: &mut Reader, limit: Option<Duration>) -> Result<Option<Vec<ConsumerRecord>>, ClientError> {
+async fn next(consumer: &mut Reader, limit: Option<Duration>) -> Result<Option<Vec<ConsumerRecord>>, End> {
     let some_records = async {
         loop {
             let records = consumer.poll().await?;

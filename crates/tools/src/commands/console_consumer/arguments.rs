@@ -11,6 +11,7 @@ use super::decoding::{DecodingPlan, Mode};
 use super::format::LineWriter;
 use super::internal::Internal;
 use super::json::JsonWriter;
+use super::window::{First, Window};
 use crate::commands::HELP;
 use crate::connection::{Settings, parse_pairs, read_properties};
 use crate::consumer_settings::{consumer_options, group_options, is_classic, reset_policy};
@@ -24,6 +25,7 @@ use crate::topic_filter;
 
 const EXAMPLES: &str = "\
   yeoul console-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --from-beginning
+  yeoul consume flights --last 10 --exit-at-end
   yeoul console-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --group airports \\
       --formatter-property print.key=true --formatter-property print.timestamp=true
   yeoul console-consumer --bootstrap-server 127.0.0.1:9092 --topic flights --partition 0 --offset 1000 --max-messages 10
@@ -52,12 +54,19 @@ pub struct ConsoleConsumerArgs {
     /// Partition to consume
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub partition: Option<i32>,
-    /// Start offset in the partition: earliest, latest or a number [default: latest]
+    /// Start offset in the partition: earliest, latest, a number, or -N for the last N records [default: latest]
     #[arg(long, allow_hyphen_values = true, hide_possible_values = true, value_parser = SuggestedValues(&["earliest", "latest"]))]
     pub offset: Option<String>,
     /// Start at the earliest record if the group has no committed offset
     #[arg(long)]
     pub from_beginning: bool,
+    /// Start with the last N records of the topic, or of --partition
+    #[arg(long, value_name = "N", conflicts_with_all = ["offset", "from_beginning", "include"])]
+    pub last: Option<usize>,
+    /// Exit at the current end. Starts at the earliest record, unless you set --last or --offset
+    // Kafka's syntax reads `-e` as a long flag.
+    #[arg(long, short, alias = "e", conflicts_with = "include")]
+    pub exit_at_end: bool,
     /// Consumer group; without a group, the command reads all partitions and commits no offsets
     #[arg(long)]
     pub group: Option<String>,
@@ -164,6 +173,7 @@ pub enum Writer {
 #[derive(Debug)]
 pub enum Source {
     Partition(String, i32, Start),
+    Window(Window),
     All(Topics),
     Group(GroupOptions, Topics),
     /// A share group, its topic, and the acknowledgement of printed records.
@@ -175,12 +185,19 @@ impl Source {
     pub fn topic(&self) -> Option<&str> {
         match self {
             Source::Partition(topic, ..) | Source::Share(_, topic, _) => Some(topic),
+            Source::Window(window) => Some(&window.topic),
             Source::All(Topics::Named(names)) | Source::Group(_, Topics::Named(names)) => {
                 names.first().map(String::as_str)
             }
             Source::All(_) | Source::Group(..) => None,
         }
     }
+}
+
+/// Whether the user has typed `yeoul consume`, which departs further from Kafka's tool than the long name does.
+fn has_short_name() -> bool {
+    let name = std::env::args_os().skip(1).find(|word| word.to_string_lossy().contains("consume"));
+    !is_called_as_script() && name.is_some_and(|name| name == "consume")
 }
 
 fn usage(text: impl Into<String>) -> Failure {
@@ -200,6 +217,7 @@ impl ConsoleConsumerArgs {
         let reset = self.reset(&settings)?;
         let source = self.source(&settings, reset)?;
         let writer = self.format.writer()?;
+        let creates_topics = !has_short_name() && !matches!(source, Source::Window(_));
         Ok(Plan {
             source,
             decoding: self.format.decoding(&writer, &settings),
@@ -209,7 +227,7 @@ impl ConsoleConsumerArgs {
             skip_errors: self.skip_message_on_error,
             print_shutdown_event: self.enable_systest_events,
             client: settings.client("console-consumer", DEFAULT_API_TIMEOUT_MS)?,
-            consumer: consumer_options(&settings, reset)?,
+            consumer: ConsumerOptions { creates_topics, ..consumer_options(&settings, reset)? },
             suggests_new_protocol: self.partition.is_none() && is_classic(&settings),
             servers: self.bootstrap_server,
         })
@@ -255,6 +273,17 @@ impl ConsoleConsumerArgs {
             return conflict("group", "partition");
         }
         self.topic.as_deref().map(check_topic).transpose()?;
+        if let (Some(topic), Some(first)) = (self.topic.clone(), self.first_of_window()?) {
+            if group.is_some() {
+                return Err(usage("--last and --exit-at-end read without a group. Remove --group or group.id."));
+            }
+            return Ok(Source::Window(Window {
+                topic,
+                partition: self.partition,
+                first,
+                exits_at_end: self.exit_at_end,
+            }));
+        }
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
             let default = if self.from_beginning { reset } else { Start::Latest };
             return Ok(Source::Partition(topic.clone(), partition, self.start(default)?));
@@ -264,6 +293,22 @@ impl ConsoleConsumerArgs {
             Some(id) => Source::Group(group_options(settings, id)?, topics),
             None => Source::All(topics),
         })
+    }
+
+    /// Returns `None` unless a flag refers to the end of the log.
+    fn first_of_window(&self) -> Result<Option<First>, Failure> {
+        let from_end = match self.offset.as_deref().and_then(|text| text.strip_prefix('-')) {
+            Some(digits) if !is_called_as_script() => digits.parse().ok(),
+            _ => self.last,
+        };
+        if from_end.is_some() || !self.exit_at_end {
+            return Ok(from_end.map(First::Last));
+        }
+        Ok(Some(match self.start(Start::Earliest)? {
+            Start::At(offset) => First::At(offset),
+            Start::Latest => First::Last(0),
+            _ => First::Earliest,
+        }))
     }
 
     fn start(&self, default: Start) -> Result<Start, Failure> {
@@ -341,12 +386,11 @@ impl FormatFlags {
     /// Decides what the command decodes. Under the names of Kafka's tool, it prints the same bytes unless a flag asks
     /// for more.
     pub fn decoding(&self, writer: &Writer, settings: &Settings) -> DecodingPlan {
-        let name = std::env::args_os().skip(1).find(|word| word.to_string_lossy().contains("consume"));
         let default = match self.registry.schema_registry.as_deref() {
             Some("none") => Mode::Off,
             Some(_) => Mode::Automatic,
             None if is_called_as_script() => Mode::Off,
-            None if name.is_some_and(|name| name == "consume") => Mode::Automatic,
+            None if has_short_name() => Mode::Automatic,
             None => Mode::Hint,
         };
         let [keys, values] = match writer {
@@ -408,8 +452,8 @@ mod tests {
                 "Options from-beginning and offset cannot be specified together.",
             ),
             (
-                "--topic t --partition 0 --offset -3",
-                "The provided offset value '-3' is incorrect. Valid values are 'earliest', 'latest', \
+                "--topic t --partition 0 --offset -x",
+                "The provided offset value '-x' is incorrect. Valid values are 'earliest', 'latest', \
                  or a non-negative long.",
             ),
         ] {
@@ -434,6 +478,18 @@ mod tests {
         assert_eq!(start("--from-beginning"), Start::Earliest);
         assert_eq!(start("--offset 7"), Start::At(7));
         assert_eq!(start("--offset EARLIEST"), Start::Earliest);
+    }
+
+    #[test]
+    fn flags_that_refer_to_the_end_select_a_window_without_a_group() {
+        let window = |line: &str| match plan(&format!("--topic t {line}")).unwrap().source {
+            Source::Window(window) => (window.first, window.exits_at_end),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(window("--last 5"), (First::Last(5), false));
+        assert_eq!(window("--partition 0 --offset -3 -e"), (First::Last(3), true));
+        assert_eq!(window("--exit-at-end"), (First::Earliest, true));
+        assert!(plan("--topic t --last 1 --group g").is_err());
     }
 
     #[test]

@@ -2,20 +2,26 @@
 
 use client::{AcknowledgeType, ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, ShareConsumer};
 
+use super::End;
 use super::arguments::Source;
+use crate::range_reader::{RangeReader, starts};
 use crate::share_consumers::{close, warn_of_failures};
+use crate::terminal::failure::Failure;
+use crate::terminal::progress::waiting;
 
-/// A consumer of either kind.
-pub enum Reader {
+/// A consumer of any kind.
+pub(super) enum Reader {
     Consumer(Box<Consumer>),
+    /// A consumer that stops at the end.
+    Range(Box<RangeReader>),
     /// A share consumer, and its acknowledgement of printed records.
     Share(Box<ShareConsumer>, AcknowledgeType),
 }
 
 impl Reader {
     /// Creates the consumer for a source.
-    pub fn new(cluster: Cluster, options: ConsumerOptions, source: &Source) -> Reader {
-        Reader::Consumer(Box::new(match source {
+    pub async fn new(mut cluster: Cluster, options: ConsumerOptions, source: &Source) -> Result<Reader, Failure> {
+        Ok(Reader::Consumer(Box::new(match source {
             Source::Partition(topic, partition, start) => {
                 Consumer::assign(cluster, options, vec![(topic.clone(), *partition, *start)])
             }
@@ -23,18 +29,26 @@ impl Reader {
             Source::Group(group, topics) => Consumer::subscribe(cluster, options, group.clone(), topics.clone()),
             Source::Share(share, topic, kind) => {
                 let consumer = ShareConsumer::subscribe(cluster, options, share, vec![topic.clone()]);
-                return Reader::Share(Box::new(consumer), *kind);
+                return Ok(Reader::Share(Box::new(consumer), *kind));
             }
-        }))
+            Source::Window(window) => {
+                let ranges = waiting("looking for the offsets", window.ranges(&mut cluster, &options)).await?;
+                if window.exits_at_end {
+                    return Ok(Reader::Range(Box::new(RangeReader::of_all(cluster, options, ranges))));
+                }
+                Consumer::assign(cluster, options, starts(&ranges))
+            }
+        })))
     }
 
     /// Returns the next records, or none after a short wait.
-    pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, ClientError> {
+    pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, End> {
         match self {
-            Reader::Consumer(consumer) => consumer.poll().await,
+            Reader::Consumer(consumer) => Ok(consumer.poll().await?),
+            Reader::Range(reader) => reader.next().await.map_err(End::Failed)?.ok_or(End::Enough),
             Reader::Share(consumer, _) => {
                 warn_of_failures(consumer.take_outcomes());
-                consumer.poll().await
+                Ok(consumer.poll().await?)
             }
         }
     }
@@ -43,6 +57,7 @@ impl Reader {
     /// or skipped. The group delivers the others again.
     pub fn finish(&mut self, records: &[ConsumerRecord], was_printed: &[bool]) {
         match self {
+            Reader::Range(_) => {}
             // Seek from the last record to the first, so that each partition ends at its first unprinted record.
             Reader::Consumer(consumer) => {
                 for record in records.iter().skip(was_printed.len()).rev() {
@@ -61,6 +76,7 @@ impl Reader {
     pub async fn close(self) -> Result<(), ClientError> {
         match self {
             Reader::Consumer(consumer) => consumer.close().await,
+            Reader::Range(_) => Ok(()),
             Reader::Share(consumer, _) => close(*consumer).await,
         }
     }

@@ -19,6 +19,7 @@ use crate::terminal::suggested_values::SuggestedValues;
 
 const EXAMPLES: &str = "\
   echo 'UA 1545' | yeoul console-producer --bootstrap-server 127.0.0.1:9092 --topic flights
+  echo 'delayed' | yeoul produce flights --key UA1545
   yeoul console-producer --bootstrap-server 127.0.0.1:9092 --topic flights --reader-property parse.key=true \\
       --reader-property key.separator=: --compression-codec zstd < flights.txt
   yeoul console-producer --bootstrap-server 127.0.0.1:9092 --topic counts --reader-property parse.key=true \\
@@ -37,6 +38,9 @@ pub struct ConsoleProducerArgs {
     /// Topic for the records
     #[arg(long)]
     pub topic: Option<String>,
+    /// Key of all records; each line is then only a value
+    #[arg(long)]
+    pub key: Option<String>,
     /// Input format: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
     /// headers.key.separator, ignore.error, null.marker
     #[arg(long, alias = "property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
@@ -54,7 +58,7 @@ pub struct ConsoleProducerArgs {
     /// `latest`
     #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
     pub value_schema: Option<SchemaChoice>,
-    /// Like --value-schema, for the keys; it implies parse.key=true
+    /// Like --value-schema, for the keys; without --key, it implies parse.key=true
     #[arg(long, value_name = "SCHEMA", value_parser = SchemaChoice::parse)]
     pub key_schema: Option<SchemaChoice>,
     #[command(flatten)]
@@ -170,14 +174,14 @@ impl ConsoleProducerArgs {
     }
 
     fn format(&self) -> Result<LineFormat, Failure> {
-        let mut properties =
-            Vec::from_iter(self.key_schema.iter().map(|_| ("parse.key".to_owned(), "true".to_owned())));
+        let parses_key = self.key_schema.is_some() && self.key.is_none();
+        let mut properties = vec![("parse.key".to_owned(), parses_key.to_string())];
         if let Some(file) = &self.reader_config {
             let file = read_properties(file)?;
             properties.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         properties.extend(parse_pairs(&self.reader_property)?);
-        LineFormat::new(&properties).map_err(Failure::Failed)
+        LineFormat::new(&properties).map_err(Failure::Failed)?.with_key(self.key.clone()).map_err(Failure::Usage)
     }
 
     fn settings(&self) -> Result<Settings, Failure> {

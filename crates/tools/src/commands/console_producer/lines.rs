@@ -44,6 +44,8 @@ impl LineSplitter {
 /// The input format of a line, from Kafka's reader properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineFormat {
+    /// The key of all lines.
+    key: Option<Bytes>,
     parse_key: bool,
     parse_headers: bool,
     ignore_error: bool,
@@ -90,6 +92,7 @@ impl LineFormat {
         let is_true = |key| text(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let or = |key, default: &str| text(key).map_or_else(|| default.to_owned(), String::clone);
         let format = LineFormat {
+            key: None,
             parse_key: is_true("parse.key"),
             parse_headers: is_true("parse.headers"),
             ignore_error: is_true("ignore.error"),
@@ -101,6 +104,14 @@ impl LineFormat {
         };
         format.check()?;
         Ok(format)
+    }
+
+    /// Gives all lines this key, if any. Fails if the lines have their own keys.
+    pub fn with_key(self, key: Option<String>) -> Result<LineFormat, String> {
+        if key.is_some() && self.parse_key {
+            return Err("--key and parse.key=true both set the key. Remove one of them.".to_owned());
+        }
+        Ok(LineFormat { key: key.map(Bytes::from), ..self })
     }
 
     fn check(&self) -> Result<(), String> {
@@ -129,7 +140,7 @@ impl LineFormat {
             self.cut(self.parse_headers, line.clone(), line, &self.headers_delimiter, "headers delimiter", number)?;
         let (key, value) = self.cut(self.parse_key, rest, line, &self.key_separator, "key separator", number)?;
         Ok(Parts {
-            key: key.and_then(|key| self.unless_null(key)),
+            key: key.and_then(|key| self.unless_null(key)).or_else(|| self.key.clone()),
             value: self.unless_null(value),
             headers: match headers.and_then(|headers| self.unless_null(headers)) {
                 Some(headers) => self.headers(&headers, number)?,
