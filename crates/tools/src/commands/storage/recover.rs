@@ -15,11 +15,12 @@ use crate::commands::HELP;
 use crate::terminal::failure::Failure;
 use crate::terminal::progress::Work;
 use crate::terminal::table::{Form, Output, Table};
+use crate::terminal::units::counted;
 
 const EXAMPLES: &str = "\
   yeoul storage recover --config server.properties
-  yeoul storage recover --log-dir /var/lib/kafka/data
-  yeoul storage recover --log-dir /var/lib/kafka/data --accept-loss 12";
+  yeoul storage recover --data /var/lib/kafka/data
+  yeoul storage recover --log-dir /var/lib/kafka/data --accept-data-loss 12";
 
 /// The arguments of `storage recover`.
 #[derive(Args, Debug)]
@@ -29,10 +30,16 @@ pub struct RecoverArgs {
     #[arg(long, short, value_name = "FILE", required_unless_present = "log_dir")]
     config: Option<PathBuf>,
     /// Log directory; can be repeated
-    #[arg(long, value_name = "DIR", conflicts_with = "config")]
+    #[arg(long, visible_alias = "data", value_name = "DIR", conflicts_with = "config")]
     log_dir: Vec<PathBuf>,
     /// Accept the loss of up to this many acknowledged records. If more are lost, the command only lists them
-    #[arg(long, value_name = "RECORDS", default_value_t = 0, hide_default_value = true)]
+    #[arg(
+        long = "accept-data-loss",
+        alias = "accept-loss",
+        value_name = "RECORDS",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     accept_loss: u64,
     #[command(flatten)]
     form: Form,
@@ -108,15 +115,16 @@ fn row(path: &Path, report: &RecoveryReport) -> [Value; 8] {
 
 fn line(path: &Path, report: &RecoveryReport) -> String {
     let path = path.display();
-    let logs = report.logs;
+    let logs = counted(report.logs, "log");
     if report.clean {
-        return format!("{path}: clean, {logs} logs");
+        return format!("{path}: clean, {logs}");
     }
     let RecoveryReport { replayed_batches, replayed_bytes, truncated_bytes, took, .. } = report;
+    let batches = if *replayed_batches == 1 { "batch" } else { "batches" };
     let saved: Vec<String> =
         report.saved_dirs.iter().map(|dir| format!(", valid batches saved in {}", dir.display())).collect();
     let recovered = format!(
-        "{path}: recovered {logs} logs in {} ms, {replayed_batches} batches ({replayed_bytes} bytes) from the journal, \
+        "{path}: recovered {logs} in {} ms, {replayed_batches} {batches} ({replayed_bytes} bytes) from the journal, \
          {truncated_bytes} bytes truncated{}",
         took.as_millis(),
         saved.concat()
@@ -145,7 +153,7 @@ mod tests {
             "/d: recovered 3 logs in 12 ms, 2 batches (99 bytes) from the journal, 5 bytes truncated"
         );
         let clean = RecoveryReport { clean: true, logs: 1, ..RecoveryReport::default() };
-        assert_eq!(line(Path::new("/d"), &clean), "/d: clean, 1 logs");
+        assert_eq!(line(Path::new("/d"), &clean), "/d: clean, 1 log");
     }
 
     #[test]

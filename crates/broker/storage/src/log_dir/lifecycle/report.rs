@@ -68,7 +68,8 @@ impl RecoveryReport {
 
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let logs = self.logs;
+        let logs = format!("{} {}", self.logs, if self.logs == 1 { "log" } else { "logs" });
+        let batches = if self.replayed_batches == 1 { "batch" } else { "batches" };
         let took = self.took.as_millis();
         let saved: Vec<String> = self.saved_dirs.iter().map(|dir| dir.display().to_string()).collect();
         let work: Vec<String> = [
@@ -76,18 +77,21 @@ impl fmt::Display for RecoveryReport {
             (self.truncated_bytes, format!("{} bytes truncated", self.truncated_bytes)),
             (
                 self.replayed_batches,
-                format!("{} batches ({} bytes) replayed from the journal", self.replayed_batches, self.replayed_bytes),
+                format!(
+                    "{} {batches} ({} bytes) replayed from the journal",
+                    self.replayed_batches, self.replayed_bytes
+                ),
             ),
             (saved.len() as u64, format!("valid batches saved in {}", saved.join(" and "))),
         ]
         .into_iter()
         .filter_map(|(count, text)| (count > 0).then_some(text))
         .collect();
-        match (self.clean, logs) {
-            (true, _) => write!(f, "opened {logs} logs after a clean shutdown in {took} ms"),
+        match (self.clean, self.logs) {
+            (true, _) => write!(f, "opened {logs} after a clean shutdown in {took} ms"),
             (false, 0) => write!(f, "opened a log directory without partitions in {took} ms"),
-            _ if work.is_empty() => write!(f, "recovered {logs} logs in {took} ms"),
-            _ => write!(f, "recovered {logs} logs in {took} ms: {}", work.join(", ")),
+            _ if work.is_empty() => write!(f, "recovered {logs} in {took} ms"),
+            _ => write!(f, "recovered {logs} in {took} ms: {}", work.join(", ")),
         }
     }
 }
@@ -107,7 +111,7 @@ mod tests {
         report.replayed_bytes = 70;
         assert_eq!(
             report.to_string(),
-            "recovered 2 logs in 0 ms: 5 bytes truncated, 1 batches (70 bytes) replayed from the journal"
+            "recovered 2 logs in 0 ms: 5 bytes truncated, 1 batch (70 bytes) replayed from the journal"
         );
     }
 }
