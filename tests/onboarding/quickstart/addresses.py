@@ -123,7 +123,7 @@ def after_a_kill(home):
         broker.start()
         broker.stop()  # a separate thread writes the log
         # After a checkpoint, the recovery has nothing to replay from the journal.
-        lines = re.findall(r".*recovered \d+ logs in .*", broker.log.read_text())
+        lines = re.findall(r".*recovered \d+ logs? in .*", broker.log.read_text())
         check(len(lines) == 1 and "not shut down cleanly" in lines[0], f"it logged {lines}")
 
 

@@ -68,7 +68,7 @@ pub struct ConsumerOptions {
     pub reset: Start,
     /// The consumer's rack, or an empty string. Leaders can redirect the consumer to a follower in this rack (KIP-392).
     pub rack: String,
-    /// Whether the broker may create a missing topic of the assigned partitions (`allow.auto.create.topics`).
+    /// Whether the broker may create a missing topic (`allow.auto.create.topics`).
     pub creates_topics: bool,
 }
 
@@ -216,7 +216,7 @@ impl Consumer {
 
     /// Reads all partitions of these topics, including partitions and topics that are created later, without a group.
     pub fn read_all(cluster: Cluster, options: ConsumerOptions, topics: Topics) -> Consumer {
-        let source = Source::Topics(Subscription::new(topics));
+        let source = Source::Topics(Subscription::new(topics, options.creates_topics));
         Consumer::reading(cluster, options, source)
     }
 
@@ -224,7 +224,7 @@ impl Consumer {
     /// busy, until the consumer is closed or dropped.
     /// On a single-threaded runtime, a caller that blocks the thread also blocks this task.
     pub fn subscribe(cluster: Cluster, options: ConsumerOptions, group: GroupOptions, topics: Topics) -> Consumer {
-        let source = Source::Group(Box::new(Membership::new(group, topics)));
+        let source = Source::Group(Box::new(Membership::new(group, topics, options.creates_topics)));
         Consumer::reading(cluster, options, source)
     }
 

@@ -68,7 +68,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn new(options: GroupOptions, topics: Topics) -> Membership {
+    pub(super) fn new(options: GroupOptions, topics: Topics, creates_topics: bool) -> Membership {
         let now = Instant::now();
         let member: Box<dyn Member> = match &options.protocol {
             GroupProtocol::Classic => Box::new(ClassicMember::new(now)),
@@ -77,7 +77,7 @@ impl Membership {
             }
         };
         Membership {
-            subscription: Subscription::new(topics),
+            subscription: Subscription::new(topics, creates_topics),
             may_send_regex: matches!(options.protocol, GroupProtocol::Consumer { .. }),
             shared: Arc::new(Shared::new(options, member)),
             heartbeat: HeartbeatTask::new(),

@@ -113,7 +113,7 @@ impl ShareConsumer {
             cluster,
             options,
             acquire_mode: share.acquire_mode,
-            subscription: Subscription::new(Topics::Named(topics)),
+            subscription: Subscription::new(Topics::Named(topics), true),
             deliveries: Deliveries::default(),
             connections: HashMap::new(),
             requests: JoinSet::new(),

@@ -44,13 +44,15 @@ pub(crate) type Counts = BTreeMap<String, i32>;
 #[derive(Debug)]
 pub(super) struct Subscription {
     topics: Topics,
+    /// Whether the broker may create a missing topic.
+    creates_topics: bool,
     counts: Counts,
     due: Instant,
 }
 
 impl Subscription {
-    pub(super) fn new(topics: Topics) -> Subscription {
-        Subscription { topics, counts: Counts::new(), due: Instant::now() }
+    pub(super) fn new(topics: Topics, creates_topics: bool) -> Subscription {
+        Subscription { topics, creates_topics, counts: Counts::new(), due: Instant::now() }
     }
 
     /// Returns the names of the subscribed topics, including missing ones.
@@ -75,7 +77,9 @@ impl Subscription {
             return Ok(None);
         }
         let counts = match &self.topics {
-            Topics::Named(names) => counts(&cluster.metadata(Some(names), true).await?.topics, |_| true)?,
+            Topics::Named(names) => {
+                counts(&cluster.metadata(Some(names), self.creates_topics).await?.topics, |_| true)?
+            }
             Topics::Matching(matches) | Topics::Expression(_, matches) => {
                 counts(&cluster.topics().await?, |name| matches(name))?
             }
@@ -156,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_missing_topic_is_reported() {
-        let subscription = Subscription::new(Topics::Named(vec!["a".to_owned(), "b".to_owned()]));
+        let subscription = Subscription::new(Topics::Named(vec!["a".to_owned(), "b".to_owned()]), true);
         let there = Counts::from([("a".to_owned(), 1)]);
         assert_eq!(subscription.missing(&there).unwrap(), "these topics do not exist yet: b");
         assert_eq!(subscription.names(), ["a", "b"]);
