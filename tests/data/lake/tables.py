@@ -13,6 +13,7 @@ from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, duckdb_with_iceberg, producer_for, send, summary
+from tests.data.sql.shell import Shell
 from tests.harness.broker import Broker
 from tests.harness.checks import Failure, check, same, wait_until
 from tests.harness.wire import Connection
@@ -129,6 +130,7 @@ class Tables:
                     raise Failure("the catalog served the table of another cluster")
                 except urllib.error.HTTPError as error:
                     check("Set another --location" in json.load(error)["error"]["message"], other.last_words())
+                Shell(broker).fails("from lake.topics.t-raw", f"--catalog={other.url}", says="Set another --location")
         same(self.lake.complete("t-raw")["snapshots"], before["snapshots"])
 
     def damaged_file(self):
