@@ -24,6 +24,9 @@ const DERIVED_FILES: [&str; 6] =
 /// The positions of the offset and the leader epoch in a batch.
 const UNCHECKED_FIELDS: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 const CRC_AT: usize = 17;
+/// Without this file, a broker cannot prove after a crash that it has all its records. Its replicas are not eligible
+/// until they have caught up. So a run has either this damage or a lost disk.
+const BROKER_EPOCH: &str = "broker-epoch";
 
 impl Cluster<'_> {
     /// The broker must handle this damage without help.
@@ -131,6 +134,7 @@ impl Cluster<'_> {
         let Some((path, bit)) = (0..5).find_map(flip) else { return false };
         info!(node = self.nodes[index].id, ?path, bit, "a bit flips");
         disk.flip_bit(&path, bit).expect("the file exists");
+        self.has_lost_eligibility |= path.ends_with(BROKER_EPOCH);
         self.clients.events.add(event);
         self.restart_often(index);
         true
@@ -139,6 +143,7 @@ impl Cluster<'_> {
     fn is_left_out(&self, index: usize, path: &Path, position: usize) -> bool {
         let is_segment = path.to_string_lossy().contains(names::LOG);
         path.to_string_lossy().contains(names::METADATA_DIR)
+            || self.has_lost_disk && path.ends_with(BROKER_EPOCH)
             || is_segment && read(&self.nodes[index], path).is_none_or(|segment| !has_checksum(&segment, position))
     }
 }

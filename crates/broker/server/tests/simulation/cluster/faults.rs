@@ -234,13 +234,13 @@ impl Cluster<'_> {
         if fails_directory && self.has_lost_disk {
             return info!("the disk does not fail, because the cluster has already lost one");
         }
-        self.has_failed_directory |= fails_directory;
+        self.has_lost_eligibility |= fails_directory;
         self.nodes[index].fail_disk(fault, until);
     }
 
     /// With `min.insync.replicas=2`, a cluster promises to survive the loss of only one disk.
     pub(super) fn can_lose_disk(&self) -> bool {
-        !self.has_lost_disk && !self.has_failed_directory
+        !self.has_lost_disk && !self.has_lost_eligibility
     }
 
     pub(super) fn replace(&mut self, index: usize, until: Duration) {

@@ -127,8 +127,8 @@ struct Cluster<'a> {
     /// The choices for a damaged sector, until the run has had one.
     pending_damage: Option<SeededRandom>,
     are_clients_paused: bool,
-    /// Whether I/O errors have hit a broker that can run without one of its log directories.
-    has_failed_directory: bool,
+    /// Whether a failed log directory or a damaged broker epoch can leave a broker without eligible replicas.
+    has_lost_eligibility: bool,
 }
 
 impl<'a> Cluster<'a> {
@@ -160,7 +160,7 @@ impl<'a> Cluster<'a> {
             has_lost_disk: false,
             pending_damage: None,
             are_clients_paused: false,
-            has_failed_directory: false,
+            has_lost_eligibility: false,
         }
     }
 
