@@ -478,6 +478,61 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'yeoul_tier_failing{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulTierFails, eval_time: 14m}
+      - alertname: YeoulTierFails
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 cannot use its object store"
+              description: "Uploads and backups wait, and old records can be unreadable. `yeoul status` names the error."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_tier_oldest_waiting_segment_seconds{job="shop",instance="a:9095"}', values: 60x9 1900x50}
+    alert_rule_test:
+      - {alertname: YeoulTierUploadsLate, eval_time: 14m}
+      - alertname: YeoulTierUploadsLate
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "A segment on a:9095 has waited more than 30 minutes for its upload"
+              description: "The local disks fill meanwhile. Check `yeoul status`, and the bandwidth to the store."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_erasure_oldest_pending_seconds{job="shop",instance="a:9095"}', values: 600x9 90000x50}
+    alert_rule_test:
+      - {alertname: YeoulErasurePending, eval_time: 14m}
+      - alertname: YeoulErasurePending
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "An erasure in shop has been pending for more than a day"
+              description: "Copies of its records can still exist. The page Erasures of the console names the node or table that it waits for."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="retention"}', values: 0x200}
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="token-expiry"}', values: 0x200}
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="health-check"}', values: 0+60x200}
+      - {series: 'yeoul_uptime_seconds{job="shop",instance="a:9095"}', values: 0+60x200}
+    alert_rule_test:
+      - {alertname: YeoulJobStalls, eval_time: 185m}
+      - alertname: YeoulJobStalls
+        eval_time: 186m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", job_name: retention}
+            exp_annotations:
+              summary: "The job retention of a:9095 has had no success for 3 hours"
+              description: "Look for its error in the log of the node. docs/metrics.md explains each job."
+
+  - interval: 1m
+    input_series:
       - {series: 'yeoul_taken_over{job="shop",instance="a:9095"}', values: 0x9 1x50}
     alert_rule_test:
       - {alertname: YeoulTakenOver, eval_time: 14m}

@@ -243,6 +243,42 @@ groups:
           summary: "Topic {{ $labels.topic }} deleted messages that group {{ $labels.consumergroup }} has not read"
           description: "Increase the retention of the topic, or make the group faster. Delete the group if no application uses it."
 
+      - alert: YeoulTierFails
+        expr: yeoul_tier_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its object store"
+          description: "Uploads and backups wait, and old records can be unreadable. `yeoul status` names the error."
+
+      - alert: YeoulTierUploadsLate
+        expr: yeoul_tier_oldest_waiting_segment_seconds > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has waited more than 30 minutes for its upload"
+          description: "The local disks fill meanwhile. Check `yeoul status`, and the bandwidth to the store."
+
+      - alert: YeoulErasurePending
+        expr: max by (job) (yeoul_erasure_oldest_pending_seconds) > 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An erasure in {{ $labels.job }} has been pending for more than a day"
+          description: "Copies of its records can still exist. The page Erasures of the console names the node or table that it waits for."
+
+      # The other jobs succeed only while their condition holds.
+      - alert: YeoulJobStalls
+        expr: |
+          time() - yeoul_job_last_success_timestamp_seconds{
+            job_name=~"retention|high-watermark-checkpoint|producer-expiry|producer-recount|fetch-session-expiry|replica-check|health-check|journal-watchdog|hanging-transaction-check|certificate-reload|scrub:.*"} > 3 * 3600
+          and on (job, instance) yeoul_uptime_seconds > 3 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The job {{ $labels.job_name }} of {{ $labels.instance }} has had no success for 3 hours"
+          description: "Look for its error in the log of the node. docs/metrics.md explains each job."
+
       - alert: YeoulCertificateExpires
         expr: yeoul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

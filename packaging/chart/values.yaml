@@ -71,6 +71,8 @@ metrics:
     labels: {}
     # With logins: a secret with the keys `username` and `password`.
     secretName: ""
+    # Adds the labels by which Strimzi's dashboards select a cluster.
+    strimziLabels: false
 
 # Only the pods of this cluster can reach the ports for controllers and replication.
 networkPolicy:

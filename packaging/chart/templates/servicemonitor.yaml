@@ -14,6 +14,13 @@ spec:
     # Only the headless service has this port, so Prometheus scrapes each pod once.
     - port: http
       path: /metrics
+      {{- if $monitor.strimziLabels }}
+      relabelings:
+        - {targetLabel: strimzi_io_cluster, replacement: {{ include "yeoul.name" . | quote }}}
+        - {targetLabel: strimzi_io_name, replacement: {{ include "yeoul.name" . }}-kafka}
+        - {targetLabel: container, replacement: kafka}
+        - {targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
+      {{- end }}
       {{- with .Values.tls.secretName }}
       scheme: https
       tlsConfig:

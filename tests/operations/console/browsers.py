@@ -119,6 +119,11 @@ class Person:
         self.do("resetOffsets")
         same(self.offsets(), {("letters", 0): 0, ("letters", 1): 2})
 
+    def skip_message(self):
+        commit(self.broker, "readers", {("letters", 1): 1})
+        self.do("skipMessage")
+        same(self.offsets(), {("letters", 1): 2})
+
     def watch_updates(self):
         self.do("openLivePage")
         self.write_letter("a new letter")
@@ -146,6 +151,7 @@ def run(suite):
                         ("a new user sees the first message", person.first_message),
                         ("create a topic, then produce, download, repeat and search a message", person.create_and_produce),
                         ("change a setting", person.change_setting),
+                        ("skip a message with the keyboard", person.skip_message),
                         ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
                         ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
                         ("erase a message, and delete a group, messages and a topic", person.delete),

@@ -151,6 +151,14 @@ def names_exist(broker):
         check(not unknown, f"the broker does not have {unknown}, in {expression}")
 
 
+def strimzi_names_exist(broker):
+    promtool("check", "config", FOLDER / "strimzi-labels.yml")
+    _, *names = Path(__file__).with_name("strimzi-metrics.txt").read_text().splitlines()
+    missing = set(names) - set(scrape(broker))
+    check(not missing, f"the broker does not have {missing}")
+    return f"{len(names)} metrics"
+
+
 def ask_prometheus(port, path, **query):
     """The data of a response of Prometheus' API, or None while it starts."""
     try:
@@ -215,5 +223,6 @@ def run(suite):
         suite.step("the alert rules pass their unit tests", rules_pass_their_tests)
         suite.step("promtool parses each query of the dashboard", queries_parse, broker.home)
         suite.step("the broker has each metric and label of the dashboard and the alerts", names_exist, broker)
+        suite.step("the broker has each metric of Strimzi's dashboards and alerts", strimzi_names_exist, broker)
         suite.step("Prometheus logs in to a secured broker as the documents say", prometheus_logs_in, broker.home)
         suite.nightly_step("Prometheus finds data for each query, and evaluates each alert", prometheus_evaluates, broker)

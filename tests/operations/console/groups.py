@@ -15,7 +15,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import Cluster
 from tests.harness.kafka_tools import KafkaTools
-from tests.operations.console.members import Member, commit, form_group
+from tests.operations.console.members import Member, commit, connect, form_group
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, console_broker
 from tests.operations.security.guarded import Client, acl
 
@@ -24,6 +24,7 @@ MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 OLD_TOPICS = {"orders": 2, "refunds": 1, "busy": 4, "skewed": 2, "trimmed": 1, "short-lived": 1}
 BEGIN_MS = int(time.time()) * 1000 - HOUR_MS
 ODD_IDS = ["a/b c?d#e%2F", "<script>alert(1)</script>", "--all-groups", "it's $(id)", "주문 처리", "..", "line\nbreak", "long-" * 1000]
+GROUP_AUTHORIZATION_FAILED = 30
 GROUP_TOOL = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 
 
@@ -131,6 +132,40 @@ class Causes:
         get("/groups/late").says("will lose unread messages of short-lived in 1 h 5", "deletes messages after 3 h", "3 h: messages are deleted")
         run_command(command_of(get("/groups/unassigned").says("offsets for refunds, but no member reads them")))
         same(self.setup.offsets("unassigned"), {("orders", 0): 10})
+
+
+def skip_by_form(setup):
+    browser, path = setup.browser, "/groups/skipper/skip?topic=orders&partition=0&offset=4"
+    commit(setup.broker, "skipper", orders(4, 10))
+    preview = browser.get(path).says("will not process the message at offset 4")
+    same(setup.offsets("skipper"), orders(4, 10))
+    browser.submit(preview, "Skip 1 message").says("has skipped")
+    browser.submit(preview, "Skip 1 message", 409).says("Nothing was skipped")
+    browser.submit(preview, "Skip 1 message", 409, partition="1", offset="10")
+    same(setup.offsets("skipper"), orders(5, 10))
+    (member,) = form_group(setup.broker, "exposed", [("reader", {"orders": [0, 1]})])
+    member.commit({("orders", 0): 4})
+    browser.get(path.replace("skipper", "exposed"), 409).says("no offset in partition 1 of orders")
+
+
+def reserve_by_button(setup):
+    browser = setup.browser
+    page = browser.get("/groups/shared").page
+    same([section["id"] for section in page.all("section")][:2], ["history", "problem"])
+    (button,) = [link for link in page.all("a") if link.text == "Reserve group"]
+    preview = browser.get(button["href"]).says("rejects 1 current member", "report-job-a")
+    browser.submit(preview, "Reserve group", 409, rejected="0")
+    browser.submit(preview, "Reserve group").says("The group is reserved")
+    with closing(connect(setup.broker, "shared")) as stranger:
+        join = {"group_id": "shared", "session_timeout_ms": MINUTE_MS, "protocol_type": "consumer"}
+        wait_until(lambda: stranger.ask("JoinGroup", 5, join)["error_code"] == GROUP_AUTHORIZATION_FAILED, SECONDS_MAX, "a stranger is rejected")
+
+
+def traffic_charts(setup):
+    for path in ("/topics/busy", "/brokers"):
+        same(len(setup.browser.get(path).page.one(id="traffic").all("svg", role="img")), 2)
+    check(any(point["value"] for point in setup.browser.api("/topics/busy")["history"]["produced"]), "the chart has no traffic")
+    check(not any(point["value"] for point in setup.browser.api("/topics/busy")["history"]["consumed"]), "an unread topic has reads")
 
 
 def figures(setup):
@@ -413,6 +448,9 @@ def run(suite):
         suite.step("groups: pages and actions need Kafka's permissions", check_permissions)
         suite.step("groups: a read-only console shows previews, and changes nothing", readonly)
         suite.step("groups: each cause of lag has its advice", causes.check)
+        suite.step("groups: the button of the advice reserves a group after a preview", reserve_by_button, setup)
+        suite.step("groups: a skip moves a group by exactly the previewed message", skip_by_form, setup)
+        suite.step("groups: their topics and brokers have charts", traffic_charts, setup)
         suite.nightly_step("groups: Kafka's tool runs the commands, and shows the same lag", kafka_tools_agree, setup)
         suite.nightly_step("groups: each node of a cluster resets and deletes a group", check_cluster)
         suite.last_words_of(broker)

@@ -126,7 +126,8 @@ def a_read_only_console_rejects_each_change():
             check("yeoul.console.readonly" in answer.json()["message"], answer.body)
         preferences = browser.get("/preferences")
         fields = {"name": "orders", "topic": "orders", "value": "a", "token": preferences.page.one("input", name="token")["value"]}
-        for path in ["/first-message", "/topics/new", "/topics/orders/produce", "/topics/orders/delete", "/topics/orders/erase", "/groups/orders/reset"]:
+        for path in ["/first-message", "/topics/new", "/topics/orders/produce", "/topics/orders/delete", "/topics/orders/erase", "/groups/orders/reset",
+                     "/groups/orders/skip", "/groups/orders/reserve"]:
             browser.post(path, fields).expect(403).says("yeoul.console.readonly=true")
         browser.submit(preferences, "Save preferences", theme="dark")
 

@@ -117,6 +117,15 @@ const actions = {
     await press("button", /after 8 h/)
   },
 
+  async skipMessage() {
+    // The console may not have sampled the new group yet.
+    const deadline = Date.now() + 30_000
+    while (!(await page.goto("/groups/readers/skip?topic=letters&partition=1&offset=1")).ok()) assert.ok(Date.now() < deadline, "no preview")
+    await examine()
+    await press("button", "Skip 1 message")
+    await shows("The group has skipped")
+  },
+
   async resetOffsets() {
     await page.goto("/groups/readers")
     await press("link", "Reset offsets")
