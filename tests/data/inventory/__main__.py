@@ -1,8 +1,8 @@
 """examples/inventory prints the lines of its reference, notices a wrong answer, and leaves nothing behind.
 
-    tests/run inventory [--only=lake,mistakes,cluster,tiered,all]
+    tests/run inventory [--only=lake,mistakes,cluster,tiered,restore,all]
 
-Only the areas `tiered` and `all` need Java. NIGHTLY=1 adds them. `all` has INVENTORY_EVENTS events (default: 2 million).
+Only the areas `tiered`, `restore` and `all` need Java. NIGHTLY=1 adds them. `all` has INVENTORY_EVENTS events (default: 2 million).
 """
 
 import os
@@ -14,13 +14,14 @@ import tempfile
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from tests.data.inventory.total_loss import total_loss
 from tests.harness.broker import REPOSITORY, Broker, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.suite import Suite, selected
 
 EXAMPLE = REPOSITORY / "examples" / "inventory"
 AREAS = ["lake", "mistakes", "cluster"]
-LONG_AREAS = ["tiered", "all"]
+LONG_AREAS = ["tiered", "restore", "all"]
 LAKE = ["lake", "--without-service"]
 
 
@@ -115,6 +116,8 @@ def main():
         suite.step("a single event works", prints_the_reference, 1, *LAKE)
         suite.step("a service that sells one item too many exits with 1", notices,
                    "reservations/Reservations.java", "<= stock.available()", "<= stock.available() + 1", "differs from the reference", "lake")
+    if "restore" in areas:
+        suite.step("kappa loses all nodes under load, and has the exact stock after the steps that the restore prints", total_loss)
     return suite.end()
 
 

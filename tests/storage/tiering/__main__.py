@@ -12,8 +12,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, kept,
-    lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
+    backups, deletions, downloads, kept, lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, restores,
+    starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -25,8 +25,19 @@ LAYOUTS = {
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
     "erasure": Layout([backups.erasure, kept.mistaken_deletion], SINGLE),
+    "erasure": Layout([backups.erasure], SINGLE),
+    "restore": Layout([restores.compacted], SINGLE, properties=restores.PROPERTIES),
 }
 LONG_LAYOUTS = {
+    "restore, S3 cluster": Layout([restores.compacted], THREE, SeaweedFs, restores.PROPERTIES),
+    "restore, witness": Layout([restores.compacted], WITH_WITNESS, properties=restores.PROPERTIES),
+    "restore, default timing": Layout([restores.under_load], THREE, properties=restores.BACKUP),
+    "restore, slow store": Layout([restores.idle, restores.slow_load], SINGLE, SeaweedFs, restores.PROPERTIES),
+    "restore, running clients": Layout([restores.recreated], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER),
+    "restore, lost state": Layout([restores.lost_state], SINGLE),
+    "restore, unfinished": Layout([restores.unfinished], SINGLE),
+    "restore, refusals": Layout([restores.refusals], SINGLE, properties=restores.PROPERTIES),
+    "restore, interrupted": Layout([restores.interrupted], SINGLE, properties=restores.PROPERTIES),
     "single uploader": Layout(uploads.SINGLE_SCENARIOS, SINGLE),
     "replicated uploader": Layout(uploads.CLUSTER_SCENARIOS, SEPARATE),
     "erasure in a cluster": Layout([backups.pending_erasures, backups.throttled], SEPARATE),

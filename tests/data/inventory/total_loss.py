@@ -1,0 +1,84 @@
+"""Kappa and the reservation service lose all three nodes under load. The test follows the steps that the restore prints."""
+
+import contextlib
+import importlib
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.harness.broker import REPOSITORY, yeoul_binary
+from tests.harness.checks import check, same, wait_until
+from tests.harness.clusters import COMBINED
+from tests.harness.isolation import read_committed
+from tests.storage.tiering.recovery import restore
+from tests.storage.tiering.restores import PROPERTIES, follow_steps
+from tests.storage.tiering.tiers import Directory, TieredCluster
+
+REQUESTS, HISTORY, PORTION = 100_000, 2_000, 100
+OUTPUTS = {"events": "retention.ms=-1", "answers-1": "cleanup.policy=compact"}
+
+
+def example(module):
+    """The example is a program, not a package."""
+    sys.path.insert(0, str(REPOSITORY / "examples" / "inventory"))
+    return importlib.import_module(module)
+
+
+def start_shop(nodes, folder, cleanup):
+    main = example("runner.main")
+    supervisor = main.Supervisor(folder)
+    cleanup.callback(supervisor.stop_all)
+    tools = main.Tools(supervisor)
+    with main.locked_cache():
+        tools.install(["kappa"], True)
+    cluster = main.Cluster(supervisor, yeoul_binary(), nodes.bootstrap, None, False)
+    shop = main.Scenario(main.Site(supervisor, tools, cluster, cleanup, REQUESTS), ["kappa"], REQUESTS, True)
+    shop.start(HISTORY)
+    shop.compare("before the loss")
+    return shop
+
+
+def lose_under_load(nodes, shop):
+    producer = shop.producer()
+
+    def send_and_check():
+        producer.send(shop.requests[shop.sent:shop.sent + PORTION])
+        shop.sent += PORTION
+        return shop.architectures[0].progress(1) > 5 * HISTORY
+    wait_until(send_and_check, 300, "kappa follows the load", pause=0.2)
+    nodes.kill()
+    for process in (producer.process, shop.service, shop.architectures[0].job):
+        process.stop()
+    nodes.lose_all_disks()
+
+
+def total_loss():
+    with contextlib.ExitStack() as cleanup:
+        home = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-")))
+        os.chmod(home, 0o755)
+        properties = PROPERTIES | {"yeoul.tier.backup.interval.ms": 5_000}
+        nodes = cleanup.enter_context(TieredCluster(home / "nodes", [COMBINED] * 3, Directory(home, "store"), properties))
+        shop = start_shop(nodes, home, cleanup)
+        lose_under_load(nodes, shop)
+        report = restore(nodes, nodes.store)
+        same(str(report["steps"]).count("streams-application-reset"), 2)
+        # The first step has no commands, because only the operator knows the outputs.
+        (kappa,) = shop.architectures
+        shutil.rmtree(home / "kafka-streams")
+        for name, setting in OUTPUTS.items():
+            nodes.yeoul("topics", "--delete", "--topic", shop.cluster.name(name))
+            shop.cluster.create_topic(name, setting)
+        kappa.database.run("truncate kappa.results")
+        follow_steps(report, home)
+        shop.service.start()
+        kappa.job.start()
+        parse = example("runner.cluster").parse
+        restored = sorted(parse(it.value()) for it in read_committed(nodes.bootstrap, shop.site.requests_topic, shop.cluster.partitions))
+        check(len(restored) > HISTORY, f"only {len(restored)} requests have returned")
+        same(restored, [shop.requests[number] for number in sorted({it.id for it in restored})])
+        result = f"{len(restored):,} of {shop.sent:,} requests have returned"
+        shop.events, shop.sent = example("reference").decisions(restored), len(restored)
+        shop.compare("after the restore")
+        return result

@@ -1,0 +1,234 @@
+"""Restores of a cluster with `yeoul.backup.enable=true`, also on bad days."""
+
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import Failure, check, same
+from tests.harness.clusters import COMBINED, SECONDS_MAX
+from tests.harness.erasures import files_below
+from tests.harness.isolation import check_none_hangs, read_committed
+from tests.harness.mounts import small_tmpfs
+from tests.replication.cluster.topics import LATEST
+from tests.storage.tiering import total_loss
+from tests.storage.tiering.recovery import OPEN_WITHOUT_ACLS, commit, committed, restore, single_node
+from tests.storage.tiering.tiers import SHORT_INTERVALS, History, TieredCluster
+
+BACKUP = {"yeoul.backup.enable": "true"}
+PROPERTIES = SHORT_INTERVALS | BACKUP
+UNTIERED = {"remote.storage.enable": "false", "local.retention.ms": -2}
+COMPACTED = UNTIERED | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "delete.retention.ms": 0}
+
+
+def wait_for_copy(cluster, *topics, **expected):
+    ends = {(topic.name, 0): topic.offset(LATEST) for topic in topics}
+
+    def is_stored():
+        try:
+            report, found = total_loss.restore(cluster, "--dry-run", "--accept-loss")
+        except Failure as failure:
+            return check("has no backup" in str(failure), str(failure))
+        return all(found.get(key, -1) >= end for key, end in ends.items()) and all(report[key] == value for key, value in expected.items())
+    cluster.until(is_stored, f"the backup has {ends} and {expected}")
+
+
+def follow_steps(report, folder):
+    """Runs the printed commands of Yeoul in a shell."""
+    environment = os.environ | {"PATH": f"{Path(yeoul_binary()).resolve().parent}:{os.environ['PATH']}"}
+    for command in (command for step in report["steps"] for command in step["commands"] if command.startswith("yeoul ")):
+        done = subprocess.run(["bash", "-c", command], cwd=folder, env=environment, capture_output=True, text=True, timeout=SECONDS_MAX)
+        check(done.returncode == 0, f"{command}: {done.stdout}{done.stderr}")
+
+
+def state_of(topic):
+    """{key: (offset, value)} without the deleted keys."""
+    newest = {it.key(): (it.offset(), it.value()) for it in read_committed(topic.cluster.bootstrap, topic.name)}
+    return {key: record for key, record in newest.items() if record[1] is not None}
+
+
+def contents(store):
+    return {path: path.read_bytes() for path in files_below(store.path)}
+
+
+def compacted(cluster):
+    """a compacted topic returns with its offsets, without deleted keys and without aborted or open transactions"""
+    stock, orders = History(cluster, "stock", configs=COMPACTED).add(100), History(cluster, "orders", configs=UNTIERED).add()
+    producer = cluster.transactional_producer("stock")
+    for key, end in (("k0", producer.commit_transaction), ("k1", producer.abort_transaction)):
+        producer.begin_transaction()
+        producer.produce("stock", None, key)
+        stock.send(producer, 5, key="k2")
+        end(SECONDS_MAX)
+    stock.add(200, key="k3")
+    cluster.until(lambda: next(read_committed(cluster.bootstrap, "stock")).offset() > 0, "the cleaner removes the deleted key")
+    expected = state_of(stock)
+    producer.begin_transaction()
+    stock.send(producer, 5, key="k4")
+    commit(cluster, "orders", 50)
+    wait_for_copy(cluster, stock, orders, groups=1)
+    cluster.kill()
+    # The new cluster takes the setting from the backup.
+    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store) as new:
+        stock.cluster = orders.cluster = new
+        report, _ = total_loss.restore(new)
+        same((state_of(stock), len(expected), committed(new, "orders")[0], report["steps"]), (expected, 99, 50, []))
+        check_none_hangs(new, "stock")
+        orders.add().check_records()
+        if len(new.brokers) > 1:
+            new.wait_until_in_sync()
+            stock.leader().stop()
+            same(state_of(stock), expected)
+
+
+def recreated(cluster):
+    """the printed steps replace a topic that a client has created, set the passwords, and stay done after a repetition"""
+    orders, state = History(cluster, "new.orders", configs=UNTIERED).add(), History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
+    cluster.create_topic("connect-offsets", partitions=1, configs=COMPACTED)
+    cluster.yeoul("configs", "--alter", "--user", "the shop", "--add-config", "SCRAM-SHA-512=[password=secret]")
+    # The new cluster rejects the ACL, so its restore never becomes final.
+    cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--topic", "other")
+    commit(cluster, orders.name, 50)
+    wait_for_copy(cluster, orders, state, groups=1, acls=1)
+    cluster.kill()
+    with single_node(cluster, "new", BACKUP | {"auto.create.topics.enable": "true"}) as new:
+        orders.cluster = new
+        orders.send(new.producer(), 1, key="early")
+        new.create_topic("new-orders", partitions=1)
+        report = restore(new, cluster.store, code=1)
+        check("firewall" in report["steps"][0]["text"], str(report))
+        follow_steps(report, new.home)
+        check("early" in Path(new.home, "new.orders.txt").read_text(), "the new record was not saved")
+        report = restore(new, cluster.store)
+        same(committed(new, orders.check_records().name)[0], 50)
+        check("/connectors/NAME/offsets" in str(report["steps"]), str(report))
+        follow_steps(report, new.home)
+        check("SCRAM-SHA-512" in new.yeoul("configs", "--describe", "--user", "the shop").stdout, "the user has no password")
+        restore(new, cluster.store)
+        same(committed(new, orders.name)[0], 0)
+        same(new.yeoul("topics", "--list", "--exclude-internal").stdout.split(), ["connect-offsets", "new-orders", "new.orders"])
+
+
+def lost_state(cluster):
+    """a topic without a copy fails the command, and a Streams group gets no offsets without its state"""
+    orders = History(cluster, "orders").add()
+    History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
+    commit(cluster, "orders", 50)
+    wait_for_copy(cluster, orders, topics=2)
+    cluster.until(lambda: "group `billing`" in str(restore(cluster, cluster.store, "--dry-run", code=1)["losses"]), "the backup has the group")
+    cluster.lose_all_disks()
+    for _ in range(2):
+        same(len(restore(cluster, cluster.store, code=1)["losses"]), 2)
+    report = restore(cluster, cluster.store, "--accept-loss")
+    check(committed(cluster, "orders")[0] < 0, "the offsets have returned")
+    follow_steps(report, cluster.home)
+    same(committed(cluster, orders.check_records().name)[0], 0)
+
+
+def unfinished(cluster):
+    """an unfinished first copy fails the restore"""
+    stock = History(cluster, "stock", configs=COMPACTED).add(100, key="same").add(400, padding_bytes=50_000)
+    cluster.until(lambda: next(read_committed(cluster.bootstrap, "stock")).offset() > 0, "the log has a gap")
+    cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "remote.log.manager.copy.max.bytes.per.second=1000")
+    stock.configure(BACKUP)
+    cluster.until(lambda: stock.objects(".manifest"), "the copy begins")
+    wait_for_copy(cluster, topics=1)
+    cluster.lose_all_disks()
+    report = restore(cluster, cluster.store, code=1)
+    check("first copy is unfinished" in str(report["problems"]) and not report["topics"], str(report))
+
+
+def refusals(cluster):
+    """a wrong address, a missing permission, a small disk and damage each get an error, and the source stays unchanged"""
+    def fails(new, text, url=cluster.store.url):
+        said = new.yeoul("storage", "restore", "--from", url, code=1).stderr
+        check(text in said and "stock" not in new.yeoul("topics", "--list").stdout, said)
+    stock = History(cluster, "stock", configs=COMPACTED).add(1500, padding_bytes=50_000)
+    wait_for_copy(cluster, stock)
+    cluster.until(lambda: len(stock.objects(".index")) > 3, "the store has several objects")
+    cluster.kill()
+    key = stock.objects(".log")[0]
+    damaged = cluster.store.path / key
+    damaged.write_bytes(damaged.read_bytes().replace(b"....", b"..!.", 1))
+    source = contents(cluster.store)
+    small = single_node(cluster, "small")
+    with small_tmpfs(small[1].data, 64), small:
+        fails(small, "the disk of broker 1 is too small")
+    with single_node(cluster, "secured", OPEN_WITHOUT_ACLS) as new:
+        new.yeoul("acls", "--add", "--allow-principal", "User:admin", "--cluster", "--operation", "Alter")
+        fails(new, "Alter")
+    with single_node(cluster, "new") as new:
+        fails(new, "/typo", f"{cluster.store.url}/typo")
+        fails(new, key)
+        check("deleted keys" in str(restore(new, cluster.store, "--accept-loss")["missing"]), "the report hides the effect")
+        stock.cluster = new
+        stock.check_records(int(Path(stock.objects(".log")[0]).name[:20]))
+    check(contents(cluster.store) == source, "the source has changed")
+
+
+def interrupted(cluster):
+    """a restore continues after kills of the command and of the broker"""
+    topics = [History(cluster, name, configs=configs).add(600, padding_bytes=50_000) for name, configs in (("stock", COMPACTED), ("orders", UNTIERED))]
+    wait_for_copy(cluster, *topics)
+    cluster.kill()
+    with single_node(cluster, "new") as new:
+        command = [yeoul_binary(), "storage", "restore", "--from", cluster.store.url, "--bootstrap-server", new.bootstrap]
+        for has_begun in (lambda: any(key.endswith(".log") for key in new.store.keys()), lambda: any(new[1].data.glob("stock-0*"))):
+            with subprocess.Popen(command, stdout=subprocess.DEVNULL) as running:
+                new.until(has_begun, "the next phase begins")
+                running.kill()
+            new.restart()
+        restore(new, cluster.store)
+        # The replicas must not need either store.
+        shutil.rmtree(cluster.store.path)
+        new.store.path.rename(new.store.path.with_name("hidden"))
+        for topic in topics:
+            topic.cluster = new
+            topic.check_records()
+
+
+def slow_load(cluster):
+    """the command waits for a load that takes longer than the client's timeout"""
+    stock = History(cluster, "stock", configs=COMPACTED).add(1500, padding_bytes=50_000)
+    wait_for_copy(cluster, stock)
+    cluster.kill()
+    settings = Path(cluster.home, "client.properties")
+    settings.write_text("default.api.timeout.ms=8000\nrequest.timeout.ms=8000")
+    with TieredCluster(f"{cluster.home}/new", [COMBINED], cluster.store) as stock.cluster:
+        stock.cluster[1].link.delay_seconds = 0.5
+        source = ["--from", cluster.store.url, "--from-config", cluster[1].home / "server.properties"]
+        begin = time.monotonic()
+        stock.cluster.yeoul("storage", "restore", *source, "--command-config", settings)
+        seconds = time.monotonic() - begin
+        stock.check_records()
+    check(seconds > 8, f"the load took only {seconds:.0f} s")
+
+
+def idle(cluster):
+    """an idle topic causes no uploads"""
+    stock, busy = History(cluster, "idle", configs=COMPACTED).add(), History(cluster, "busy", configs=UNTIERED)
+    wait_for_copy(cluster, stock)
+    folder, requests = stock.objects()[0].split("/")[1], cluster[1].link.requests
+
+    def uploads_after(intervals):
+        for _ in range(intervals):
+            wait_for_copy(cluster, busy.add(1))
+        return [line for line in requests if line.startswith(("PUT", "POST")) and folder in line]
+    before = uploads_after(5)
+    check(before, f"no request names {folder}")
+    same(uploads_after(15), before)
+
+
+def under_load(cluster):
+    """with the default intervals, the backup always has each record that is older than 70 s"""
+    for name, partitions, policy in (("orders", 3, "compact"), ("payments", 1, "delete"), ("quiet", 1, "compact")):
+        cluster.create_topic(name, partitions=partitions, configs={"cleanup.policy": policy, "segment.bytes": 1 << (30 if name == "quiet" else 20)})
+    commit(cluster, History(cluster, "idle", configs=UNTIERED).add().name, 7)
+    load = total_loss.Load(cluster)
+    lost_at, age = total_loss.lose_under_load(cluster, load, 2 * total_loss.LOST_SECONDS_MAX)
+    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, BACKUP) as new:
+        _, ends = total_loss.restore(new)
+        total_loss.check_records(new, load, ends)
+    return f"{sum(ends.values()):,} offsets; the store was at most {max(age, load.check_ages(ends, lost_at)):.0f} s behind"
