@@ -34,6 +34,7 @@ LONG_LAYOUTS = {
     "restore, default timing": Layout([restores.under_load], THREE, properties=restores.BACKUP),
     "restore, slow store": Layout([restores.idle, restores.slow_load], SINGLE, SeaweedFs, restores.PROPERTIES),
     "restore, running clients": Layout([restores.recreated], SINGLE, properties=restores.PROPERTIES | total_loss.AUTHORIZER),
+    "restore, streams": Layout([restores.streams_protocol], SINGLE, properties=restores.PROPERTIES),
     "restore, lost state": Layout([restores.lost_state], SINGLE),
     "restore, unfinished": Layout([restores.unfinished], SINGLE),
     "restore, refusals": Layout([restores.refusals], SINGLE, properties=restores.PROPERTIES),

@@ -7,11 +7,12 @@ import time
 from pathlib import Path
 
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import Failure, check, same
+from tests.harness.checks import Failure, check, same, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import files_below
 from tests.harness.isolation import check_none_hangs, read_committed
 from tests.harness.mounts import small_tmpfs
+from tests.harness.streams_messages import HEARTBEAT, joining, subtopology
 from tests.replication.cluster.topics import LATEST
 from tests.storage.tiering import total_loss
 from tests.storage.tiering.recovery import OPEN_WITHOUT_ACLS, commit, committed, restore, single_node
@@ -32,7 +33,7 @@ def wait_for_copy(cluster, *topics, **expected):
         except Failure as failure:
             return check("has no backup" in str(failure), str(failure))
         return all(found.get(key, -1) >= end for key, end in ends.items()) and all(report[key] == value for key, value in expected.items())
-    cluster.until(is_stored, f"the backup has {ends} and {expected}")
+    wait_until(is_stored, SECONDS_MAX, f"the backup has {ends} and {expected}", pause=0.5)
 
 
 def follow_steps(report, folder):
@@ -109,6 +110,27 @@ def recreated(cluster):
         restore(new, cluster.store)
         same(committed(new, orders.name)[0], 0)
         same(new.yeoul("topics", "--list", "--exclude-internal").stdout.split(), ["connect-offsets", "new-orders", "new.orders"])
+
+
+def streams_protocol(cluster):
+    """the offsets of a streams group return with its state, the printed reset works, and a member can join"""
+    def heartbeat(fields):
+        cluster[1].ask("FindCoordinator", 3, {"key": "billing"})
+        cluster.until(lambda: not cluster[1].ask(HEARTBEAT, 0, fields)["error_code"], "the coordinator accepts the heartbeat")
+    orders, state = History(cluster, "orders", configs=UNTIERED).add(), History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
+    join = joining("billing", "first", [subtopology("0", ["orders"], changelogs=[state.name])])
+    heartbeat(join)
+    heartbeat({"group_id": "billing", "member_id": "first", "member_epoch": -1})
+    commit(cluster, "orders", 50)
+    check("billing" in cluster.yeoul("streams-groups", "--list").stdout, "the group has another type")
+    wait_for_copy(cluster, orders, state, groups=1)
+    cluster.lose_all_disks()
+    report = restore(cluster, cluster.store)
+    state.check_records()
+    same(committed(cluster, "orders")[0], 50)
+    follow_steps(report, cluster.home)
+    heartbeat(join)
+    same(committed(cluster, "orders")[0], 0)
 
 
 def lost_state(cluster):
