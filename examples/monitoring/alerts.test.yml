@@ -533,6 +533,32 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'yeoul_backup_lag_seconds{job="shop",instance="a:9095"}', values: 600x9 601x50}
+    alert_rule_test:
+      - {alertname: YeoulBackupLate, eval_time: 14m}
+      - alertname: YeoulBackupLate
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "The backup of a:9095 is more than 10 minutes old"
+              description: "A loss of all disks would lose the newer records. `yeoul status` names the topic, and any error of the store."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_backup_unknown_partitions{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulBackupAgeUnknown, eval_time: 24m}
+      - alertname: YeoulBackupAgeUnknown
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 does not know the age of its backup"
+              description: "A partition waits for the store, loads its copy, or has not finished its first copy. Run `yeoul status`."
+
+  - interval: 1m
+    input_series:
       - {series: 'yeoul_taken_over{job="shop",instance="a:9095"}', values: 0x9 1x50}
     alert_rule_test:
       - {alertname: YeoulTakenOver, eval_time: 14m}

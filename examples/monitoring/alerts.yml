@@ -150,6 +150,22 @@ groups:
           summary: "{{ $labels.instance }} cannot open the files of a partition that it leads"
           description: "Clients of this partition fail. The log of the broker names the files and the remedy."
 
+      - alert: YeoulBackupLate
+        expr: yeoul_backup_lag_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is more than 10 minutes old"
+          description: "A loss of all disks would lose the newer records. `yeoul status` names the topic, and any error of the store."
+
+      - alert: YeoulBackupAgeUnknown
+        expr: yeoul_backup_unknown_partitions > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not know the age of its backup"
+          description: "A partition waits for the store, loads its copy, or has not finished its first copy. Run `yeoul status`."
+
       - alert: YeoulControllerIsNoVoter
         expr: yeoul_controller_observing > 0
         for: 5m

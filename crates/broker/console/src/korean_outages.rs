@@ -190,6 +190,16 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
         "메시지를 읽으려면 그 서버에서 {path} 안의 `.saved` 파일마다 `yeoul dump-log --print-data-log --files FILE` 명령을 실행하세요.",
     ),
+    ("Backup", "백업"),
+    ("The backup is up to date.", "백업이 최신 상태입니다."),
+    ("The backup is {time} old.", "백업은 {time} 전 상태입니다."),
+    (
+        "The age of the backup is unknown for {n} partitions. They wait for a leader, the store or their first copy.",
+        "파티션 {n}개의 백업 시점을 알 수 없습니다. 리더, 저장소 또는 첫 복사를 기다리는 중입니다.",
+    ),
+    ("The backup of {topic} is {time} old", "{topic} 토픽의 백업이 {time} 전 상태입니다"),
+    ("A loss of all disks would lose the newer messages.", "디스크를 모두 잃으면 그 이후의 메시지가 유실됩니다."),
+    ("Check the store, and the log of the leader.", "저장소와 리더의 로그를 확인하세요."),
     ("Broker {id} loads the backup of a partition", "{id}번 브로커가 파티션의 백업을 불러오는 중입니다"),
     (
         "Its replica lacks messages that the backup has, so it waits for the store.",

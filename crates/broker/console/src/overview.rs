@@ -190,6 +190,9 @@ fn render(cx: &Context, view: &Overview) -> Page {
                 @if brokers == 1 || groups == 0 { (topics_section(cx, &view.recent_topics)) }
                 @if let Some(first) = view.recent_topics.first().filter(|_| is_trial) { (first_run::next_steps(cx, &first.topic)) }
                 (brokers::witness_section(cx))
+                @if let Some(backup) = cx.loaded_sample().and_then(|sample| sample.backup()) {
+                    section { h2 { (t!(cx, "Backup")) } p #backup data-live { (advice::sentence(cx, "", &backup.summary())) } }
+                }
                 @if !is_trial && !view.disks.is_empty() {
                     section {
                         (heading(t!(cx, "Disks"), urls::brokers().fragment("disks"), t!(cx, "All disks")))

@@ -38,6 +38,7 @@ pub(crate) fn url(problem: &Problem) -> Url {
     match problem {
         Problem::NoLeader { topic, .. }
         | Problem::ProducersFail { topic, .. }
+        | Problem::BackupLate { topic, .. }
         | Problem::SingleCopy { topic, .. }
         | Problem::PartitionsLost { topic, .. } => urls::topic(topic).join("partitions"),
         Problem::DiskFailed { .. }

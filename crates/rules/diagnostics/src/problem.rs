@@ -264,6 +264,13 @@ pub enum Problem {
         /// The error, in English.
         error: String,
     },
+    /// The backup of a partition is more than 10 minutes old.
+    BackupLate {
+        /// The topic with the oldest backup.
+        topic: Arc<str>,
+        /// The age of that backup.
+        lag_ms: i64,
+    },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -311,6 +318,7 @@ impl Problem {
             | Problem::ControllerObserves { .. }
             | Problem::BudgetExhausted { .. }
             | Problem::TierFails { .. }
+            | Problem::BackupLate { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::GroupIdCollision { .. }
             | Problem::SingleCopy { .. }
@@ -359,7 +367,7 @@ impl Problem {
             | Problem::ControllerDown { .. }
             | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. } => (6, 0),
-            Problem::FaultyReplicas { .. } | Problem::TierFails { .. } => (7, 0),
+            Problem::FaultyReplicas { .. } | Problem::TierFails { .. } | Problem::BackupLate { .. } => (7, 0),
             Problem::BudgetExhausted { .. } | Problem::RegistryRefusesTopic { .. } => (8, 0),
             Problem::GroupIdCollision { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
@@ -386,6 +394,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         problems.extend(single_copy(&sample.topics));
     }
     problems.extend(faulty_replicas(sample));
+    problems.extend(sample.late_backup());
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
     for broker in sample.nodes() {

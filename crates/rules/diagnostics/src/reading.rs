@@ -33,6 +33,8 @@ pub struct TopicLayout {
     pub id: Uuid,
     /// Whether Kafka itself uses the topic.
     pub is_internal: bool,
+    /// Whether `yeoul.backup.enable` gives it a copy in the store.
+    pub is_backed_up: bool,
     /// `None` if `min.insync.replicas` is above 1.
     pub low_minimum: Option<crate::LowMinimum>,
     /// The partitions, ordered by number.

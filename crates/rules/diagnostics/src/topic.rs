@@ -122,6 +122,8 @@ pub struct LogExtent {
     pub size_bytes: u64,
     /// `None` unless the topic is tiered.
     pub tier: Option<TierExtent>,
+    /// The backup has all messages that were committed this long ago. `None` without a backup, or if that is unknown.
+    pub backup_lag_ms: Option<i64>,
     /// The time of the last append; `None` if the log is empty or the time is unknown.
     pub last_append_ms: Option<i64>,
     /// The timestamp of the oldest batch in memory; `None` if there is no such batch.
@@ -248,6 +250,8 @@ pub struct Topic {
     pub id: Uuid,
     /// Whether Kafka itself uses the topic, like `__consumer_offsets`.
     pub is_internal: bool,
+    /// Whether `yeoul.backup.enable` gives it a copy in the store.
+    pub is_backed_up: bool,
     /// `None` if `min.insync.replicas` is above 1.
     pub(crate) low_minimum: Option<LowMinimum>,
     /// `None` if no leader has answered yet.

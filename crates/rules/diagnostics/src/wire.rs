@@ -299,7 +299,7 @@ structures! {
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }
     LogReading { partition, extent, memory_offset, read_source, counters }
-    LogExtent { first_offset, next_offset, size_bytes, tier, last_append_ms, in_memory_since_ms }
+    LogExtent { first_offset, next_offset, size_bytes, tier, backup_lag_ms, last_append_ms, in_memory_since_ms }
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, collision, obstacles }

@@ -117,6 +117,23 @@ pub fn is_garbage(key: &str, tier_end: i64) -> bool {
     key.split('#').next().and_then(TailBackupName::parse).is_some_and(|name| name.end_offset <= tier_end)
 }
 
+/// The result of a leader's last complete round. A new leader has none, so it does not know the age of the backup.
+#[derive(Clone, Copy, Debug)]
+pub struct Coverage {
+    /// The store has all records below this offset.
+    pub end_offset: i64,
+    /// No later record was committed at this uptime, in milliseconds.
+    pub at_ms: i64,
+}
+
+impl Coverage {
+    /// Returns the longest time for which a committed record can have waited for the store, in milliseconds.
+    /// It is 0 only if none waits.
+    pub fn lag_ms(self, high_watermark: i64, uptime_ms: i64) -> i64 {
+        if high_watermark <= self.end_offset { 0 } else { (uptime_ms - self.at_ms).max(1) }
+    }
+}
+
 /// When a leader deletes tail backups. It lags by one round: if a new start has moved the tier's end, a restore needs
 /// the tail backups until the metadata backup has that start.
 #[derive(Debug, Default)]

@@ -161,6 +161,12 @@ impl Checklist<'_> {
         if self.sample.topics.iter().all(|topic| topic.is_internal) {
             return unknown("backup", "there are no topics yet");
         }
+        if self.sample.problems.iter().any(|it| matches!(it, Problem::BackupLate { .. })) {
+            return failed("backup", "the backup is late", "Check the store, and the logs of the leaders.");
+        }
+        if self.sample.backup().is_some_and(|it| it.lag_ms.is_none()) {
+            return unknown("backup", "its age is unknown");
+        }
         self.passed_if_all_answer("backup")
     }
 

@@ -13,6 +13,7 @@
 //! | `status` | the answer for `yeoul status` |
 //! | `text` | sentences and commands as data |
 
+mod backup;
 mod causes;
 mod conditions;
 mod outages;
@@ -25,6 +26,7 @@ mod witness;
 
 use std::sync::Arc;
 
+pub use backup::BackupStatus;
 pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
 pub use status::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};

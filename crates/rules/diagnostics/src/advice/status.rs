@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::report::{CONNECTION_BYTES_MAX, step};
-use super::{Command, Phrase, ReportedStep, printable};
+use super::{BackupStatus, Command, Phrase, ReportedStep, printable};
 use crate::problem::is_absent;
 use crate::{
     Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Topic, Witness,
@@ -30,6 +30,8 @@ pub struct StatusReport {
     pub nodes: Vec<NodeStatus>,
     /// `None` if the cluster has no witness.
     pub witness: Option<WitnessStatus>,
+    /// `None` if no topic is backed up.
+    pub backup: Option<BackupStatus>,
     /// The number of partitions.
     pub partitions: usize,
     /// The partitions with a leader and all replicas in sync.
@@ -160,6 +162,7 @@ impl Sample {
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
             witness: self.witness.as_ref().map(|witness| self.witness_status(witness)),
+            backup: self.backup(),
             partitions: self.totals.health.partitions,
             partitions_in_sync: self.totals.health.in_sync,
             partitions_without_spare: self

@@ -75,6 +75,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         name: layout.name.clone(),
         id: layout.id,
         is_internal: layout.is_internal,
+        is_backed_up: layout.is_backed_up,
         low_minimum: layout.low_minimum,
         retention: None,
         partitions: Vec::new(),
@@ -92,6 +93,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
 
 fn is_unchanged(before: &Topic, sums: &Topic, partitions: &[Partition]) -> bool {
     before.partitions == partitions
+        && before.is_backed_up == sums.is_backed_up
         && before.low_minimum == sums.low_minimum
         && (before.retention, &before.absent_replicas, &before.history)
             == (sums.retention, &sums.absent_replicas, &sums.history)

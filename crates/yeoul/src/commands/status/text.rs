@@ -21,13 +21,15 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
     let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
     text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
     text.extend(witness.map(|witness| format!("\n{}\n", witness.summary.join("\n  "))));
+    text.extend(report.backup.as_ref().map(|backup| format!("\n{}\n", backup.summary())));
     text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {
         text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
     }
     if report.problems.is_empty() {
-        let is_complete =
-            report.clients_work.is_some() && report.nodes.iter().all(|node| node.state == NodeState::Running);
+        let is_complete = report.clients_work.is_some()
+            && report.nodes.iter().all(|node| node.state == NodeState::Running)
+            && report.backup.as_ref().is_none_or(|it| it.lag_ms.is_some());
         text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
     }
     if has_checklist && !report.checks.is_empty() {

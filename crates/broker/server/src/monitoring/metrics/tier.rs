@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use metadata::Index;
+
 use super::SERIES_MAX;
 use super::family::{Family, Value};
 use crate::Broker;
@@ -42,5 +44,29 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
     let fails = Value::flag(crate::monitoring::sampling::tier_error(broker).is_some());
     of_topics
         .chain([waited, gauge("yeoul_tier_failing", "Whether tiered storage has failed recently", fails)])
+        .chain(of_backup(broker))
         .collect()
+}
+
+/// The lag is absent unless it is known for each backed-up partition that this broker leads.
+fn of_backup(broker: &Broker) -> Vec<Family> {
+    let image = &broker.node.published().image;
+    let uptime_ms = broker.node.host.clock.uptime_ms();
+    let mut lags = Vec::new();
+    for (topic, number, known) in image.topics.indexed(Index::Broker(broker.node.id)) {
+        if known.leader == broker.node.id && image.tiers.is_backed_up(topic.id) {
+            let led = broker.partitions.served.get(topic.id, number);
+            lags.push(led.and_then(|led| broker.partitions.tier.backup_lag_ms(image, &led, uptime_ms)));
+        }
+    }
+    let unknown_count = lags.iter().filter(|lag_ms| lag_ms.is_none()).count() as u64;
+    let unknown = Family::gauge("yeoul_backup_unknown_partitions", "Led partitions whose backup has an unknown age");
+    let mut families = vec![unknown.with(Vec::new(), Value::whole(unknown_count))];
+    if unknown_count == 0
+        && let Some(lag_ms) = lags.into_iter().flatten().max()
+    {
+        let lag = Family::gauge("yeoul_backup_lag_seconds", "Age of the oldest backup of a led partition");
+        families.push(lag.with(Vec::new(), Value::Gauge(lag_ms as f64 / 1e3)));
+    }
+    families
 }

@@ -51,6 +51,7 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
     let has_own_minimum = image.configs.of_topic(&topic.name).text(MIN_INSYNC_REPLICAS).is_some();
     let source = if has_own_minimum { LowMinimum::OfTopic } else { LowMinimum::OfCluster };
     TopicLayout {
+        is_backed_up: image.tiers.is_backed_up(topic.id),
         name: topic.name.clone(),
         id: topic.id,
         is_internal: is_internal(&topic.name),

@@ -111,6 +111,8 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
     let now_seconds = broker.node.host.clock.monotonic().as_secs();
+    let published = broker.node.published();
+    let uptime_ms = broker.node.host.clock.uptime_ms();
     let uploads = broker.partitions.tier.status().into_iter();
     let waiting =
         BTreeMap::from_iter(uploads.filter_map(|it| Some(((it.topic_id, it.partition), it.waiting_since_ms?))));
@@ -128,7 +130,8 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
                 }
             }
             let waiting_since_ms = waiting.get(&(id, replica.log.id().partition)).copied();
-            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms, now_seconds)));
+            let lag_ms = broker.partitions.tier.backup_lag_ms(&published.image, replica, uptime_ms);
+            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms, lag_ms, now_seconds)));
         }
         if !logs.is_empty() {
             topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
@@ -148,7 +151,13 @@ fn bytes_from(log: &Log, size_bytes: u64, offset: i64) -> u64 {
     (size_bytes as f64 * share.clamp(0.0, 1.0)) as u64
 }
 
-fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>, now_seconds: u64) -> LogReading {
+fn read_log(
+    led: &Partition,
+    local_bytes: u64,
+    waiting_since_ms: Option<i64>,
+    backup_lag_ms: Option<i64>,
+    now_seconds: u64,
+) -> LogReading {
     let tiered = led.tier().map(|tier| (tier.pointer.bytes.unsigned_abs(), tier.pointer.end));
     let log = &led.log;
     let counts = led.counts();
@@ -161,6 +170,7 @@ fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>, no
             next_offset: log.high_watermark(),
             size_bytes: tiered.map_or(local_bytes, |(bytes, end)| bytes + bytes_from(log, local_bytes, end)),
             tier: tiered.map(|(tiered_bytes, _)| TierExtent { local_bytes, tiered_bytes, waiting_since_ms }),
+            backup_lag_ms,
             last_append_ms: log.last_append_ms(),
             in_memory_since_ms,
         },

@@ -65,7 +65,7 @@ pub(super) struct Term {
 }
 
 impl Term {
-    fn is_current(self, image: &Image) -> bool {
+    pub(super) fn is_current(self, image: &Image) -> bool {
         let partition = image.topics.by_id(self.id.0).and_then(|topic| topic.partition(self.id.1));
         partition.is_some_and(|known| known.leader_epoch == self.leader_epoch)
             && image.tiers.generation(self.id.0) == Some(self.generation)

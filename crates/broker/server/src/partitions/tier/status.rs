@@ -1,17 +1,22 @@
-//! The segments that wait for their upload, and the errors of all tier operations: for the log, the console and the
-//! metrics.
+//! The segments that wait for their upload, the age of the backup, and the errors of all tier operations: for the log,
+//! the console and the metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::Folder;
 use ::tier::retention::Extent;
+use ::tier::tail_backups::Coverage;
 use host::threads::Mutex;
+use metadata::Image;
 use protocol::Uuid;
 use store::StoreError;
 
+use super::leader::Term;
 use super::{Tier, TierError};
 use crate::node::Node;
+use crate::partitions::Partition;
 
 /// An outage hits all partitions, so the log gets only one error in this time.
 const LOG_PAUSE_MS: i64 = 10_000;
@@ -38,10 +43,11 @@ pub(super) struct Progress {
     /// The segments by end offset, each with the time since which it waits.
     pub(super) waiting: BTreeMap<i64, (Extent, i64)>,
     pub(super) error: Option<String>,
+    pub(super) coverage: Option<(Term, Coverage)>,
     pub(super) completed_pass: super::last_upload::Pass,
     pub(super) erasures: super::erasures::Work,
     /// Ends the pause of the upload loop.
-    pub(super) has_work: std::sync::Arc<tokio::sync::Notify>,
+    pub(super) has_work: Arc<tokio::sync::Notify>,
 }
 
 impl Progress {
@@ -68,6 +74,14 @@ impl Tier {
                 error: error.clone(),
             }
         }))
+    }
+
+    /// Returns the age of a led partition's backup in milliseconds. `None` without a backup, or if it is unknown.
+    pub(crate) fn backup_lag_ms(&self, image: &Image, led: &Partition, uptime_ms: i64) -> Option<i64> {
+        let progress = Arc::clone(self.leaders.progress.lock().get(&(led.topic_id, led.log.id().partition))?);
+        let (term, coverage) = progress.lock().coverage?;
+        // The task of a leader outlives its term for a moment.
+        term.is_current(image).then(|| coverage.lag_ms(led.log.high_watermark(), uptime_ms))
     }
 
     /// Logs an error, unless another one was logged a moment ago. A broker that stops interrupts its own operations.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::seal;
-use ::tier::tail_backups::{self, DeletionSchedule, TAIL_BACKUP_BYTES, TailBackupName};
+use ::tier::tail_backups::{self, Coverage, DeletionSchedule, TAIL_BACKUP_BYTES, TailBackupName};
 use bytes::Bytes;
 use protocol::messages::TierTailBackup;
 use storage::{Export, ExportError, Log};
@@ -73,6 +73,7 @@ impl TailBackupWriter<'_> {
     async fn round(&mut self, pass: Pass) -> Result<bool, TierError> {
         let Some(partition) = self.leader.partition() else { return Ok(false) };
         let log = &partition.log;
+        let at_ms = self.leader.node.host.clock.uptime_ms();
         let committed = partition.log.high_watermark();
         let is_backup = self.leader.term.is_backup;
         if is_backup && self.leader.awaits_copy() {
@@ -93,6 +94,9 @@ impl TailBackupWriter<'_> {
         }
         if committed < *self.inherited_end.get_or_insert(log.log_end_offset()) {
             return Ok(false);
+        }
+        if is_backup {
+            self.leader.progress.lock().coverage = Some((self.leader.term, Coverage { end_offset: committed, at_ms }));
         }
         // The rounds of a shutdown follow each other too fast for the schedule of the deletions.
         if pass == Pass::None {

@@ -176,3 +176,17 @@ fn a_cluster_with_a_controller_that_is_no_voter_cannot_spare_a_node() {
     let sample = cluster.sample();
     assert!(text(&sample).starts_with("Warning: Controller 2 is no voter") && !sample.can_stop_node());
 }
+
+#[test]
+fn the_backup_is_as_old_as_its_oldest_partition_and_unknown_if_any_is_unknown() {
+    assert_eq!(healthy().sample().backup(), None);
+    let mut cluster = Cluster::new().with_topic("backed-up", &[0, 0]);
+    let lag_ms = |cluster: &mut Cluster| cluster.sample().backup().unwrap().lag_ms;
+    cluster.partition("backed-up", 0).log.extent.backup_lag_ms = Some(0);
+    assert_eq!(lag_ms(&mut cluster), None);
+    cluster.partition("backed-up", 1).log.extent.backup_lag_ms = Some(900_000);
+    assert_eq!(lag_ms(&mut cluster), Some(900_000));
+    assert!(text(&cluster.sample()).contains("The backup of backed-up is 15"));
+    cluster.silent.insert(1);
+    assert_eq!(lag_ms(&mut cluster), None);
+}

@@ -71,7 +71,7 @@ proptest! {
             reading.groups[0].commits[0].1[0] = Commit { partition: 0, offset, at_ms };
             reading.topics[0].retention.ms = Some(retention_ms);
             let (log, size_bytes) = (&mut reading.topics[0].logs[0], count.cast_unsigned());
-            log.extent = LogExtent { first_offset, next_offset, size_bytes, tier: None, last_append_ms: Some(last_ms), in_memory_since_ms: None };
+            log.extent = LogExtent { first_offset, next_offset, size_bytes, tier: None, backup_lag_ms: None, last_append_ms: Some(last_ms), in_memory_since_ms: None };
             log.counters.messages = size_bytes;
             merge(&mut cluster, reading, if count % 2 == 0 { Lookup::Skipped } else { message(timestamp) });
         }

@@ -1,0 +1,65 @@
+//! The age of the backup.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Advice, Sentence, Value, name, say, say_n};
+use crate::{MINUTE_MS, Problem, Sample, Topic};
+
+/// An older backup is a problem. This is ten times the default of `yeoul.tier.backup.interval.ms`.
+const LATE_MS: i64 = 10 * MINUTE_MS;
+
+/// The backup of the topics that the viewer may describe.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupStatus {
+    /// The number of backed-up partitions.
+    pub partitions: usize,
+    /// Those of them whose leader has reported no age.
+    pub unknown_partitions: usize,
+    /// The store has all messages that were committed this long ago. `None` if any partition is unknown.
+    pub lag_ms: Option<i64>,
+}
+
+impl BackupStatus {
+    /// Returns the figures as a sentence.
+    pub fn summary(&self) -> Sentence {
+        match self.lag_ms {
+            Some(0) => say!("The backup is up to date."),
+            Some(ms) => say!("The backup is {time} old.", time = Value::Duration(ms.max(1000))),
+            None => say_n!(
+                self.unknown_partitions,
+                "The age of the backup is unknown for {n} partition. It waits for a leader, the store or its first copy.",
+                "The age of the backup is unknown for {n} partitions. They wait for a leader, the store or their first copy."
+            ),
+        }
+    }
+}
+
+impl Sample {
+    /// Returns `None` if no topic is backed up.
+    pub fn backup(&self) -> Option<BackupStatus> {
+        let lags = Vec::from_iter(self.backup_lags().map(|(_, lag_ms)| lag_ms));
+        (!lags.is_empty()).then(|| BackupStatus {
+            partitions: lags.len(),
+            unknown_partitions: lags.iter().filter(|lag_ms| lag_ms.is_none()).count(),
+            lag_ms: lags.iter().try_fold(0, |max: i64, lag_ms| Some(max.max((*lag_ms)?))),
+        })
+    }
+
+    pub(crate) fn late_backup(&self) -> Option<Problem> {
+        let (lag_ms, topic) = self.backup_lags().filter_map(|(topic, lag_ms)| Some((lag_ms?, &topic.name))).max()?;
+        (lag_ms > LATE_MS).then(|| Problem::BackupLate { topic: topic.clone(), lag_ms })
+    }
+
+    fn backup_lags(&self) -> impl Iterator<Item = (&Topic, Option<i64>)> {
+        let topics = self.topics.iter().map(|topic| &**topic).filter(|topic| topic.is_backed_up);
+        topics
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it.log.and_then(|log| log.backup_lag_ms))))
+    }
+}
+
+pub(super) fn late(topic: &str, lag_ms: i64) -> Advice {
+    Advice::new(say!("The backup of {topic} is {time} old", topic = name(topic), time = Value::Duration(lag_ms)))
+        .because(say!("A loss of all disks would lose the newer messages."))
+        .then(say!("Check the store, and the log of the leader."))
+}
