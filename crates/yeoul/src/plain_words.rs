@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use yeoul_tools::java::kafka_syntax::{SortedWords, sort_words};
 
 /// The commands that accept words, and the flag that a name stands for.
-const NAME_FLAGS: [(&str, &str); 12] = [
+const NAME_FLAGS: [(&str, &str); 13] = [
     ("console-producer", "--topic"),
     ("console-consumer", "--topic"),
     ("console-share-consumer", "--topic"),
@@ -18,6 +18,7 @@ const NAME_FLAGS: [(&str, &str); 12] = [
     ("cache", "--topic"),
     ("scrub", "--topic"),
     ("drop", "--topic"),
+    ("purge", "--topic"),
     ("consumer-groups", "--group"),
     ("share-groups", "--group"),
     ("streams-groups", "--group"),

@@ -90,7 +90,7 @@ pub enum StorageError {
     /// Acknowledged records are lost, and the operator has not accepted that yet. No record was changed.
     #[error(
         "{}: {lost_records}. No record was changed. To start without the lost records, run: \
-         yeoul storage recover --log-dir {} --accept-loss {}",
+         yeoul storage recover --log-dir {} --accept-data-loss {}",
         dir.display(),
         shell_quoted(dir),
         lost_records.count()

@@ -462,7 +462,9 @@ mod tests {
         assert_eq!(transactions(by_setting), Some(("other".to_owned(), 70)));
         let (generated, duration) = transactions("--transaction-duration-ms 70").unwrap();
         assert!(generated.starts_with(TRANSACTIONAL_ID_PREFIX) && duration == 70);
-        assert!(plan("--num-records 5 --record-size 1 --transactional-id t --command-property acks=1").is_err());
+        let line =
+            "--bootstrap-server h:1 --num-records 5 --record-size 1 --transactional-id t --command-property acks=1";
+        assert!(plan(line).is_err());
     }
 
     #[test]
@@ -474,7 +476,7 @@ mod tests {
             "--num-records 5 --record-size 1 --transaction-duration-ms 0",
             "--num-records 5 --record-size 1 --warmup-records 5",
         ] {
-            assert!(matches!(plan(line), Err(Failure::Usage(_))), "{line}");
+            assert!(matches!(plan(&format!("--bootstrap-server h:1 {line}")), Err(Failure::Usage(_))), "{line}");
         }
     }
 

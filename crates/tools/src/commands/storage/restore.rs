@@ -87,7 +87,7 @@ pub struct RestoreArgs {
     to_config: Option<PathBuf>,
     /// Accept topics without a copy, and restore the longest intact range of a damaged or unfinished copy. A compacted
     /// topic can then lack keys, and have old values or deleted keys
-    #[arg(long)]
+    #[arg(long = "accept-data-loss", alias = "accept-loss")]
     accept_loss: bool,
     #[command(flatten)]
     form: Form,
@@ -318,7 +318,7 @@ impl<'a> Restore<'a> {
         }
         if self.target.is_some() && !self.accepts_loss && copies.iter().any(|it| !it.damage.is_empty()) {
             return Err(Failure::failed(
-                "its copy is damaged or unfinished, so it was not created. Repair the store, or add --accept-loss. A \
+                "its copy is damaged or unfinished, so it was not created. Repair the store, or add --accept-data-loss. A \
                  compacted topic can then lack keys, and have old values or deleted keys",
             ));
         }

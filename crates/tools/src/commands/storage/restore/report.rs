@@ -156,7 +156,7 @@ impl Report {
         }
         if self.problems.is_empty() && !self.losses.is_empty() && !accepts_loss {
             let remedy = match self.executed {
-                true => "All else is restored. With --accept-loss, this counts as a success",
+                true => "All else is restored. With --accept-data-loss, this counts as a success",
                 false => {
                     "Set `yeoul.backup.enable=true` for the cluster, and `false` for each topic that needs no copy"
                 }

@@ -90,7 +90,7 @@ impl Source {
                 }));
             } else if !accepts_loss {
                 damage.push(
-                    "With --accept-loss, the restore tries the previous backup, which can lack topics and erasures"
+                    "With --accept-data-loss, the restore tries the previous backup, which can lack topics and erasures"
                         .to_owned(),
                 );
                 break;
