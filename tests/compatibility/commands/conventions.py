@@ -20,10 +20,10 @@ PAGE = REPOSITORY / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
 OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
-       "health", "scrub", "erase", "install-tools", "completion"]
+       "health", "scrub", "erase", "install-tools", "completion", "profile", "users", "schemas"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
-OFFLINE = {("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
+OFFLINE = {("profile", "add"), ("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
 # For each flag and typed prefix: the words that the shell suggests.
 OFFERED = {("--output", ""): ["text", "json"], ("--output", "j"): ["json"], ("--type", "C"): ["Consumer", "Classic"]}
 
@@ -233,6 +233,9 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 ELSEWHERE = {"lake drop", "sql", "lag", "status", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check",
              "local-cluster status", "scrub", "erase", "storage restore", "storage claim", "storage deleted", "storage purge",
              "storage download", *OF_TRANSACTIONS}
+# `tests/run quickstart` also reads these.
+ELSEWHERE |= {"profile list", *(f"users {it}" for it in ("list", "add", "password", "delete")),
+              *(f"schemas {it}" for it in ("list", "show", "check", "register", "compatibility", "delete"))}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
                     # `tests/run lag` checks the growth of topics, skips and reservations.

@@ -75,7 +75,7 @@ def waiting_groups(home):
     broker = Broker(home / "groups", properties={"offsets.topic.replication.factor": "3", "default.replication.factor": "3"})
     with broker:
         wait_until(lambda: "consumer groups will wait" in broker.log.read_text(), SECONDS_MAX, "the log says that groups will wait")
-        consume = [yeoul_binary(), "consume", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g"]
+        consume = [yeoul_binary(), "console-consumer", "--bootstrap-server", broker.bootstrap, "--topic", "t", "--group", "g"]
         with subprocess.Popen(consume, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as consumer:
             wait_until(lambda: "a consumer group waits" in broker.log.read_text(), SECONDS_MAX, "the log says why the group waits")
             consumer.kill()
@@ -109,7 +109,7 @@ def mistyped_topics(home):
     """A topic that the broker creates by chance must be named on standard error. Errors must be printed once."""
     with Broker(home / "mistyped") as broker:
         at = ("--bootstrap-server", broker.bootstrap)
-        for words in (("produce", "--topic", "greetigns"), ("consume", "--topic", "greetnigs", "--timeout-ms", "3000")):
+        for words in (("produce", "--topic", "greetigns"), ("console-consumer", "--topic", "greetnigs", "--timeout-ms", "3000")):
             first, second = (yeoul(*words, *at, input="one\n") for _ in range(2))
             check(f"topic `{words[2]}` did not exist" in first.stderr and not first.stdout, f"{words} said {first}")
             check("did not exist" not in second.stderr, f"{words} said it again: {second.stderr}")

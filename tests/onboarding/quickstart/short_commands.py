@@ -1,14 +1,18 @@
 """What people type under the name `yeoul`: words in the place of flags, mistyped names, and a producer during an outage."""
 
+import json
 import os
 import signal
 import subprocess
+
+from confluent_kafka import Producer
 
 from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.onboarding.quickstart.first_minutes import SECONDS_MAX, WRONG_ADDRESS_SECONDS_MAX, run, yeoul
 
 MISTAKES = [
+    ("consume greeting", "Did you mean 'greetings'?"),
     ("topics create t --config retension.ms=1", "Did you mean retention.ms?"),
     ("configs --alter --topic greetings --add-config retention.ms=7d", "write retention.ms=604800000"),
     ("topics --describe --topic greeting", "Did you mean 'greetings'?"),
@@ -41,6 +45,66 @@ def mistakes(broker):
     check(done.returncode == 0 and "GroupIdNotFoundException" in done.stdout and "mean" not in done.stdout, f"the script: {done}")
 
 
+def printed(broker, line, code=0, **more):
+    done = yeoul(*line.split(), "--bootstrap-server", broker.bootstrap, **more)
+    check(done.returncode == code, f"{line}: {done}")
+    return done.stdout
+
+
+def last_records(broker):
+    """The last records must be records, also if markers and aborted records take the last offsets."""
+    printed(broker, "topics create ends --partitions 3")
+    same(printed(broker, "consume ends -e"), "")
+    printed(broker, "produce ends --key k --partitioner 1", input="a\nb\n")
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "ends"})
+    producer.init_transactions(SECONDS_MAX)
+    for value, end in (("c", producer.commit_transaction), ("d", producer.abort_transaction)):
+        producer.begin_transaction()
+        producer.produce("ends", value, partition=0)
+        producer.flush(SECONDS_MAX)
+        end(SECONDS_MAX)
+    for flags, expected in (("-e", "abcd"), ("--last 1 --max-messages 1", "d"), ("--last 2 -e --isolation-level read_committed", "bc"),
+                            ("--partition 1 --offset -1 -e --formatter-property print.key=true", "bk")):
+        same(sorted(printed(broker, f"consume ends {flags}").split()), list(expected))
+
+
+def profiles(broker):
+    """A profile and a settings file must select the cluster, but not for Kafka's scripts."""
+    environment = {"YEOUL_CONFIG_DIR": str(broker.home / "config")}
+    file = broker.home / "config/profiles/own.properties"
+    printed(broker, "profile add own --use", environment=environment)
+    same(file.stat().st_mode & 0o777, 0o600)
+    same(json.loads(yeoul("profile", "list", "--output", "json", environment=environment).stdout),
+         [{"profile": "own", "current": True, "bootstrapServers": broker.bootstrap, "protocol": "PLAINTEXT", "problem": None}])
+    same(yeoul("topics", "create", "victim", environment=environment).returncode, 0)
+    same(run("kafka-topics.sh", "--list", executable=yeoul_binary(), environment=environment).returncode, 1)
+    done = yeoul("topics", "delete", "victim", "--command-config", file)
+    check(done.returncode == 0 and f"Cluster: {broker.bootstrap}" in done.stderr, f"the deletion: {done}")
+
+
+def users_and_schemas(broker):
+    """Each command must have its effect, and a preview must have none."""
+    def result(line, code=0, **more):
+        return json.loads(printed(broker, f"{line} --output json", code, **more))
+
+    check(result("users add shop")["password"], "the command printed no password")
+    printed(broker, "users add shop", 1)
+    same(result("users password shop --password-file -", input="secret\n"), {"user": "shop", "password": None})
+    same(result("users delete shop"), {"user": "shop", "executed": False})
+    same(result("users list"), [{"user": "shop", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}])
+    result("users delete shop --execute")
+    same(result("users"), [])
+    number = result("schemas register counts int")["id"]
+    same(result("schemas check counts string", 1)["isCompatible"], False)
+    printed(broker, "schemas check mistyped string", 1)
+    same(result("schemas compatibility counts none")["level"], "NONE")
+    same(result("schemas check counts string")["isCompatible"], True)
+    same(result("schemas delete counts")["versions"], [1])
+    same(result("schemas show counts-value")["id"], number)
+    result("schemas delete counts --execute")
+    same(result("schemas list"), [])
+
+
 def outage(broker):
     """A producer must say that it waits, and end at the first signal."""
     at, errors = ("--bootstrap-server", broker.bootstrap), broker.log.with_name("producer.log")
@@ -66,4 +130,7 @@ def run_all(suite, home):
     with Broker(home / "short", properties={"num.partitions": "1"}) as broker:
         suite.step("words in the place of flags", plain_words, broker)
         suite.step("hints for mistyped names and values", mistakes, broker)
+        suite.step("the last records, and the end of a topic", last_records, broker)
+        suite.step("profiles select the cluster", profiles, broker)
+        suite.step("users and schemas", users_and_schemas, broker)
         suite.step("a producer during an outage", outage, broker)

@@ -480,6 +480,8 @@ def initialized(home, tools, brokers, witnesses=0):
         for command in commands[nodes:]:
             code, said = call(*command)
             check(code == 0, f"{command} failed: {said}")
+            if "users" in command:
+                password = said.splitlines()[0].split()[-1]
         for name, offset in (("client", 0), ("certificate", 2)):
             code, out, error = tools.call(TOPICS, ["--bootstrap-server", f"localhost:{port + offset}", "--command-config", f"{home}/{name}.properties", "--list"], "")
             check(code == 0 and "orders" in out, f"Kafka's tool fails with {name}.properties: {out}{error}")
@@ -487,7 +489,7 @@ def initialized(home, tools, brokers, witnesses=0):
             servers[1].kill()
         (home / "record").write_text("hello")
         kcat = ["kcat", "-F", home / "librdkafka.properties", "-q"]
-        as_shop = ["-X", "sasl.username=shop", "-X", "sasl.password=CHOOSE-ONE"]
+        as_shop = ["-X", "sasl.username=shop", "-X", f"sasl.password={password}"]
         wait_until(lambda: call(*kcat, *as_shop, "-P", "-t", "orders", home / "record")[0] == 0, SECONDS_MAX, "the new user produces")
         check(call(*kcat, *as_shop, "-C", "-e", "-t", "orders")[0] != 0, "the new user reads without a permission")
         check("hello" in call(*kcat, "-C", "-c", 1, "-t", "orders")[1], "the first user does not read the record")
