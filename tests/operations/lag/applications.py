@@ -14,7 +14,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import Failure, check, wait_until
 
 SECONDS_MAX = 90
-# Records of this age put a group behind at once.
+# Records of this age put a group behind as soon as a commit is overdue.
 AGE_MS = 5 * 60_000
 
 
@@ -71,7 +71,7 @@ class Case(ExitStack):
 
     def write(self, count, topic=None, value=b"job", **fields):
         for _ in range(count):
-            self.producer.produce(topic or self.name, value, timestamp=int(time.time() * 1000) - AGE_MS, **fields)
+            self.producer.produce(topic or self.name, value, **{"timestamp": int(time.time() * 1000) - AGE_MS, **fields})
         check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge all records")
 
     def keep_writing(self, per_second, fields):
@@ -140,8 +140,10 @@ class Case(ExitStack):
 
     def follow(self, report, word):
         """Runs the printed command with this word. After a preview, it runs the command again as the note says."""
-        (step,) = [step for step in report["steps"] if word in (step["command"] or "").split()]
+        (step,) = [step for step in itertools.chain(report["steps"], *report["alternatives"]) if word in (step["command"] or "").split()]
         printed = self.run(step["command"])
+        if step["command"].endswith(" --dry-run"):
+            return self.run(step["command"].removesuffix(" --dry-run"))
         return self.run(step["command"] + " --execute") if step["note"] else printed
 
     def falls_to(self, records, group=None):

@@ -12,7 +12,7 @@ from tests.harness.bad_disks import evict_segments
 from tests.harness.broker import Broker
 from tests.harness.checks import check, same
 from tests.harness.slow_disk import slow_disk
-from tests.operations.lag.applications import AGE_MS, SECONDS_MAX, Case, Crash, Retry, needs
+from tests.operations.lag.applications import AGE_MS, SECONDS_MAX, Case, Crash, Retry, needs, shell
 
 SETTINGS = {"group.min.session.timeout.ms": 1000, "group.share.min.heartbeat.interval.ms": 300, "group.share.heartbeat.interval.ms": 300}
 
@@ -62,7 +62,7 @@ def rewound(case):
     case.yeoul("consumer-groups", "--reset-offsets --group rewound --topic rewound --to-earliest --execute")
     member = case.member(needs(0.2))
     report = case.diagnosed("rewind")
-    check("yeoul-admin" in report["evidence"][0] and "stop all members" in report["steps"][1]["text"], report)
+    check("yeoul-admin" in report["evidence"][0] and "stop all members" in report["alternatives"][0][0]["text"], report)
     member.close()
     case.follow(report, "--reset-offsets")
     case.falls_to(0)
@@ -86,16 +86,21 @@ def billing(case):
     case.create(2)
     for partition in (0, 1):
         case.write(1, partition=partition)
-    case.member()
+    first = case.member()
     case.until(lambda group: [row["offset"] for row in group["partitions"]] == [1, 1], "the first application reads")
     other = case.member(settings={"client.id": "audit-1", "enable.auto.commit": False})
     case.until(lambda group: {row["clientId"] for row in group["partitions"]} == {"billing-1", "audit-1"}, "both hold a partition")
     for partition in (0, 1):
-        case.write(20, partition=partition)
+        case.write(20, partition=partition, timestamp=0)
     report = case.until(lambda group: group["cause"] == "second application" and group["lag"] == 20, "the second application causes lag")
     other.close()
+    first.close()
+    check("read again: 20. Unread records to skip: 0." in shell(report["steps"][0]["command"]).stderr, report)
+    case.follow(report, "--to-datetime")
     case.follow(report, "--from-group")
-    (new_group,) = re.findall(r"`group\.id=(.*)`", report["steps"][1]["text"])
+    case.until(lambda group: group["lag"] == 40, "the second application gets all records", "billing-audit")
+    case.member()
+    (new_group,) = re.findall(r"`group\.id=(.*)`", report["steps"][2]["text"])
     case.member(settings={"client.id": "audit-1", "group.id": new_group})
     case.follow(report, "--reserve")
     case.falls_to(0)
@@ -242,14 +247,13 @@ def narrow(case):
 
 
 def overtaken(case):
-    """too slow on a single partition: the commands move the backlog to another topic, and add partitions"""
+    """too slow on a single partition: the command moves the backlog to another topic"""
     _, report = slow_on_a_partition(case)
     report = case.until(lambda group: group["cause"] == "too slow" and group["lag"] > 100, "a backlog")
     # The lag grows again at once, so the backlog must be much larger than the records that arrive during the skip.
     case.write(3000)
     case.follow(report, "--to-latest")
     case.falls_to(1000)
-    case.follow(report, "--keep-key-order")
 
 
 def ordered(case, members, seconds):

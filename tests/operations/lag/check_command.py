@@ -71,7 +71,7 @@ def permissions(broker, case):
     case.yeoul("acls", "--add --allow-principal User:alice --operation Describe --group invoices --topic orders")
     (listed,), (report,) = wait_until(lambda: groups(lag(*alice)), SECONDS_MAX, "the ACLs apply"), groups(lag(*alice, "invoices"))
     same((listed["lag"], "salaries" in str(report)), (6, False))
-    check(f"--command-config '{settings}'" in report["steps"][1]["command"], report)
+    check(f"--command-config '{settings}'" in report["alternatives"][0][0]["command"], report)
 
 
 def watching(broker):

@@ -281,3 +281,41 @@ fn kafka_streams_gets_no_advice_to_skip_while_it_runs() {
     obstacles(&mut cluster).is_streams = true;
     assert!(!commands(&cluster.after_minutes(2)).contains("--skip"));
 }
+
+fn headline(sample: &Sample) -> String {
+    sample.advice(&sample.groups[0], &[]).headline.to_string()
+}
+
+#[test]
+fn a_slow_group_falls_behind_in_its_first_minute() {
+    let mut cluster = Cluster::new().with_topic("a", &[24]).with_group("g", "a", &[("app", 0, 6)]);
+    cluster.sample();
+    assert_eq!(headline(&cluster.after(20)), "g falls behind");
+}
+
+#[test]
+fn an_old_timestamp_counts_only_after_the_commit_is_overdue() {
+    let mut cluster = Cluster::new().with_topic("a", &[1]).with_group("g", "a", &[("app", 0, 0)]);
+    cluster.sample();
+    cluster.forced_lookup = Some(message(START_MS - 3 * HOUR_MS));
+    assert_eq!(headline(&cluster.after(60)), "g keeps up");
+    assert_eq!(cause(&cluster.after(15)), "stalled member");
+}
+
+#[test]
+fn a_reader_without_membership_has_a_quarter_of_an_hour_for_its_commit() {
+    let mut cluster = Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("", 0, 0)]);
+    cluster.partition("a", 0).log.read_source = ReadSource::Tail;
+    let sample = cluster.after_minutes(14);
+    assert!(cause(&sample).is_empty() && sample.problems.is_empty());
+    assert_eq!(cause(&cluster.after_minutes(2)), "no members");
+}
+
+#[test]
+fn more_partitions_are_a_previewed_alternative_after_a_minute_of_evidence() {
+    let mut cluster = behind(6);
+    cluster.sample();
+    let early = cluster.after(10);
+    assert!(cause(&early) == "too slow" && !commands(&early).contains("--partitions"));
+    assert!(commands(&cluster.after(50)).contains("--partitions 4 --keep-key-order --dry-run"));
+}

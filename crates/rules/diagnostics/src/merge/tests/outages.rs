@@ -190,3 +190,19 @@ fn the_backup_is_as_old_as_its_oldest_partition_and_unknown_if_any_is_unknown() 
     cluster.silent.insert(1);
     assert_eq!(lag_ms(&mut cluster), None);
 }
+
+#[test]
+fn a_view_without_topics_never_hides_an_outage() {
+    let mut cluster = healthy();
+    assert_eq!(tenant(&cluster.sample(), "absent").clients_work, None);
+    cluster.partition("a", 2).leader = None;
+    let monitor = only_topic(&cluster.sample(), "absent");
+    assert_eq!(monitor.clients_work, Some(false));
+    assert_eq!(monitor.problems, [Problem::HiddenFailure]);
+}
+
+#[test]
+fn a_schema_topic_with_retention_gets_a_complete_command() {
+    let command = "yeoul configs -b host:1 --alter --topic _schemas --add-config cleanup.policy=compact";
+    assert!(text(&healthy().with_topic("_schemas", &[0]).sample()).ends_with(command));
+}

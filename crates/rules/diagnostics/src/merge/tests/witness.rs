@@ -94,3 +94,20 @@ fn one_of_two_voters_can_take_over_and_then_awaits_the_replacement() {
     cluster.is_taken_over = true;
     assert!(text(&cluster.sample()).contains("--replace") && !cluster.sample().can_stop_node());
 }
+
+#[test]
+fn a_leader_behind_a_cut_link_works_while_it_reaches_the_controller() {
+    let mut cluster = pair(&[1, 3], 2, 36 * GB);
+    cluster.down.clear();
+    cluster.silent.insert(1);
+    cluster.contact.unreachable = vec![1];
+    for is_alive in [true, false] {
+        cluster.contact.quorum = active(&[(3, true), (1, is_alive), (2, true)]);
+        assert_eq!(cluster.sample().clients_work, Some(is_alive));
+    }
+}
+
+#[test]
+fn no_node_can_stop_before_the_witness_has_its_space_back() {
+    assert!(!pair(&[1, 2], 2, GB).sample().can_stop_node());
+}
