@@ -12,7 +12,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, kept, lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, restores,
+    backups, deletions, downloads, kept, loads, lost_offsets,
+    operation, owners, private_network, readers, recovery, replicas, reports, restores,
     starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
@@ -54,6 +55,8 @@ LONG_LAYOUTS = {
     "private network": Layout(private_network.SCENARIOS, SINGLE, SeaweedFs),
     "replicas": Layout(replicas.LONG_SCENARIOS, SEPARATE),
     "replica starts": Layout(starts.LONG_SCENARIOS, SEPARATE),
+    "loads, lost disk": Layout([loads.lost_disk], [BROKER, BROKER, CONTROLLER]),
+    "loads, unclean": Layout([loads.unclean_leader, loads.damage, loads.age], [BROKER, BROKER, CONTROLLER]),
     "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),
     "deletions": Layout(deletions.SCENARIOS, SINGLE),
     "further clients": Layout([*readers.LONG_SCENARIOS, stores.quotas], SINGLE),

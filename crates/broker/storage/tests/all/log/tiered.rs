@@ -251,3 +251,33 @@ fn a_log_that_has_reached_the_end_of_the_tier_has_its_producers_after_any_power_
         }
     }
 }
+
+#[sim::test]
+fn a_loaded_log_counts_as_whole_only_after_its_last_step_and_then_keeps_the_given_producers() {
+    let batch = |offset| {
+        let builder = BatchBuilder::new(offset, Compression::None).leader_epoch(0).producer(7, 0, 0);
+        builder.append(NOW_MS, None, Some(&[7; 3_500]), &[]).build()
+    };
+    for steps in 0..4 {
+        let disk = SimDisk::new();
+        let (dir, log) = filled(&disk);
+        log.become_follower(info().leader_epoch).unwrap();
+        log.begin_load(5).unwrap();
+        if steps > 0 {
+            log.append_loaded([2, 6, 20, 30].map(batch).to_vec()).unwrap();
+        }
+        if steps > 1 {
+            log.set_loaded_producers(Vec::new()).unwrap();
+        }
+        if steps > 2 {
+            log.finish_load().unwrap();
+        }
+        disk.lose_power(&SeededRandom::new(steps));
+        drop((dir, log));
+        let (_dir, log) = start(&disk);
+        assert_eq!(log.is_half_loaded(), steps < 3);
+        if steps == 3 {
+            assert_eq!((log.local_log_start_offset(), log.log_end_offset(), log.producer_count()), (5, 31, 0));
+        }
+    }
+}

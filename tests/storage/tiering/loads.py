@@ -1,0 +1,125 @@
+"""A replica loads its backup, and the operator sees the backup's age."""
+
+import contextlib
+import json
+import subprocess
+
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import check, same
+from tests.harness.clusters import SECONDS_MAX
+from tests.harness.isolation import read_committed
+from tests.operations.console.web import Browser
+from tests.replication.cluster.topics import EARLIEST, LATEST, expect
+from tests.replication.cluster.transactions import RawProducer
+from tests.storage.tiering.operation import metric
+from tests.storage.tiering.replicas import UNCLEAN, lead
+from tests.storage.tiering.tiers import History
+
+BACKED_UP = UNCLEAN | {"yeoul.backup.enable": "true", "remote.storage.enable": "false", "local.retention.ms": -2}
+
+
+def status(cluster, *words):
+    command = [yeoul_binary(), "status", "--bootstrap-server", cluster.bootstrap, *words]
+    return subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX).stdout
+
+
+def wait_for_status(cluster, *texts):
+    cluster.until(lambda: all(map(status(cluster).__contains__, texts)), f"the status says {texts}")
+
+
+def wait_for_backup(node):
+    node.cluster.until(lambda: "\nyeoul_backup_lag_seconds 0.0\n" in Browser(node).get("/metrics").body.decode(), "the backup is up to date")
+
+
+def lose_disk(node):
+    wait_for_backup(node)
+    node.stop()
+    node.replace_disk()
+
+
+@contextlib.contextmanager
+def unusable(store):
+    away = store.path.rename(store.path.with_name("away"))
+    store.path.touch()
+    yield
+    store.path.unlink()
+    away.rename(store.path)
+
+
+def lost_disk(cluster):
+    """an only replica with a new disk loads objects and tail backups, with their gaps, aborts and producers"""
+    small = History(cluster, "small", [2], BACKED_UP).add(3)
+    topic = History(cluster, "large", [2], BACKED_UP).add(20)
+    expect(topic.delete_records(5))
+    same(topic.write("once", producer=(4711, 0, 0)), [20])
+    topic.expected[20] = b"once"
+    producer = RawProducer(topic)
+    expect(producer.produce("aborted"))
+    topic.add()
+    producer.end(False)
+    topic.add()
+    expect(producer.produce("open"))
+    table = History(cluster, "table", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}).add(5)
+    values = table.send(cluster.producer(**{"batch.num.messages": 10}), 900, key="same")
+    cluster.until(lambda: "a full copy has replaced" in cluster[2].log.read_text(), "the backup is compacted")
+    lose_disk(cluster[2])
+    cluster.start()
+    small.add(1).check_records()
+    same(topic.write("once", producer=(4711, 0, 0)), [20])
+    same(topic.add(1).check_records(5).offset(EARLIEST), 5)
+    same(table.offset(LATEST), 905)
+    found = {it.offset(): it.value() for it in read_committed(cluster.bootstrap, table.name)}
+    check(table.expected.items() <= found.items() < (table.expected | values).items() and 904 in found, f"the table has {sorted(found)}")
+
+
+def unclean_leader(cluster):
+    """an unclean leader sets its records aside and loads the copy, and its follower needs no store"""
+    topic = History(cluster, "unclean", [1, 2], BACKED_UP).add(5)
+    cluster[2].stop()
+    topic.add()
+    cluster.until(lambda: len(topic.objects(".index")) > 1, "the copy passes the follower")
+    lose_disk(cluster[1])
+    cluster.start(2)
+    topic.add(1).check_records()
+    check(any(b'"n": 4' in path.read_bytes() for path in cluster[2].data.glob("unclean-0.*stray/*.saved")), "no records were saved")
+    with unusable(cluster.store):
+        lead(topic, 1).add(1).check_records()
+
+
+def damage(cluster):
+    """a half-loaded log never leads, also after a crash, and continues after a repair or the override"""
+    repaired, abandoned = topics = [History(cluster, name, [2], BACKED_UP).add(400) for name in ("repaired", "abandoned")]
+    cluster.until(lambda: all(len(it.objects(".index")) > 3 for it in topics), "the copies have several objects")
+    lose_disk(cluster[2])
+    paths = [cluster.store.path / it.objects(".log")[2] for it in topics]
+    intact = paths[0].read_bytes()
+    for path in paths:
+        path.write_bytes(bytes(path.stat().st_size))
+    cluster.start()
+    wait_for_status(cluster, "Clients fail", "2 partitions", "is damaged", "yeoul.backup.enable=false")
+    cluster[2].kill()
+    cluster.start()
+    wait_for_status(cluster, "is damaged")
+    paths[0].write_bytes(intact)
+    repaired.add(1).check_records()
+    wait_for_status(cluster, "partition 0 of abandoned")
+    cluster.yeoul("configs", "--alter", "--topic", "abandoned", "--add-config", "yeoul.backup.enable=false")
+    same(abandoned.offset(LATEST), 0)
+
+
+def age(cluster):
+    """the age grows without the store, is unknown after a restart, and delays no write"""
+    node, topic = cluster[2], History(cluster, "aging", [2], BACKED_UP).add(3)
+    wait_for_backup(node)
+    with unusable(cluster.store):
+        topic.add(3)
+        cluster.until(lambda: metric(node, "yeoul_backup_lag_seconds") > 2, "the age grows")
+        node.kill()
+        cluster.start()
+        topic.add(1).check_records()
+        History(cluster, "new", [2], BACKED_UP).add(1)
+        wait_for_status(cluster, "The age of the backup is unknown")
+        same(json.loads(status(cluster, "--output", "json"))["backup"]["lagMs"], None)
+        check(metric(node, "yeoul_backup_unknown_partitions") > 0, "the metrics know the age")
+    wait_for_status(cluster, "The backup is up to date.")
+    cluster.until(lambda: "백업이 최신" in Browser(node, {"Accept-Language": "ko"}).get("/").text, "the console shows the age")
