@@ -30,7 +30,7 @@ def mistaken_deletion(cluster):
     check("--as" in cluster.yeoul("storage", "restore", "--topic", "kept", code=1).stderr, "the refusal lacks the remedy")
     same(storage("restore", "--topic", "kept", "--as", "back")["purged"], True)
     topic.name = "back"
-    topic.check_records()
+    topic.check_records().configure({PROTECTION: "false"})
     deleted = cluster.yeoul("topics", "--delete", "--topic", "back")
     same((deleted.stdout, "storage purge" in deleted.stderr), ("", True))
     same([it["state"] for it in storage("purge", "--topic", "back")], ["kept"])
