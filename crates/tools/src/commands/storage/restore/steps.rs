@@ -103,9 +103,9 @@ pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
 /// `omitted` is the list in the backup of the metadata.
 pub(super) fn for_passwords(omitted: &[String], flags: &str) -> Option<Step> {
     let users = omitted.iter().filter_map(|it| it.strip_prefix(tier::backup::OMITTED_PASSWORD)).map(shell_word);
-    let setting = "--add-config 'SCRAM-SHA-512=[password=PASSWORD]'";
-    let commands = Vec::from_iter(users.map(|user| format!("yeoul configs{flags} --alter --user={user} {setting}")));
-    let text = "The backup has no passwords. Set them again, with the mechanism that each user's clients have.";
+    let commands = Vec::from_iter(users.map(|user| format!("yeoul users add{flags} -- {user}")));
+    let text = "The backup has no passwords. Set them again for the users that the new cluster lacks. Each command \
+        prints a random password, unless you give it the old one with --password-file.";
     (!commands.is_empty()).then(|| step(text, commands))
 }
 
