@@ -42,6 +42,8 @@ LONG_LAYOUTS = {
     "restore, interrupted": Layout([restores.interrupted], SINGLE, properties=restores.PROPERTIES),
     "single uploader": Layout(uploads.SINGLE_SCENARIOS, SINGLE),
     "replicated uploader": Layout(uploads.CLUSTER_SCENARIOS, SEPARATE),
+    "compacted copy": Layout([backups.compacted_copy], SINGLE, properties=backups.RARE_TAIL_BACKUPS),
+    "compacted copy in a cluster": Layout([backups.compacted_copy], THREE, properties=backups.RARE_TAIL_BACKUPS),
     "erasure in a cluster": Layout([backups.pending_erasures, backups.throttled], SEPARATE),
     "erasure with a witness": Layout([backups.erasure], WITH_WITNESS),
     "erasure in S3": Layout([backups.outage], SINGLE, SeaweedFs),

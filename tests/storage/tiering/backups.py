@@ -4,10 +4,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.checks import check, same
 from tests.harness.erasures import contains, copies, erase_offsets, receipt
-from tests.storage.tiering.tiers import LATEST_TIERED, History, TieredCluster
+from tests.harness.isolation import read_committed
+from tests.storage.tiering.tiers import LATEST_TIERED, SHORT_INTERVALS, History, TieredCluster
 from tests.storage.tiering.total_loss import restore
 
 QUOTA = "remote.log.manager.copy.max.bytes.per.second"
+RARE_TAIL_BACKUPS = SHORT_INTERVALS | {"yeoul.backup.enable": "true", "yeoul.tier.backup.interval.ms": 3_600_000}
 
 
 def add_secret(topic, codec="none"):
@@ -149,3 +151,35 @@ def outage(cluster):
         same("this bucket keeps" in str(receipt(node, erasure_id)["notCovered"]), has_versions)
         enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
         cluster.store.request("PUT", "?versioning=", "-H", "Content-Type: text/xml", "--data", enabled).check_returncode()
+
+
+def compacted_copy(cluster):
+    """the backup of a compacted topic follows cleanings and erasures, and a clean shutdown uploads its last records"""
+    def values():
+        return [it.value() for it in read_committed(topic.leader().bootstrap, topic.name)]
+
+    def overwrite(key):
+        """Returns a value that compaction has removed from the log."""
+        (old,) = topic.send(producer, 1, key=key).values()
+        topic.send(producer, 1, key=key)
+        cluster.until(lambda: topic.send(producer, 1) and old not in values(), "the cleaner removes the old value")
+        return old
+    settings = {"remote.storage.enable": "false", "cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "yeoul.backup.enable": "false"}
+    topic = History(cluster, "state", configs=settings).add(100)
+    producer = cluster.producer()
+    overwrite("before")
+    cluster.yeoul("configs", "--alter", "--topic", topic.name, "--delete-config", "yeoul.backup.enable")
+    cluster.until(lambda: "a full copy has replaced" in topic.leader().log.read_text(), "the first copy passes the gap")
+    erased, outdated = overwrite("private"), overwrite("public")
+    check(holders(topic, erased) and holders(topic, outdated), "the cleaner has not waited for the upload")
+    cluster.yeoul("erase", "--topic", topic.name, "--key", "private", "--execute", "--wait")
+    same(holders(topic, erased), [])
+    topic.configure({"max.compaction.lag.ms": 1_000})
+    cluster.until(lambda: not holders(topic, outdated), "a full copy drops the old value")
+    topic.configure({"cleanup.policy": "delete", "segment.index.bytes": 1 << 20})
+    topic.send(producer, 3)
+    expected = values()
+    cluster.stop()
+    cluster.lose_all_disks()
+    restore(cluster)
+    same(values(), expected)
