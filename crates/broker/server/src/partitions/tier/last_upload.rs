@@ -75,7 +75,7 @@ pub(crate) async fn run(node: &Node, tier: &Tier) {
     }
     tracing::info!("uploading the last records to the backup, for at most {TIME_MAX:?}");
     let reason = match timeout(TIME_MAX, upload(node, tier)).await {
-        Ok(Ok(())) => return tracing::info!("the backup has the last records of this broker"),
+        Ok(Ok(())) => return tracing::info!("the backup has all records from before this shutdown"),
         Ok(Err(error)) => error.to_string(),
         Err(_) => tier.last_error(node).unwrap_or_else(|| "the time is up".to_owned()),
     };
