@@ -517,18 +517,18 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="retention"}', values: 0x200}
-      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="token-expiry"}', values: 0x200}
-      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="health-check"}', values: 0+60x200}
-      - {series: 'yeoul_uptime_seconds{job="shop",instance="a:9095"}', values: 0+60x200}
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="retention"}', values: 0x70}
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="token-expiry"}', values: 0x70}
+      - {series: 'yeoul_job_last_success_timestamp_seconds{job="shop",instance="a:9095",job_name="health-check"}', values: 0+60x70}
+      - {series: 'yeoul_uptime_seconds{job="shop",instance="a:9095"}', values: 0+60x70}
     alert_rule_test:
-      - {alertname: YeoulJobStalls, eval_time: 185m}
+      - {alertname: YeoulJobStalls, eval_time: 65m}
       - alertname: YeoulJobStalls
-        eval_time: 186m
+        eval_time: 66m
         exp_alerts:
           - exp_labels: {severity: warning, job: shop, instance: "a:9095", job_name: retention}
             exp_annotations:
-              summary: "The job retention of a:9095 has had no success for 3 hours"
+              summary: "The job retention of a:9095 has had no success for an hour"
               description: "Look for its error in the log of the node. docs/metrics.md explains each job."
 
   - interval: 1m

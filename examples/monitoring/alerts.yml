@@ -283,16 +283,16 @@ groups:
           summary: "An erasure in {{ $labels.job }} has been pending for more than a day"
           description: "Copies of its records can still exist. The page Erasures of the console names the node or table that it waits for."
 
-      # The other jobs succeed only while their condition holds.
+      # The other jobs succeed only while their condition holds, and a scrub can take hours.
       - alert: YeoulJobStalls
         expr: |
           time() - yeoul_job_last_success_timestamp_seconds{
-            job_name=~"retention|high-watermark-checkpoint|producer-expiry|producer-recount|fetch-session-expiry|replica-check|health-check|journal-watchdog|hanging-transaction-check|certificate-reload|scrub:.*"} > 3 * 3600
-          and on (job, instance) yeoul_uptime_seconds > 3 * 3600
+            job_name=~"retention|high-watermark-checkpoint|producer-expiry|producer-recount|fetch-session-expiry|replica-check|health-check|journal-watchdog|hanging-transaction-check|certificate-reload"} > 3600
+          and on (job, instance) yeoul_uptime_seconds > 3600
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The job {{ $labels.job_name }} of {{ $labels.instance }} has had no success for 3 hours"
+          summary: "The job {{ $labels.job_name }} of {{ $labels.instance }} has had no success for an hour"
           description: "Look for its error in the log of the node. docs/metrics.md explains each job."
 
       - alert: YeoulCertificateExpires

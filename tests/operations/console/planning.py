@@ -39,7 +39,7 @@ def the_document_has_real_output():
 def own_prices_replace_the_built_in_prices(home):
     file, words = home / "prices.tsv", ["--write", "10MiB/s", "--retention", "72h", "--prices"]
     file.write_text(re.sub(r"(?m)^network.between-zones.*\n", "", plan("--print-prices")).replace("hour\t75\t", "hour\t0\t"))
-    check(totals(*words, file) == [None, 1047, None, None, 1447], plan(*words, file))
+    check(totals(*words, file) == [None, None, 1047, None, None, 1447], plan(*words, file))
     output = plan(*words, file)
     check("The lowest known total" in output and "missing for us-east-1: network.between-zones" in output, output)
     file.write_text(plan("--print-prices").replace("0.0816", "cheap"))
@@ -89,13 +89,18 @@ def a_cluster_is_measured(broker):
 
 def the_page_agrees_with_its_command(broker):
     browser = Browser(broker)
-    answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says("A managed service is cheaper, by $670", "assumption")
+    answer = browser.submit(browser.get("/plan"), "Compare costs", retention="72").says("3 zones (tiered)", "assumption")
+    browser.submit(answer, "Compare costs", write="100", read="200").says("A managed service is cheaper, by $2,539")
     command = shlex.split(answer.page.one("div", **{"class": "code"}).one("code").text)
     shown = [row[-1] for row in answer.page.one("table", id="choices").rows()]
     check(shown == [f"${total:,}" for total in totals(*command[2:])], shown)
-    check(len(answer.page.one("svg", role="img").all("polyline")) == 5, "each choice has a curve")
+    check(len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve")
+    daily = browser.submit(answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "1"})
+    expected = totals("--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "1h")
+    check(expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "1h"), expected)
+    check([row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected], daily.text)
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
-    check(len(seoul.page.one("svg", role="img").all("polyline")) == 4, "a choice without a total has no curve")
+    check(len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve")
     browser.submit(answer, "Compare costs", replicas="1").says("fewer than 3 replicas", "survives the loss of a zone: Amazon MSK Express")
     wrong = browser.submit(answer, "Compare costs", 400, zones="0").says("from 1 to 6")
     check(wrong.page.one("input", name="zones")["aria-invalid"] == "true", "the field is marked")

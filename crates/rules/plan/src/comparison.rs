@@ -103,18 +103,18 @@ impl<'a> Plan<'a> {
     /// Compares own servers and the managed services with Yeoul in the cloud. Omits pairs with a missing price.
     /// MSK Standard costs about as much as Yeoul, and the two cross often. So it appears only if it saves money.
     pub fn break_evens(&self) -> Vec<BreakEven<'_>> {
-        // A managed service saves money only if it beats Yeoul both with and without a tier.
-        let yeoul = self.cheapest_of(|it| matches!(it.choice, Choice::Cloud | Choice::CloudTiered));
-        let yeoul = yeoul.map_or(Choice::Cloud, |it| it.choice);
-        let pairs = [
-            (Choice::OwnServers, Choice::Cloud),
-            (Choice::OwnServers, Choice::CloudTiered),
-            (Choice::OwnServers, Choice::CloudOneZone),
-            (Choice::MskExpress, yeoul),
-            (Choice::MskStandard, yeoul),
-        ];
-        let found = pairs.into_iter().filter_map(|(choice, against)| self.break_even(choice, against));
-        found.filter(|it| it.estimate.choice != Choice::MskStandard || it.saving > 0.0).collect()
+        let clouds = [Choice::Cloud, Choice::CloudTiered, Choice::CloudOneZone];
+        let own = clouds.into_iter().filter_map(|cloud| self.break_even(Choice::OwnServers, cloud));
+        let standard = self.managed_break_even(Choice::MskStandard).filter(|it| it.saving > 0.0);
+        own.chain(self.managed_break_even(Choice::MskExpress)).chain(standard).collect()
+    }
+
+    /// A managed service must beat Yeoul both with and without a tier. So the later break-even counts, or else the
+    /// smaller saving.
+    fn managed_break_even(&self, managed: Choice) -> Option<BreakEven<'_>> {
+        let difficulty = |it: &BreakEven| if it.saving > 0.0 { -it.saving } else { it.write.unwrap_or(f64::INFINITY) };
+        let both = [Choice::Cloud, Choice::CloudTiered].into_iter().filter_map(|cloud| self.break_even(managed, cloud));
+        both.max_by(|a, b| difficulty(a).total_cmp(&difficulty(b)))
     }
 
     fn break_even(&self, choice: Choice, other: Choice) -> Option<BreakEven<'_>> {

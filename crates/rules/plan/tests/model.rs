@@ -137,9 +137,9 @@ fn small_batches_at_a_steady_rate_are_within_30_percent_of_the_benchmark() {
 fn the_totals_of_three_rates_are_stable() {
     let prices = Prices::built_in();
     let at = |write| totals(&plan(three_days(write), &prices)).into_iter().flatten().collect::<Vec<_>>();
-    assert_eq!(at(1.0), [402.0, 265.0, 633.0, 979.0, 2590.0]);
-    assert_eq!(at(10.0), [2415.0, 1047.0, 2754.0, 1745.0, 2647.0]);
-    assert_eq!(at(100.0), [23_260.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
+    assert_eq!(at(1.0), [402.0, 358.0, 265.0, 633.0, 979.0, 2590.0]);
+    assert_eq!(at(10.0), [2415.0, 1737.0, 1047.0, 2754.0, 1745.0, 2647.0]);
+    assert_eq!(at(100.0), [23_260.0, 16_420.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
     let brokers = 9740.0;
     let witness = 1300.0;
@@ -165,8 +165,25 @@ fn a_break_even_rate_is_the_same_from_below_and_from_above() {
         let prices = Prices::built_in();
         let plan = plan(three_days(write), &prices);
         let rates = plan.break_evens();
-        assert_eq!(rates[..3].iter().map(|it| it.write.unwrap().round()).collect::<Vec<_>>(), [11.0, 28.0, 5.0]);
+        assert_eq!(rates[..3].iter().map(|it| it.write.unwrap().round()).collect::<Vec<_>>(), [11.0, 16.0, 28.0]);
     }
+}
+
+#[test]
+fn a_managed_service_must_beat_the_tier_also_where_a_tier_saves_nothing_yet() {
+    let prices = Prices::built_in();
+    let express = |workload| plan(workload, &prices).break_evens()[3].write.map(f64::round);
+    assert_eq!([0.01, 10.0, 1000.0].map(|write| express(three_days(write))), [Some(10.0), Some(10.0), Some(21.0)]);
+    assert_eq!(express(Workload { retention_hours: 720.0, ..Workload::new(0.01) }), None);
+}
+
+#[test]
+fn each_plan_has_a_tiered_row_within_its_retention() {
+    let prices = Prices::built_in();
+    let hours = |workload| plan(workload, &prices).estimates.iter().find_map(|it| it.workload.local_retention_hours);
+    assert_eq!(hours(three_days(1.0)), Some(6.0));
+    assert_eq!(hours(Workload { retention_hours: 1.0, ..three_days(1.0) }), Some(1.0));
+    assert_eq!(hours(Workload { local_retention_hours: Some(24.0), ..three_days(1.0) }), Some(24.0));
 }
 
 #[test]
@@ -208,7 +225,7 @@ fn traffic_matters_most_in_three_zones_and_staff_at_an_own_site() {
     let plan = plan(three_days(10.0), &prices);
     let names = |at: usize| plan.sensitivities(&plan.estimates[at]).into_iter().map(|it| it.name).collect::<Vec<_>>();
     assert_eq!(names(0), ["write", "network.between-zones", "retention"]);
-    assert_eq!(names(4), ["staff", "server", "uplink"]);
+    assert_eq!(names(5), ["staff", "server", "uplink"]);
 }
 
 #[test]
@@ -216,7 +233,7 @@ fn a_missing_price_removes_only_the_totals_that_need_it() {
     let others: Vec<_> = BUILT_IN_PRICES.lines().filter(|line| !line.starts_with("network.between-zones")).collect();
     let prices = Prices::parse(&others.join("\n")).unwrap();
     let plan = plan(three_days(10.0), &prices);
-    assert_eq!(totals(&plan), [None, Some(1047.0), None, None, Some(2647.0)]);
+    assert_eq!(totals(&plan), [None, None, Some(1047.0), None, None, Some(2647.0)]);
     assert_eq!(plan.estimates[0].missing(), ["network.between-zones"]);
     assert_eq!(plan.break_evens().len(), 1);
 }
@@ -225,7 +242,7 @@ fn a_missing_price_removes_only_the_totals_that_need_it() {
 fn seoul_has_all_totals_except_that_of_msk_express() {
     let prices = Prices::built_in();
     let plan = Plan::new(three_days(10.0), prices.market("Seoul").unwrap()).unwrap();
-    assert_eq!(totals(&plan).iter().map(Option::is_some).collect::<Vec<_>>(), [true, true, true, false, true]);
+    assert_eq!(totals(&plan).iter().map(Option::is_some).collect::<Vec<_>>(), [true, true, true, true, false, true]);
     assert!(prices.market("any").is_none());
 }
 
