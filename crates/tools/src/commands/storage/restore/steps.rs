@@ -81,8 +81,9 @@ pub(super) fn for_streams(
     }
     let preparation = "Keep Kafka Streams stopped. Its state and its offsets are from different moments, so it would \
         count wrongly. Delete `state.dir` on each instance. A reset repeats all output, so first delete and create the \
-        output topics, and empty the databases that they fill. An application needs none of this if it had stopped \
-        two minutes before the last upload, and its offsets were restored.";
+        output topics, and empty the databases that they fill. Keep any output that other programs share, or whose \
+        input is gone. An application needs none of this if it had stopped two minutes before the last upload, and \
+        its offsets were restored.";
     if !steps.is_empty() {
         steps.insert(0, step(preparation, []));
     }
