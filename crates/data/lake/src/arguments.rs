@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use client::{ClientOptions, LoginKeys, Security};
-use config::keys::client::{CLIENT_ID, SECURITY_PROTOCOL};
+use config::keys::client::{BOOTSTRAP_SERVERS, CLIENT_ID, SECURITY_PROTOCOL};
 use config::{Pattern, Properties, SecurityProtocol};
 use formats::remote;
 use tracing_subscriber::filter::Targets;
@@ -78,7 +78,10 @@ impl Flags {
     pub fn client_options(&self) -> Result<ClientOptions, String> {
         let properties = self.client_properties()?;
         let unused = properties.iter().filter(|(key, _)| !CLIENT_SETTINGS.iter().any(|start| key.starts_with(start)));
-        for (key, _) in unused.filter(|(key, _)| !remote::is_setting(key)) {
+        // `yeoul lake` passes the address of the file as a flag.
+        let is_address =
+            |key: &str, value: &str| key == BOOTSTRAP_SERVERS.name && value.replace(' ', "") == self.bootstrap_server;
+        for (key, _) in unused.filter(|(key, value)| !remote::is_setting(key) && !is_address(key, value)) {
             tracing::warn!("not supported, ignored: {key}");
         }
         let name = properties.text(SECURITY_PROTOCOL).unwrap_or("PLAINTEXT");

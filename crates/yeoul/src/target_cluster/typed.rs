@@ -27,11 +27,13 @@ pub struct Typed {
     name: String,
     /// The values by clap's id.
     flags: BTreeMap<String, Vec<OsString>>,
+    is_for_separate_registry: bool,
 }
 
 impl Typed {
     /// Returns `None` if the command needs no cluster.
     pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<Typed> {
+        let is_for_registry = matches.subcommand_name() == Some("schemas");
         let mut inherits_flag = false;
         while let Some((name, inner)) = matches.subcommand() {
             inherits_flag |= command.get_arguments().any(|flag| flag.get_id() == SERVERS && flag.is_global_set());
@@ -52,12 +54,14 @@ impl Typed {
         let name = command.get_name().to_owned();
         // The planner measures a cluster only on request.
         let connects = name != "plan" || [PROFILE, SETTINGS].iter().any(|id| flags.contains_key(*id));
-        connects.then_some(Typed { name, flags })
+        let is_for_separate_registry = is_for_registry && flags.contains_key("schema_registry");
+        connects.then_some(Typed { name, flags, is_for_separate_registry })
     }
 
     /// Whether the command deletes or overwrites something in its cluster.
     pub fn is_destructive(&self) -> bool {
-        DESTRUCTIVE.split(' ').any(|word| word == self.name || self.flags.contains_key(word))
+        !self.is_for_separate_registry
+            && DESTRUCTIVE.split(' ').any(|word| word == self.name || self.flags.contains_key(word))
     }
 
     fn values(&self, ids: &[&str]) -> Vec<String> {
