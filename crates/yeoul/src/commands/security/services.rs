@@ -15,7 +15,7 @@ pub struct Services {
     #[arg(long)]
     pub registry: bool,
     /// Store for tiered topics and the backup: s3://BUCKET/PREFIX, gs://, az://, or a file:///DIR that all nodes share
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", value_parser = store_url)]
     pub store: Option<String>,
     /// Copy all topics to --store
     #[arg(long, requires = "store")]
@@ -29,6 +29,12 @@ pub struct Services {
     /// A further setting for all nodes, such as rsm.config.region=ap-northeast-2; can be repeated
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = pair)]
     pub overrides: Vec<(String, String)>,
+}
+
+/// Checks only the form, because this machine may lack the credentials and the volumes of the nodes.
+fn store_url(text: &str) -> Result<String, &'static str> {
+    let is_known = ["s3://", "gs://", "az://", "abfss://", "file:///", "/"].iter().any(|start| text.starts_with(start));
+    is_known.then(|| text.to_owned()).ok_or("start with s3://, gs://, az://, abfss:// or file:///")
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
