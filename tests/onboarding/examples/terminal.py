@@ -42,6 +42,7 @@ class Terminal:
         (programs / "duckdb").symlink_to(self.values["venv"] / "bin" / "duckdb")
         self.environment = {
             **os.environ, "HOME": str(home), "XDG_DATA_HOME": "", "LC_ALL": "C.UTF-8", "JAVA_TOOL_OPTIONS": " ".join(TEST_JVM),
+            "YEOUL_CONFIG_DIR": str(self.home / "config"),
             # Go compiles a package again if its path is another one.
             "GOPATH": os.environ.get("GOPATH", str(Path.home() / "go")), "BOOTSTRAP_SERVERS": f"127.0.0.1:{port}",
             "PATH": f"{programs}:{Path(__file__).parent / 'bin'}:{os.environ['PATH']}"}

@@ -9,6 +9,7 @@ from confluent_kafka import Producer
 
 from tests.harness.broker import Broker, yeoul_binary
 from tests.harness.checks import check, same, wait_until
+from tests.harness.ports import reserve_port
 from tests.onboarding.quickstart.first_minutes import SECONDS_MAX, WRONG_ADDRESS_SECONDS_MAX, run, yeoul
 
 MISTAKES = [
@@ -127,7 +128,7 @@ def outage(broker):
 
 def run_all(suite, home):
     """Runs the checks on one broker."""
-    with Broker(home / "short", properties={"num.partitions": "1"}) as broker:
+    with Broker(home / "short", properties={"num.partitions": "1", "yeoul.registry.listener": f"127.0.0.1:{reserve_port()}"}) as broker:
         suite.step("words in the place of flags", plain_words, broker)
         suite.step("hints for mistyped names and values", mistakes, broker)
         suite.step("the last records, and the end of a topic", last_records, broker)

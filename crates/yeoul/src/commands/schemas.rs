@@ -16,10 +16,10 @@ use yeoul_tools::terminal::table::{Output, Table};
 use yeoul_tools::{HELP, SchemaChoice};
 
 const EXAMPLES: &str = "\
+  yeoul schemas register orders order.avsc
   yeoul schemas list
   yeoul schemas show orders
-  yeoul schemas check orders order.avsc
-  yeoul schemas register orders order.avsc";
+  yeoul schemas check orders order.avsc";
 
 const LEVELS: [&str; 7] =
     ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
@@ -70,7 +70,7 @@ enum Action {
         new_level: Option<String>,
     },
     /// Delete a subject or one version. Consumers can still decode its records
-    #[command(help_template = HELP, before_help = "yeoul schemas delete orders 2 --execute", alias = "remove")]
+    #[command(help_template = HELP, before_help = "yeoul schemas delete orders 1 --execute", alias = "remove")]
     Delete {
         #[command(flatten)]
         subject: Subject,

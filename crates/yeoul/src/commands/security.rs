@@ -29,7 +29,7 @@ const EXAMPLES: &str = "\
   yeoul security init
   yeoul security init /etc/yeoul --host kafka.example.com --host 10.0.0.5
   yeoul security init /var/lib/yeoul --nodes one.example.com,two.example.com,three.example.com
-  yeoul security init --nodes a,b,c --racks 1,2,3 --store s3://bucket/yeoul --backup --remote-http --registry";
+  yeoul security init live --nodes a,b,c --racks 1,2,3 --store s3://bucket/yeoul --backup --remote-http --registry";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The authority outlives several generations of certificates.

@@ -19,7 +19,7 @@ use super::security::random;
 
 const EXAMPLES: &str = "\
   yeoul users add shop
-  yeoul users add shop --password-file secret.txt
+  yeoul users add billing --password-file secret.txt
   yeoul users list";
 
 /// The arguments of `users`.
