@@ -146,8 +146,8 @@ def names_exist(broker):
     wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'
     check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
-        # Only a cluster with a witness has these metrics: `witness.py` checks them.
-        unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith("yeoul_witness_")]
+        # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` checks those of the backup.
+        unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith(("yeoul_witness_", "yeoul_backup_"))]
         check(not unknown, f"the broker does not have {unknown}, in {expression}")
 
 

@@ -37,6 +37,10 @@ def lose_disk(node):
     node.replace_disk()
 
 
+def elect_empty_replicas(cluster):
+    cluster.start().yeoul("leader-election", "--election-type", "unclean", "--all-topic-partitions")
+
+
 @contextlib.contextmanager
 def unusable(store):
     away = store.path.rename(store.path.with_name("away"))
@@ -63,7 +67,7 @@ def lost_disk(cluster):
     values = table.send(cluster.producer(**{"batch.num.messages": 10}), 900, key="same")
     cluster.until(lambda: "a full copy has replaced" in cluster[2].log.read_text(), "the backup is compacted")
     lose_disk(cluster[2])
-    cluster.start()
+    elect_empty_replicas(cluster)
     small.add(1).check_records()
     same(topic.write("once", producer=(4711, 0, 0)), [20])
     same(topic.add(1).check_records(5).offset(EARLIEST), 5)
@@ -95,7 +99,7 @@ def damage(cluster):
     intact = paths[0].read_bytes()
     for path in paths:
         path.write_bytes(bytes(path.stat().st_size))
-    cluster.start()
+    elect_empty_replicas(cluster)
     wait_for_status(cluster, "Clients fail", "2 partitions", "is damaged", "yeoul.backup.enable=false")
     cluster[2].kill()
     cluster.start()
@@ -104,7 +108,7 @@ def damage(cluster):
     repaired.add(1).check_records()
     wait_for_status(cluster, "partition 0 of abandoned")
     cluster.yeoul("configs", "--alter", "--topic", "abandoned", "--add-config", "yeoul.backup.enable=false")
-    same(abandoned.offset(LATEST), 0)
+    same(list(abandoned.send(cluster.producer(), 1)), [0])
 
 
 def age(cluster):

@@ -190,6 +190,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
         "메시지를 읽으려면 그 서버에서 {path} 안의 `.saved` 파일마다 `yeoul dump-log --print-data-log --files FILE` 명령을 실행하세요.",
     ),
+    (
+        "Then elect a leader for each partition. With this command, partition {partition} of {topic} loads its backup:",
+        "그다음 파티션마다 리더를 선출하세요. 이 명령을 실행하면 {topic} 토픽의 {partition}번 파티션이 백업을 불러옵니다:",
+    ),
     ("Backup", "백업"),
     ("The backup is up to date.", "백업이 최신 상태입니다."),
     ("The backup is {time} old.", "백업은 {time} 전 상태입니다."),

@@ -123,13 +123,27 @@ pub(super) fn no_leader(partitions: usize, topic: &str, more_topics: usize, brok
         ))
 }
 
-pub(super) fn lost(partitions: usize, topic: &str, partition: i32, connection: &[String]) -> Advice {
+pub(super) fn lost(
+    partitions: usize,
+    topic: &str,
+    partition: i32,
+    is_backed_up: bool,
+    connection: &[String],
+) -> Advice {
     let elect = Command::new("leader-election", connection).option("--election-type", "unclean");
-    let accept = say!(
-        "Then accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
-        partition = number(partition),
-        topic = name(topic)
-    );
+    let accept = if is_backed_up {
+        say!(
+            "Then elect a leader for each partition. With this command, partition {partition} of {topic} loads its backup:",
+            partition = number(partition),
+            topic = name(topic)
+        )
+    } else {
+        say!(
+            "Then accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
+            partition = number(partition),
+            topic = name(topic)
+        )
+    };
     Advice::new(say_n!(
         partitions,
         "{n} partition has lost all its replicas",

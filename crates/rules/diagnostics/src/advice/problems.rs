@@ -19,7 +19,8 @@ impl Sample {
             }
             Problem::BrokersUnreachable { brokers, partitions } => outages::unreachable(brokers, *partitions),
             Problem::PartitionsLost { partitions, topic, partition } => {
-                outages::lost(*partitions, topic, *partition, connection)
+                let is_backed_up = self.topic(topic).is_some_and(|it| it.is_backed_up);
+                outages::lost(*partitions, topic, *partition, is_backed_up, connection)
             }
             Problem::HiddenFailure => outages::hidden_failure(),
             Problem::RegistryRefusesTopic { partitions } => outages::refused_schemas(*partitions, connection),
