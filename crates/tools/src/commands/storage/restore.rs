@@ -214,7 +214,7 @@ impl<'a> Restore<'a> {
         // The offsets are read first, so that those of a live source are not ahead of the records.
         let (groups, damage) = self.source.groups().await?;
         self.note_damage(self.source.damage.iter().cloned().chain(damage));
-        let restore = async |topic: &Topic| match self.topic(topic).await {
+        let restore = async |topic: &Topic| match self.topic(topic, self.source.request(topic)).await {
             Ok(ends) => self.report.borrow_mut().add_topic(&self.source, topic, ends),
             Err(failure) => self.note_problem(format!("topic `{}`: {}", topic.name, failure.into_reason())),
         };
@@ -274,9 +274,8 @@ impl<'a> Restore<'a> {
         applications
     }
 
-    async fn topic(&self, topic: &Topic) -> Result<Vec<PartitionEnd>, Failure> {
+    async fn topic(&self, topic: &Topic, request: RestoreTierRequest) -> Result<Vec<PartitionEnd>, Failure> {
         let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
-        let request = self.source.request(topic);
         let receipt = topic.id.to_string();
         let found = target.send(RestoreTierRequest { validate_only: true, ..request.clone() }).await?;
         if found.replication_factor < request.replication_factor {

@@ -17,35 +17,37 @@ use protocol::messages::{
 use protocol::{Uuid, metadata_record};
 use serde_json::json;
 
-use super::report::{PartitionEnd, ends_table};
-use super::source::{Source, limit_growth};
+use super::report::{PartitionEnd, Report, ends_table};
+use super::source::Source;
 use super::target::{Target, send};
 use super::{Restore, RestoreArgs, space, store_settings};
 use crate::commands::storage::{connect, kept};
 use crate::connection::block_on;
-use crate::terminal::failure::{Failure, say};
+use crate::terminal::failure::Failure;
 use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::Output;
 use crate::terminal::units::size;
 
 pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl Write) -> Result<(), Failure> {
     let name = args.new_name.as_deref().unwrap_or(topic);
-    let (copy, ends, damage) = block_on(async {
+    let (copy, ends, report) = block_on(async {
         let cluster = connect(&args.brokers).await?;
         let copy = waiting("looking for the copy", choose(&cluster, args, topic)).await?;
         let (source, target) = waiting("opening the store", open(cluster, args, copy.new_topic_id, name)).await?;
         let restore = Restore::new(host, args, source, (!args.dry_run).then_some(target));
+        restore.report.borrow_mut().missing = vec!["the records after the last upload".to_owned()];
         let describe = || restore.progress();
         let ends = Work::new(describe()).follow(restore.deleted_topic(&copy), describe).await;
-        let damage = restore.report.into_inner().problems;
-        let explain = |failure: Failure| {
-            let reason = format!("the restore of topic `{name}` has failed: {}", failure.into_reason());
-            Failure::Failed([vec![reason], damage.clone()].concat().join("\n  "))
-        };
-        Ok((copy, ends.map_err(explain)?, damage))
+        Ok((copy, ends, restore.report.into_inner()))
     })?;
-    print(args, name, &copy, &ends, out)?;
-    if damage.is_empty() { Ok(()) } else { Err(Failure::Failed(damage.join("\n"))) }
+    let Report { missing, mut problems, .. } = report;
+    match ends {
+        Ok(ends) => print(args, name, &copy, &ends, &missing, out)?,
+        Err(failure) => {
+            problems.insert(0, format!("the restore of topic `{name}` has failed: {}", failure.into_reason()))
+        }
+    }
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Failed(problems.join("\n  "))) }
 }
 
 /// Never guesses: the newest copy can be that of an empty topic which a producer had created again.
@@ -138,23 +140,8 @@ impl Restore<'_> {
         let topic =
             self.source.topics().next().ok_or_else(|| Failure::failed("the name is that of an internal topic"))?;
         let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
-        let request = self.kept_request(topic);
-        let found = target.send(RestoreTierRequest { validate_only: true, ..request.clone() }).await?;
-        if !found.was_restored {
-            if found.replication_factor < request.replication_factor {
-                let (had, gets) = (request.replication_factor, found.replication_factor);
-                say(format_args!("The topic had {had} replicas, but the cluster has room for only {gets}."));
-            }
-            space::check(&self.source, &target.cluster).await?;
-            let (partitions, ends) = self.partitions(topic).await?;
-            target.store_receipt("ends", &ends).await?;
-            let settings = limit_growth(request.settings, &ends);
-            target.send(RestoreTierRequest { partitions, settings, ..request }).await?;
-        }
-        let ends: Option<Vec<PartitionEnd>> = target.receipt("ends").await?;
-        let ends =
-            ends.ok_or_else(|| Failure::failed("the topic exists, but the store lacks the receipt of its restore"))?;
-        target.await_leaders(topic, &ends).await?;
+        space::check(&self.source, &target.cluster).await?;
+        let ends = self.topic(topic, self.kept_request(topic)).await?;
         if is_intact(&ends) {
             target.send(kept::purge_request(copy)).await?;
         }
@@ -179,16 +166,19 @@ fn print(
     name: &str,
     copy: &KeptTopic,
     ends: &[PartitionEnd],
+    missing: &[String],
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     if args.form.output == Output::Json {
         let executed = !args.dry_run;
         let purged = executed && is_intact(ends);
         let id = copy.new_topic_id.to_string();
-        let report = json!({"topic": name, "topic_id": id, "executed": executed, "purged": purged, "partitions": ends});
+        let report = json!({
+            "topic": name, "topic_id": id, "executed": executed, "purged": purged, "partitions": ends, "missing": missing
+        });
         return Ok(writeln!(out, "{report}")?);
     }
-    writeln!(out, "{}", ends_table(ends).text())?;
+    writeln!(out, "{}\nMissing:\n  {}\n", ends_table(ends).text(), missing.join("\n  "))?;
     if !is_intact(ends) {
         writeln!(
             out,
@@ -203,7 +193,7 @@ fn print(
     Ok(writeln!(
         out,
         "Restored {bytes} as topic {name}. The kept copy {fate}.\n\
-         The records after the last upload are missing, and so are the offsets of all groups. The copy was kept since {}.\n\
+         No group has offsets for it. The copy was kept since {}.\n\
          Reset each group to a time up to which it had surely read, in the same format:\n  \
          yeoul consumer-groups{} --reset-offsets --group GROUP --topic {name} --to-datetime TIME --execute",
         client::erasure::utc(copy.deleted_ms).unwrap_or_default(),
