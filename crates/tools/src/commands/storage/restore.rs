@@ -297,7 +297,7 @@ impl<'a> Restore<'a> {
             let erasure = protocol::metadata_record::encode(&erasure.into(), 0).map_err(Failure::failed)?;
             target.send(RestoreTierRequest { erasure, ..Default::default() }).await?;
         }
-        target.await_leaders(topic, &ends).await.map(|()| ends)
+        target.await_leaders(&self.source.image, topic, &ends).await.map(|()| ends)
     }
 
     /// Copies the records of a topic. A topic without a copy has no ends.

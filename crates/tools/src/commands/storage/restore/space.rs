@@ -4,20 +4,14 @@ use std::collections::BTreeMap;
 
 use client::{ClientError, Cluster};
 use futures::{StreamExt, TryStreamExt, stream};
-use metadata::Topic;
+use metadata::{Image, Topic};
+use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::source::Source;
 use super::target::retry;
 use super::{PARALLEL_COPIES, partition};
 use crate::terminal::failure::Failure;
 use crate::terminal::units::size;
-
-/// The sums of a broker's log directories.
-#[derive(Default)]
-pub(super) struct Disk {
-    free_bytes: u64,
-    pub(super) log_bytes: u64,
-}
 
 /// A partition to load.
 #[derive(Clone, Copy)]
@@ -26,18 +20,26 @@ struct Need {
     replicas: usize,
 }
 
-/// Returns the disks by broker id.
-pub(super) async fn disks(cluster: &mut Cluster) -> Result<BTreeMap<i32, Disk>, ClientError> {
-    let mut disks = BTreeMap::<i32, Disk>::new();
+/// Returns the log directories by broker id, without the cordoned ones.
+pub(super) async fn disks(cluster: &mut Cluster) -> Result<BTreeMap<i32, Vec<DescribeLogDirsResult>>, ClientError> {
+    let mut disks = BTreeMap::<i32, Vec<_>>::new();
     for broker in cluster.metadata(Some(&[]), false).await?.brokers {
-        for directory in cluster.describe_log_dirs(broker.node_id).await?.iter().filter(|it| !it.is_cordoned) {
-            let disk = disks.entry(broker.node_id).or_default();
-            disk.free_bytes = disk.free_bytes.saturating_add(directory.usable_bytes.max(0) as u64);
-            let sizes = directory.topics.iter().flat_map(|it| &it.partitions).map(|it| it.partition_size.max(0) as u64);
-            disk.log_bytes = sizes.fold(disk.log_bytes, u64::saturating_add);
+        for directory in cluster.describe_log_dirs(broker.node_id).await?.into_iter().filter(|it| !it.is_cordoned) {
+            disks.entry(broker.node_id).or_default().push(directory);
         }
     }
     Ok(disks)
+}
+
+fn free_bytes(directories: &[DescribeLogDirsResult]) -> u64 {
+    directories.iter().map(|it| it.usable_bytes.max(0) as u64).fold(0, u64::saturating_add)
+}
+
+/// Returns the size of the logs that load a copy from the `source`. Other logs grow and shrink without any progress.
+pub(super) fn loaded_bytes(source: &Image, directories: impl Iterator<Item = DescribeLogDirsResult>) -> u64 {
+    let loads = |name: &str| source.topics.by_name(name).is_some_and(|it| source.tiers.is_backed_up(it.id));
+    let topics = directories.flat_map(|it| it.topics).filter(|it| loads(&it.name));
+    topics.flat_map(|it| it.partitions).map(|it| it.partition_size.max(0) as u64).fold(0, u64::saturating_add)
 }
 
 /// Fails if a broker lacks the space for its share of the topics that the cluster does not have yet.
@@ -59,12 +61,12 @@ pub(super) async fn check(source: &Source, cluster: &Cluster) -> Result<(), Fail
     let disks = retry(cluster, async |cluster| disks(cluster).await).await;
     let disks = disks.map_err(|error| Failure::Failed(format!("cannot check the brokers' free space: {error}")))?;
     let needed = share(&needs, disks.len().max(1));
-    match disks.iter().find(|(_, disk)| disk.free_bytes < needed) {
+    match disks.iter().find(|(_, disk)| free_bytes(disk) < needed) {
         None => Ok(()),
         Some((broker, disk)) => Err(Failure::Failed(format!(
             "the disk of broker {broker} is too small: it has {} free, and each broker needs about {} for the \
              backed-up topics. No record was copied. Add disk space or brokers, and repeat the command",
-            size(disk.free_bytes),
+            size(free_bytes(disk)),
             size(needed)
         ))),
     }
@@ -79,7 +81,27 @@ fn share(needs: &[Need], brokers: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
+    use protocol::messages::{MetadataRecord, TierTopicRecord, TopicRecord};
+
     use super::*;
+
+    #[test]
+    fn the_traffic_of_other_topics_is_no_progress_of_a_load() {
+        let topic_id = protocol::Uuid([2; 16]);
+        let records: [MetadataRecord; 2] = [
+            TopicRecord { name: "restored".into(), topic_id }.into(),
+            TierTopicRecord { topic_id, generation: 0, is_tiered: true, is_backup: true }.into(),
+        ];
+        let mut source = Image::default();
+        for record in &records {
+            source.apply(record, &mut metadata::Delta::default()).unwrap();
+        }
+        let log = DescribeLogDirsPartition { partition_size: 7, ..Default::default() };
+        let topic = |name: &str| DescribeLogDirsTopic { name: name.into(), partitions: vec![log.clone()] };
+        let directory = DescribeLogDirsResult { topics: vec![topic("restored"), topic("busy")], ..Default::default() };
+        assert_eq!(loaded_bytes(&source, std::iter::once(directory)), 7);
+    }
 
     #[test]
     fn a_broker_needs_its_share_of_the_replicas_and_at_least_the_largest() {

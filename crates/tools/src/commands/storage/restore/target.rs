@@ -20,12 +20,12 @@ use tokio::time::{Instant, sleep};
 
 use super::report::PartitionEnd;
 use super::source::Source;
-use super::space::disks;
+use super::space::{disks, loaded_bytes};
 use crate::terminal::failure::Failure;
 
 const POLL: Duration = Duration::from_millis(100);
 const PROGRESS_POLL: Duration = Duration::from_secs(1);
-/// The internal topics grow a little without any loading.
+/// Early producers can add a little to the partitions that are loaded.
 const PROGRESS_BYTES_MIN: u64 = 1 << 20;
 /// The last version of OffsetCommit with topic names.
 const COMMIT_BY_NAME_MAX: i16 = 9;
@@ -36,7 +36,7 @@ pub(super) struct Target {
     pub(super) store: Arc<dyn Store>,
     described: RestoreTierResponse,
     backup_id: Uuid,
-    /// The size of all logs in the cluster at the last look. It grows while replicas load their copies.
+    /// The size of the restored logs at the last look. It grows while replicas load their copies.
     pub(super) log_bytes: Cell<u64>,
 }
 
@@ -152,7 +152,12 @@ impl Target {
 
     /// Waits until a `read_committed` consumer can read each partition to its end.
     /// Loading can take hours, so only the time without progress has a limit.
-    pub(super) async fn await_leaders(&self, topic: &Topic, ends: &[PartitionEnd]) -> Result<(), Failure> {
+    pub(super) async fn await_leaders(
+        &self,
+        source: &Image,
+        topic: &Topic,
+        ends: &[PartitionEnd],
+    ) -> Result<(), Failure> {
         let wanted = || topic.partitions().map(|(number, _)| ((topic.name.to_string(), number), OffsetSpec::Latest));
         loop {
             let before = self.log_bytes.get();
@@ -167,7 +172,7 @@ impl Target {
                 }
                 Ok(())
             });
-            let Err(error) = self.while_watching_logs(readable).await else { return Ok(()) };
+            let Err(error) = self.while_watching_logs(source, readable).await else { return Ok(()) };
             if !error.is_retriable() || self.log_bytes.get() < before.saturating_add(PROGRESS_BYTES_MIN) {
                 return Err(Failure::Failed(format!(
                     "it was created, but is not readable yet: {error}. `yeoul status` shows what the brokers wait for"
@@ -176,12 +181,12 @@ impl Target {
         }
     }
 
-    async fn while_watching_logs<T>(&self, work: impl Future<Output = T>) -> T {
+    async fn while_watching_logs<T>(&self, source: &Image, work: impl Future<Output = T>) -> T {
         let watch = async {
             loop {
                 sleep(PROGRESS_POLL).await;
                 if let Ok(disks) = disks(&mut self.cluster.share_connections()).await {
-                    self.log_bytes.set(disks.values().map(|it| it.log_bytes).fold(0, u64::saturating_add));
+                    self.log_bytes.set(loaded_bytes(source, disks.into_values().flatten()));
                 }
             }
         };
