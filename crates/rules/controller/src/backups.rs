@@ -33,7 +33,7 @@ fn is_in_file(config: &BrokerConfig) -> bool {
 }
 
 fn parse(text: Option<&str>) -> Option<bool> {
-    bool::from_text(text?.trim())
+    bool::from_text(text?)
 }
 
 /// Apache Kafka and older versions store any name, so a value counts as `true` only with the feature.
@@ -44,6 +44,11 @@ fn of_cluster(image: &Image) -> Option<bool> {
 
 fn is_wanted(image: &Image, name: &str, own: Option<bool>) -> bool {
     !tiers::is_read_by_brokers(name) && own.or(of_cluster(image)) == Some(true)
+}
+
+/// Whether the settings ask for a backup of a topic. Its tier can take the place of the copy.
+pub(crate) fn is_enabled(image: &Image, name: &str) -> bool {
+    is_wanted(image, name, image.configs.of_topic(name).get(topic::YEOUL_BACKUP_ENABLE))
 }
 
 /// Checks the settings of a new topic. Returns whether it gets a copy, unless it is tiered.
@@ -164,8 +169,7 @@ fn affected_topics(image: &Image, records: &[MetadataRecord]) -> BTreeSet<Uuid> 
 
 fn switch(context: &mut Context<'_>, after: &Image, topic: &Topic) -> Option<MetadataRecord> {
     let topic_id = topic.id;
-    let own = after.configs.of_topic(&topic.name).get(topic::YEOUL_BACKUP_ENABLE);
-    let is_on = is_wanted(after, &topic.name, own);
+    let is_on = is_enabled(after, &topic.name);
     if after.tiers.is_tiered(topic_id) || is_on == after.tiers.is_backed_up(topic_id) {
         return None;
     }

@@ -5,7 +5,7 @@
 
 use config::BrokerConfig;
 use config::keys::broker;
-use config::keys::topic::{YEOUL_BACKUP_DELETED_RETENTION_MS, YEOUL_BACKUP_ENABLE};
+use config::keys::topic::YEOUL_BACKUP_DELETED_RETENTION_MS;
 use metadata::{ConfigResource, Delta, Erasure, Image, Topic};
 use protocol::messages::{
     ErasureChangeRecord, ErasurePlace, ErasureRecord, KeptTopic, MetadataRecord, RestoreTierRequest,
@@ -13,7 +13,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid, metadata_record};
 
-use crate::{Context, Refusal, copies, restored_generation};
+use crate::{Context, Refusal, backups, copies, restored_generation};
 
 /// The expired copies in one request.
 const EXPIRIES_MAX: usize = 100;
@@ -29,19 +29,12 @@ fn retention_ms(before: &Image, after: &Image, config: &BrokerConfig, topic: &To
     match own(after).or(own(before)) {
         _ if before.tiers.generation(topic.id).is_none() => 0,
         Some(own) => own,
-        None if has_backup(before, topic) => {
+        None if before.tiers.is_backed_up(topic.id) || backups::is_enabled(before, &topic.name) => {
             let of_cluster = after.configs.of_all_brokers().get(broker::YEOUL_BACKUP_DELETED_RETENTION_MS);
             of_cluster.unwrap_or_else(|| config.get(broker::YEOUL_BACKUP_DELETED_RETENTION_MS))
         }
         None => 0,
     }
-}
-
-/// A tiered topic has only the setting.
-fn has_backup(image: &Image, topic: &Topic) -> bool {
-    let own = image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_ENABLE);
-    own.or(image.configs.of_all_brokers().get(broker::YEOUL_BACKUP_ENABLE)) == Some(true)
-        || image.tiers.is_backed_up(topic.id)
 }
 
 /// Adds the records that keep the copies which a decision would delete.

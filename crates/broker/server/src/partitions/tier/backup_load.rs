@@ -4,7 +4,7 @@
 //! if the manifest is the same. Otherwise it begins again, because a mix of two copies can revive a deleted key.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::tier::manifests::end_of_gap;
 use ::tier::start::Standing;
@@ -42,8 +42,6 @@ pub(super) struct BackupLoad {
     /// Whether the load is complete or cancelled.
     has_ended: AtomicBool,
     pub(super) has_failed: AtomicBool,
-    /// The size of the copy during an attempt. Otherwise 0.
-    expected_bytes: AtomicU64,
 }
 
 /// Why an attempt has failed.
@@ -86,7 +84,6 @@ impl BackupLoad {
             changing: Mutex::default(),
             has_ended: false.into(),
             has_failed: false.into(),
-            expected_bytes: 0.into(),
         })
     }
 
@@ -156,7 +153,8 @@ pub(super) struct BackupLoader {
     tier: Arc<Tier>,
     /// Limits the attempts, and so their memory.
     turns: Semaphore,
-    running: Mutex<Vec<Arc<BackupLoad>>>,
+    /// The running attempts, each with the size of its copy in bytes.
+    running: Mutex<Vec<(Arc<BackupLoad>, u64)>>,
 }
 
 impl BackupLoader {
@@ -170,10 +168,8 @@ impl BackupLoader {
         let _turn = self.turns.acquire().await;
         let tiered = stored_copy(&self.node, load.id).filter(|it| it.folder == load.folder && !load.has_ended());
         let tiered = tiered.ok_or_else(|| TierError::Busy("the backup has ended".into()))?;
-        self.running.lock().push(Arc::clone(load));
         let result = self.load(load, &tiered, begun).await;
-        self.running.lock().retain(|other| !Arc::ptr_eq(other, load));
-        load.expected_bytes.store(0, Ordering::Relaxed);
+        self.running.lock().retain(|(other, _)| !Arc::ptr_eq(other, load));
         if matches!(result, Err(LoadError::Log(_))) {
             *begun = None;
             // The next attempt repeats this, but other logs may need the space now.
@@ -227,15 +223,15 @@ impl BackupLoader {
     }
 
     /// Checks the space that the other loads will leave.
-    fn reserve(&self, load: &BackupLoad, needed: u64, usable: u64) -> Result<(), LoadError> {
-        let running = self.running.lock();
-        let neighbors = running.iter().filter(|it| it.directory.id == load.directory.id);
-        let awaited = neighbors.map(|it| it.expected_bytes.load(Ordering::Relaxed).saturating_sub(it.log.size_bytes()));
+    fn reserve(&self, load: &Arc<BackupLoad>, needed: u64, usable: u64) -> Result<(), LoadError> {
+        let mut running = self.running.lock();
+        let neighbors = running.iter().filter(|(it, _)| it.directory.id == load.directory.id);
+        let awaited = neighbors.map(|(it, bytes)| bytes.saturating_sub(it.log.size_bytes()));
         let usable = awaited.fold(usable, u64::saturating_sub);
         if needed > usable {
             return Err(LoadError::NoRoom { needed, usable, dir: load.directory.dir.path().display().to_string() });
         }
-        load.expected_bytes.store(needed, Ordering::Relaxed);
+        running.push((Arc::clone(load), needed));
         Ok(())
     }
 

@@ -27,9 +27,14 @@ pub(super) struct CopyState {
 }
 
 impl Leader {
-    fn offsets(&self, log: &Log) -> Offsets {
+    /// Returns the log's end at the first call. Former leaders can have committed the records below it.
+    pub(super) fn inherited_end(&self, log: &Log) -> i64 {
         let log_end = log.log_end_offset();
-        let inherited_end = *self.copy.lock().inherited_end.get_or_insert(log_end);
+        *self.copy.lock().inherited_end.get_or_insert(log_end)
+    }
+
+    fn offsets(&self, log: &Log) -> Offsets {
+        let inherited_end = self.inherited_end(log);
         // The last stable offset must not be older than the high watermark that vouches for it.
         let high_watermark = log.high_watermark();
         let last_stable = log.last_stable_offset();

@@ -36,15 +36,12 @@ struct TailBackupWriter<'a> {
     leader: &'a Leader,
     /// The offset after the last tail backup of this log. `None` until a listing has shown it.
     end: Option<i64>,
-    /// The log's end in the first round. Former leaders can have committed the records below it.
-    inherited_end: Option<i64>,
     deletions: DeletionSchedule,
 }
 
 /// Never returns. An idle partition sends no requests.
 pub(super) async fn run(leader: &Leader) {
-    let mut writer =
-        TailBackupWriter { leader, end: None, inherited_end: None, deletions: DeletionSchedule::default() };
+    let mut writer = TailBackupWriter { leader, end: None, deletions: DeletionSchedule::default() };
     let mut failures = 0;
     loop {
         let begin = Instant::now();
@@ -76,23 +73,15 @@ impl TailBackupWriter<'_> {
         let at_ms = self.leader.node.host.clock.uptime_ms();
         let committed = partition.log.high_watermark();
         let is_backup = self.leader.term.is_backup;
-        if is_backup && self.leader.awaits_copy() {
+        if !is_backup && self.leader.settings(&partition).tier.is_copy_disabled {
+            self.end = None;
+        } else if self.awaits_upload(log, committed) {
             self.leader.has_work.notify_one();
             return Ok(false);
+        } else {
+            self.store_below(log, committed).await?;
         }
-        match !is_backup && self.leader.settings(&partition).tier.is_copy_disabled {
-            true => self.end = None,
-            // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
-            false
-                if self.next_offset(log) < committed
-                    && self.leader.pointer().is_none_or(|it| it.manifest.is_empty()) =>
-            {
-                self.leader.has_work.notify_one();
-                return Ok(false);
-            }
-            false => self.store_below(log, committed).await?,
-        }
-        if committed < *self.inherited_end.get_or_insert(log.log_end_offset()) {
+        if committed < self.leader.inherited_end(log) {
             return Ok(false);
         }
         if is_backup {
@@ -110,6 +99,13 @@ impl TailBackupWriter<'_> {
         }
         self.leader.progress.lock().completed_pass = pass;
         Ok(true)
+    }
+
+    fn awaits_upload(&self, log: &Log, committed: i64) -> bool {
+        // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
+        let needs_manifest =
+            self.next_offset(log) < committed && self.leader.pointer().is_none_or(|it| it.manifest.is_empty());
+        needs_manifest || (self.leader.term.is_backup && self.leader.awaits_copy())
     }
 
     async fn store_below(&mut self, log: &Arc<Log>, committed: i64) -> Result<(), TierError> {
