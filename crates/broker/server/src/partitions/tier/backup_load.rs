@@ -20,6 +20,7 @@ use store::StoreError;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::start::{TieredLog, save_replaced, standing_of, survives_loss};
+use super::start_loads::find_manifest;
 use super::{Tier, TierError};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
@@ -182,7 +183,7 @@ impl BackupLoader {
         let Tiered { folder, pointer } = tiered;
         if !pointer.manifest.is_empty() {
             // The cache does not prove that the store works, and a wrong store would list no tail backups.
-            self.node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await?;
+            find_manifest(&self.node, tiered).await?;
         }
         let manifest = self.tier.manifest(&self.node, folder, &pointer.manifest).await?;
         let mut producers = Vec::new();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::copy::{self, Findings, Offsets, Sizes, Step};
+use ::tier::retention::Extent;
 use ::tier::{ManifestName, ObjectBuilder, manifests};
 use protocol::messages::{TierManifest, TierPointer};
 use storage::{CleanerPause, Export, ExportError, Log};
@@ -102,7 +103,7 @@ impl Copier<'_> {
                 let manifest = TierManifest { first_copy_end, full_copy_ms, ..self.manifest(pointer).await? };
                 self.commit(pointer, self.next_name(pointer), manifest).await
             }
-            Step::Append(limit) => self.append(pointer, &led.log, limit).await,
+            Step::Append(limit) => self.append(pointer, led, limit).await,
             Step::FullCopy => self.copy_fully(pointer, &led.log).await,
         };
         let Err(TierError::Gap(offset)) = result else { return result };
@@ -111,18 +112,10 @@ impl Copier<'_> {
         Ok(())
     }
 
-    async fn append(&mut self, pointer: &TierPointer, log: &Arc<Log>, limit: i64) -> Result<(), TierError> {
-        let Leader { node, tier, term, .. } = self.leader;
-        tier.schema_barrier.wait(node).await?;
-        let name = self.next_name(pointer);
-        let mut manifest = self.manifest(pointer).await?;
-        let end = object_ends(log, pointer.end, limit).await?[0];
-        let export = Export::new(log, pointer.end..end, term.leader_epoch).continuing_backup(pointer.start);
-        let (object, epochs) = self.store_object(export, None, ObjectBuilder::new(name.object(pointer.end))).await?;
-        manifests::append(&mut manifest, object, epochs);
-        self.commit(pointer, name, manifest).await?;
-        self.note_upload(end);
-        Ok(())
+    async fn append(&mut self, pointer: &TierPointer, led: &Partition, limit: i64) -> Result<(), TierError> {
+        let end_offset = object_ends(&led.log, pointer.end, limit).await?[0];
+        // The log applies retention itself, so the object needs no substitute for missing timestamps.
+        self.upload(pointer, led, Extent { end_offset, bytes: 0, max_timestamp: -1 }, None).await
     }
 
     async fn copy_fully(&mut self, pointer: &TierPointer, log: &Arc<Log>) -> Result<(), TierError> {

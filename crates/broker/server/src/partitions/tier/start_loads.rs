@@ -169,7 +169,7 @@ impl Loader {
         let newest = || stored_copy(&self.node, id);
         let tiered = newest().filter(Tiered::has_records)?;
         let loaded = match wanted {
-            Wanted::Manifest => self.find_manifest(&tiered).await.map(|()| None).map_err(TierError::Unseen),
+            Wanted::Manifest => find_manifest(&self.node, &tiered).await.map(|()| None).map_err(TierError::Unseen),
             Wanted::End(open) => {
                 self.tier.load_end(&self.node, &tiered, open).await.map(Some).map_err(|it| TierError::Start(it.into()))
             }
@@ -185,7 +185,7 @@ impl Loader {
     async fn pause_after(&self, error: &TierError, tiered: &Tiered, newest: impl Fn() -> Option<Tiered>) {
         RETRY.wait().await;
         let Some(probed) = newest().filter(Tiered::has_records) else { return };
-        let is_fault = match self.find_manifest(&probed).await {
+        let is_fault = match find_manifest(&self.node, &probed).await {
             Ok(()) => probed == *tiered,
             Err(store::StoreError::NotFound(_)) => {
                 self.node.catches_up(CATCH_UP_TIMEOUT).await && newest() == Some(probed)
@@ -196,11 +196,11 @@ impl Loader {
             self.tier.report(&self.node, &tiered.folder, error);
         }
     }
+}
 
-    /// Reads past the cache, and only one byte.
-    async fn find_manifest(&self, Tiered { folder, pointer }: &Tiered) -> Result<(), store::StoreError> {
-        self.node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await.map(drop)
-    }
+/// Reads past the cache, and only one byte.
+pub(super) async fn find_manifest(node: &Node, Tiered { folder, pointer }: &Tiered) -> Result<(), store::StoreError> {
+    node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await.map(drop)
 }
 
 impl Tier {

@@ -286,7 +286,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Extends the tier to the end of a segment. A `substitute` takes the place of all its batches.
-    async fn upload(
+    pub(super) async fn upload(
         &mut self,
         pointer: &TierPointer,
         partition: &Partition,
@@ -297,7 +297,10 @@ impl<'a> Copier<'a> {
         let name = self.next_name(pointer);
         let mut manifest = self.manifest(pointer).await?;
         let from = if substitute.is_some() { segment.end_offset } else { pointer.end };
-        let export = Export::new(&partition.log, from..segment.end_offset, partition.leader_epoch);
+        let mut export = Export::new(&partition.log, from..segment.end_offset, partition.leader_epoch);
+        if self.leader.term.is_backup {
+            export = export.continuing_backup(pointer.start);
+        }
         let (mut object, epochs) =
             self.store_object(export, substitute, ObjectBuilder::new(name.object(pointer.end))).await?;
         if object.max_timestamp < 0 {
