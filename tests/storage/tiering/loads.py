@@ -76,6 +76,31 @@ def lost_disk(cluster):
     check(table.expected.items() <= found.items() < (table.expected | values).items() and 904 in found, f"the table has {sorted(found)}")
 
 
+def forgotten_abort(cluster):
+    """an aborted record stays hidden if the cleaner removes it between two uploads within its transaction"""
+    topic = History(cluster, "forgotten", [2], BACKED_UP | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0})
+    # The later transactions hold the uploads back.
+    aborted, committed, _ = producers = [cluster.transactional_producer(name) for name in ("aborted", "committed", "open")]
+    sent = []
+    for producer in producers:
+        producer.begin_transaction()
+        sent.append(topic.send(producer, 1))
+        topic.add(150)
+    topic.send(aborted, 1)
+    aborted.abort_transaction(SECONDS_MAX)
+
+    def is_cleaned():
+        with contextlib.suppress(FileNotFoundError):
+            return sent[0][0] not in (cluster[2].data / "forgotten-0" / f"{0:020}.log").read_bytes()
+    cluster.until(is_cleaned, "the cleaner removes the aborted record")
+    committed.commit_transaction(SECONDS_MAX)
+    topic.expected |= sent[1]
+    cluster.until(lambda: any(b'"n": 220,' in cluster.store.read(key) for key in topic.objects(".log")), "the uploads continue")
+    lose_disk(cluster[2])
+    elect_empty_replicas(cluster)
+    topic.add(1).check_records()
+
+
 def unclean_leader(cluster):
     """an unclean leader sets its records aside and loads the copy, and its follower needs no store"""
     topic = History(cluster, "unclean", [1, 2], BACKED_UP).add(5)

@@ -1,6 +1,6 @@
 //! How a leader keeps the copy of a backed-up partition equal to its log. `docs/decisions/backup.md` has the reasons.
 
-use protocol::messages::TierPointer;
+use protocol::messages::{TierAbort, TierPointer};
 
 /// The store loses the values that compaction has removed within this time.
 const STALE_MS_MAX: i64 = 7 * 86_400_000;
@@ -91,6 +91,15 @@ pub fn next(
         None if found.stale_copy_ms == Some(pointer.full_copy_ms) => Some(Step::FullCopy),
         None => (is_unfinished || segment_end.is_some_and(|it| it <= end)).then_some(Step::Append(end)),
     }
+}
+
+/// Returns whether a new object's index still hides all records of an aborted transaction that spans the whole object.
+///
+/// `known` is from the previous index, and `aborted` from the new one. `open_since` is the first offset in the new
+/// producer snapshot. The log forgets both when the cleaner removes the records, but the earlier objects keep these.
+pub fn remembers_abort(known: &TierAbort, aborted: &[TierAbort], open_since: Option<i64>) -> bool {
+    aborted.iter().any(|it| it.producer_id == known.producer_id && it.last_offset == known.last_offset)
+        && open_since.is_some_and(|first| (0..=known.first_offset).contains(&first))
 }
 
 /// The sizes of a compacted log, in bytes.

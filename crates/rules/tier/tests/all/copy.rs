@@ -1,7 +1,7 @@
 //! Tests when the leader of a backed-up partition appends to its copy, and when it replaces it.
 
-use protocol::messages::TierPointer;
-use tier::copy::{Findings, Offsets, Sizes, Step, is_first_copy_unfinished, is_stale, next};
+use protocol::messages::{TierAbort, TierPointer};
+use tier::copy::{Findings, Offsets, Sizes, Step, is_first_copy_unfinished, is_stale, next, remembers_abort};
 
 const LOG: Offsets = Offsets { start: 0, last_stable: 30, high_watermark: 40, durable_end: 40, inherited_end: 40 };
 const NOTHING: Findings = Findings { gap: None, stale_copy_ms: None };
@@ -54,4 +54,12 @@ fn a_copy_is_stale_at_twice_the_size_or_some_time_after_any_cleaning() {
     assert!(stale(49, i64::MAX, 0) && !stale(50, i64::MAX, WEEK_MS - 1));
     assert!(stale(99, i64::MAX, WEEK_MS) && stale(101, i64::MAX, WEEK_MS));
     assert!(stale(99, 5, 5) && !stale(99, 5, 4));
+}
+
+#[test]
+fn an_object_within_an_aborted_transaction_must_know_its_outcome_and_its_first_record() {
+    let aborted = [TierAbort { producer_id: 1, first_offset: 5, last_offset: 50 }];
+    let remembers = |open_since| remembers_abort(&aborted[0], &aborted, open_since);
+    assert_eq!([Some(5), Some(6), Some(-1), None].map(remembers), [true, false, false, false]);
+    assert!(!remembers_abort(&aborted[0], &[], Some(5)));
 }

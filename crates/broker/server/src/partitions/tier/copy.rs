@@ -6,7 +6,8 @@ use std::time::Duration;
 use ::tier::copy::{self, Findings, Offsets, Sizes, Step};
 use ::tier::retention::Extent;
 use ::tier::{ManifestName, ObjectBuilder, manifests};
-use protocol::messages::{TierManifest, TierPointer};
+use protocol::messages::{TierManifest, TierObject, TierPointer};
+use storage::files::producer_snapshot;
 use storage::{CleanerPause, Export, ExportError, Log};
 use tokio::time::timeout;
 
@@ -86,6 +87,32 @@ impl Leader {
         let mut state = self.copy.lock();
         state.found.stale_copy_ms = (is_stale && state.copied_bytes != Some(copied)).then_some(pointer.full_copy_ms);
         Ok(())
+    }
+
+    /// Reports a gap if a copy that ends with the `new` object would expose aborted records of the earlier objects.
+    pub(super) async fn check_aborts(
+        &self,
+        log: &Log,
+        manifest: &TierManifest,
+        new: &TierObject,
+    ) -> Result<(), TierError> {
+        let last = manifest.objects.last().filter(|last| last.end_offset == new.base_offset);
+        let Some(last) = last.filter(|_| log.may_be_compacted()) else { return Ok(()) };
+        let gap = TierError::Gap(new.base_offset);
+        let previous = match self.tier.index(&self.node, &self.folder, last).await {
+            Err(TierError::Damaged { .. }) => return Err(gap),
+            loaded => loaded?,
+        };
+        let spanning = Vec::from_iter(previous.aborted.iter().filter(|it| it.last_offset >= new.end_offset));
+        if spanning.is_empty() {
+            return Ok(());
+        }
+        let index = self.tier.index(&self.node, &self.folder, new).await?;
+        let producers = producer_snapshot::decode(&index.producers).unwrap_or_default();
+        let open_since = |id| producers.iter().find(|it| it.producer_id == id).map(|it| it.current_txn_first_offset);
+        let remembers_all =
+            spanning.iter().all(|it| copy::remembers_abort(it, &index.aborted, open_since(it.producer_id)));
+        if remembers_all { Ok(()) } else { Err(gap) }
     }
 
     async fn compacted_bytes_below(&self, log: &Arc<Log>, end: i64) -> Result<Option<u64>, TierError> {

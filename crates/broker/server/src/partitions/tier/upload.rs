@@ -307,6 +307,9 @@ impl<'a> Copier<'a> {
             object.max_timestamp = segment.max_timestamp;
         }
         assert_eq!(object.base_offset, pointer.end, "a new object does not continue the tier");
+        if self.leader.term.is_backup {
+            self.leader.check_aborts(&partition.log, &manifest, &object).await?;
+        }
         manifests::append(&mut manifest, object, epochs);
         self.commit(pointer, name, manifest).await?;
         self.note_upload(segment.end_offset);

@@ -42,6 +42,11 @@ impl Log {
         CleanerPause(Arc::clone(self))
     }
 
+    /// Returns whether compaction can have removed records, also under an earlier `cleanup.policy`.
+    pub fn may_be_compacted(&self) -> bool {
+        self.segments.may_be_compacted()
+    }
+
     pub(crate) fn is_cleaner_paused(&self) -> bool {
         self.state.backup.lock().pauses > 0
     }
