@@ -98,6 +98,13 @@ impl BackedUpLog {
     }
 }
 
+/// Returns whether a load adds the tail backups: only if no other replica has their records.
+///
+/// `None` without a leader. The load must then wait, because a finished log could lead alone without these records.
+pub fn needs_tail_backups(node_id: i32, leader: i32, in_sync: usize) -> Option<bool> {
+    (leader >= 0).then_some(leader == node_id && in_sync == 1)
+}
+
 /// A log that its replica discards, because it does not continue the tier.
 #[derive(Clone, Debug)]
 pub struct DiscardedLog<'a> {

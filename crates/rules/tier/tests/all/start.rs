@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPointer};
 use tier::start::Standing::{self, Behind, Continues, Contradicts};
-use tier::start::{BackedUpLog, DiscardedLog, LoadState, first_difference, first_replaced, needs_marker, was_aborted};
+use tier::start::{
+    BackedUpLog, DiscardedLog, LoadState, first_difference, first_replaced, needs_marker, needs_tail_backups,
+    was_aborted,
+};
 
 fn epoch((epoch, start_offset): (i32, i64)) -> TierEpoch {
     TierEpoch { epoch, start_offset }
@@ -123,4 +126,10 @@ fn a_blank_unclean_leader_looks_for_tail_backups_once() {
     assert!(loads(blank, "m", Continues));
     assert!(!loads(blank, "", Continues));
     assert!(!loads(BackedUpLog { load: LoadState::Complete, ..blank }, "m", Continues));
+}
+
+#[test]
+fn a_leader_that_is_fenced_during_its_load_does_not_skip_the_tail_backups() {
+    let needs = |(leader, in_sync)| needs_tail_backups(1, leader, in_sync);
+    assert_eq!([(1, 1), (1, 2), (2, 1), (-1, 0)].map(needs), [Some(true), Some(false), Some(false), None]);
 }

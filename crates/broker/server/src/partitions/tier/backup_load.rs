@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::tier::manifests::end_of_gap;
-use ::tier::start::Standing;
+use ::tier::start::{Standing, needs_tail_backups};
 use ::tier::tail_backups::{self, TailBackupName};
 use ::tier::{CHUNK_BYTES, Folder, chunks_from, objects_from, unseal, verify_chunk};
 use bytes::Bytes;
@@ -285,7 +285,11 @@ impl BackupLoader {
     async fn load_tail_backups(&self, load: &Arc<BackupLoad>, pointer: &TierPointer) -> Result<(), LoadError> {
         let node = &self.node;
         let known = node.quorum.image().image.topics.by_id(load.id.0).and_then(|it| it.partition(load.id.1)).cloned();
-        let Some(known) = known.filter(|it| it.leader == node.id && it.isr.len() == 1) else { return Ok(()) };
+        let Some(known) = known else { return Ok(()) };
+        let is_needed = needs_tail_backups(node.id, known.leader, known.isr.len());
+        if !is_needed.ok_or_else(|| TierError::Busy("the partition has no leader".into()))? {
+            return Ok(());
+        }
         let listed = node.tier_store()?.list(&tail_backups::prefix(&load.folder)).await?;
         let names = Vec::from_iter(listed.iter().filter_map(|file| TailBackupName::parse(&file.key)));
         let Some(newest) = tail_backups::newest(&names) else { return Ok(()) };
