@@ -132,22 +132,21 @@ impl Starts {
         now_ms: i64,
         end_role: impl Fn(),
     ) -> Result<bool, AppendError> {
-        let TieredLog { id, tiered, known, node_id, log, directory } = *replica;
+        let TieredLog { id, known, node_id, log, directory, .. } = *replica;
         let leads = known.leader == node_id;
         let load = self.load_state(replica);
         let is_loading = matches!(load, LoadState::Running | LoadState::Failing);
         if !is_loading {
             complete_truncation(log, directory, known, node_id)?;
         }
-        let backed_up = BackedUpLog {
-            has_committed_records: known.has_committed_records(node_id),
-            is_half_loaded: log.is_half_loaded(),
-            is_blank_leader: leads && known.leader_recovery == LeaderRecovery::Recovering && log.log_end_offset() == 0,
-            load,
-        };
-        let has_role = if backed_up.must_load(&tiered.pointer, || replica.standing(&tiered.pointer))? {
+        let mut must_load = replica.must_load(load)?;
+        if must_load {
             end_role();
             log.become_follower(known.leader_epoch)?;
+            // A blank leader can have accepted its first record in the last moment.
+            must_load = replica.must_load(load)?;
+        }
+        let has_role = if must_load {
             if !is_loading {
                 let load = BackupLoad::new(replica);
                 self.tier.loads.backups.put(id, Arc::downgrade(&load));
@@ -271,6 +270,18 @@ impl Starts {
 impl TieredLog<'_> {
     fn standing(&self, pointer: &TierPointer) -> Result<Standing, StorageError> {
         standing_of(self.log, pointer)
+    }
+
+    fn must_load(&self, load: LoadState) -> Result<bool, StorageError> {
+        let TieredLog { tiered, known, node_id, log, .. } = *self;
+        let is_unclean_leader = known.leader == node_id && known.leader_recovery == LeaderRecovery::Recovering;
+        let backed_up = BackedUpLog {
+            has_committed_records: known.has_committed_records(node_id),
+            is_half_loaded: log.is_half_loaded(),
+            is_blank_leader: is_unclean_leader && log.log_end_offset() == 0,
+            load,
+        };
+        backed_up.must_load(&tiered.pointer, || self.standing(&tiered.pointer))
     }
 
     /// The role of the log has ended.
