@@ -26,7 +26,6 @@ LAYOUTS = {
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
     "erasure": Layout([backups.erasure, kept.mistaken_deletion], SINGLE),
-    "erasure": Layout([backups.erasure], SINGLE),
     "restore": Layout([restores.compacted], SINGLE, properties=restores.PROPERTIES),
 }
 LONG_LAYOUTS = {

@@ -11,7 +11,7 @@ use std::path::Path;
 use client::erasure::{Kind, RECORDS_MAX, Receipt, Refusal, Scan, Selection, Wanted};
 use client::{ClientError, Cluster, OffsetSpec};
 use host::Host;
-use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse};
+use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse, RestoreTierRequest};
 use protocol::{ErrorCode, Uuid};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -154,10 +154,34 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         found.earlier.extend(subtract_earlier(client, selection, args.is_by_key()).await?);
     }
     found.selections.retain(|it| !args.all_topics || Found::matters(it));
+    if args.is_by_key() {
+        found.unsearched.extend(kept_copies(client, args, &found.selections).await);
+    }
     match found.selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
         true => Err(Failure::failed(Refusal::TooMany)),
         false => Ok(found),
     }
+}
+
+/// Returns the copies of deleted topics for which no new erasure will wait. No search reads them.
+async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Selection]) -> Vec<Unsearched> {
+    let gets_erasure = |name: &str| selections.iter().any(|it| it.topic == name && !it.records.is_empty());
+    if args.topic.as_deref().is_some_and(gets_erasure) {
+        return Vec::new();
+    }
+    let request = RestoreTierRequest { lists_kept: true, validate_only: true, ..Default::default() };
+    let listed = match client.call(&request, |it| (it.error_code, it.error_message.clone())).await {
+        Ok(response) => response.kept,
+        // For such a user, a kept copy counts as a hidden topic.
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
+        Err(error) => return vec![Unsearched { topic: None, reason: format!("Cannot list the kept copies: {error}") }],
+    };
+    let mut names = BTreeSet::from_iter(listed.into_iter().filter_map(|it| Some(it.kept?.name)));
+    names.retain(|name| (args.all_topics || args.topic.as_ref() == Some(name)) && !gets_erasure(name));
+    names
+        .into_iter()
+        .map(|name| Unsearched { reason: text::kept_copy(&name, &client.flags), topic: Some(name) })
+        .collect()
 }
 
 async fn all_topics(client: &mut Client) -> Result<Offsets, Failure> {
@@ -242,7 +266,8 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
         return Err(Failure::Failed(match topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
             true => format!("Topic `{name}` needs the permissions Read and Delete: you are not authorized. {hint}"),
             false => format!(
-                "Topic `{name}` does not exist. {hint}\nThe table of a deleted topic stays until `yeoul lake drop` deletes it."
+                "Topic `{name}` does not exist. {hint}\nThe table of a deleted topic stays until `yeoul lake drop` deletes it.\n\
+                 The store can keep its copy too: see `yeoul storage deleted`."
             ),
         }));
     }

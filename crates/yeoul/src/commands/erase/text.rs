@@ -14,8 +14,8 @@ pub const WARNING: &str = "Warning: ";
 /// It has no command to copy, because disabling the feature drops all receipts.
 pub const RAISED_FEATURE: &str = "This first erasure has raised the feature yeoul.erasure.version. \
     Apache Kafka nodes can join only after you disable it: see docs/erasure.md.";
-pub const HIDDEN_TOPICS: &str =
-    "The cluster can have topics that you may not describe. Ask a user with Read and Delete on all topics.";
+pub const HIDDEN_TOPICS: &str = "The cluster can have topics that you may not describe. Ask a user with Read and Delete on all topics. \
+     The kept copies of deleted topics need Describe on the cluster.";
 const ROWS_MAX: usize = 1000;
 const NAMES_MAX: usize = 10;
 
@@ -103,9 +103,16 @@ pub fn searched(selections: &[Selection], omitted: Vec<String>) -> Vec<String> {
     lines
         .extend(counts.map(|(topic, count)| format!("Topic `{topic}` has {} with the key.", counted(count, "record"))));
     lines.extend(names(omitted).map(|topics| {
-        format!("No readable record has the key in these topics, but their disks can still have removed records. To cover them, use --topic: {topics}.")
+        format!("No readable record has the key in these topics, but their disks and backups can still have removed records. To cover them, use --topic: {topics}.")
     }));
     lines
+}
+
+pub fn kept_copy(topic: &str, flags: &str) -> String {
+    format!(
+        "The store keeps an earlier copy of topic `{topic}`. Restore it and search again, or run \
+         `yeoul storage purge{flags} --topic {topic}`."
+    )
 }
 
 /// Returns what the user must know before the erasure.

@@ -4,7 +4,7 @@ mod log_ends;
 
 use std::sync::Arc;
 
-use authorizer::checks::{confirm_erasure, describe_erasures, erase_records};
+use authorizer::checks::{confirm_erasure, describe_erasures, erase_records, restore_tier};
 use controller::Requester;
 use metadata::{ConfigResource, Erasure, Image};
 use protocol::messages::{
@@ -63,8 +63,10 @@ fn with_topics(
         .copy_topics
         .extend(controller::copy_topics(image, &request.topic_name).into_iter().filter(|it| is_visible(it)));
     let mut names = image.topics.iter().map(|topic| &*topic.name);
-    response.sees_all_topics =
-        request.checks_all_topics && names.all(|name| is_visible(name) || name == registry::TOPIC || is_internal(name));
+    let sees_kept = image.tiers.kept().next().is_none() || access.allows(restore_tier::KEPT, "");
+    response.sees_all_topics = request.checks_all_topics
+        && sees_kept
+        && names.all(|name| is_visible(name) || name == registry::TOPIC || is_internal(name));
     response
 }
 
