@@ -99,6 +99,8 @@ impl Checklist<'_> {
     /// Returns the topics of users that have no copy in the store.
     pub(crate) fn without_backup<'a>(&self, sample: &'a Sample) -> Vec<&'a Topic> {
         let topics = sample.topics.iter().map(|topic| &**topic).filter(|topic| !topic.is_internal);
+        // The registry copies its topic to the store by itself.
+        let topics = topics.filter(|topic| &*topic.name != registry::TOPIC);
         topics.filter(|it| !self.image.tiers.is_backed_up(it.id) && !self.image.tiers.is_tiered(it.id)).collect()
     }
 
