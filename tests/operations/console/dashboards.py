@@ -90,7 +90,8 @@ def monitored_broker(home):
     broker.extra = {
         "listeners": f"{listeners},CONTROLLER://127.0.0.1:{broker.controller_port}", "advertised.listeners": listeners,
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT", "ssl.keystore.type": "PEM",
-        "ssl.keystore.location": store, "yeoul.audit.file": home / "audit.log", "yeoul.http.listener": f"127.0.0.1:{broker.http_port}"}
+        "ssl.keystore.location": store, "remote.log.storage.system.enable": "true", "rsm.config.url": f"file://{home}/tier",
+        "yeoul.audit.file": home / "audit.log", "yeoul.http.listener": f"127.0.0.1:{broker.http_port}"}
     return broker
 
 
@@ -141,6 +142,8 @@ def scrape_with_collision(broker):
 
 
 def names_exist(broker):
+    yeoul("topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic", "history", "--config", "remote.storage.enable=true")
+    wait_until(lambda: "yeoul_tier_failing" in scrape(broker), SECONDS_MAX, "the tier has metrics", 0.2)
     produce_and_consume(broker)
     metrics = scrape_with_collision(broker)
     wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'

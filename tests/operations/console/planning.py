@@ -95,9 +95,9 @@ def the_page_agrees_with_its_command(broker):
     shown = [row[-1] for row in answer.page.one("table", id="choices").rows()]
     check(shown == [f"${total:,}" for total in totals(*command[2:])], shown)
     check(len(answer.page.one("svg", role="img").all("polyline")) == 6, "each choice has a curve")
-    daily = browser.submit(answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "1"})
-    expected = totals("--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "1h")
-    check(expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "1h"), expected)
+    daily = browser.submit(answer, "Compare costs", **{"events-per-day": "86400000", "event-size": "2048", "local-retention": "2"})
+    expected = totals("--events-per-day", 86_400_000, "--event-size", "2KiB", "--retention", "72h", "--local-retention", "2h")
+    check(expected == totals("--write", "2000KiB/s", "--retention", "72h", "--local-retention", "2h"), expected)
     check([row[-1] for row in daily.page.one("table", id="choices").rows()] == [f"${total:,}" for total in expected], daily.text)
     seoul = browser.submit(answer, "Compare costs", region="ap-northeast-2").says("Amazon MSK Express has no total")
     check(len(seoul.page.one("svg", role="img").all("polyline")) == 5, "a choice without a total has no curve")

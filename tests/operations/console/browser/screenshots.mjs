@@ -5,9 +5,9 @@ const [base, folder, kind] = process.argv.slice(2)
 const pictures = {
   console: [
     { name: "console-overview", path: "/", height: 690 },
-    { name: "console-topic", path: "/topics/orders", height: 592, colorScheme: "dark" },
-    { name: "console-group", path: "/groups/invoice-export", height: 529 },
-    { name: "console-group-phone", path: "/groups/invoice-export", width: 390, height: 680, locale: "ko" },
+    { name: "console-topic", path: "/topics/orders", height: 739, colorScheme: "dark" },
+    { name: "console-group", path: "/groups/invoice-export", height: 1000 },
+    { name: "console-group-phone", path: "/groups/invoice-export", width: 390, height: 820, locale: "ko" },
     { name: "console-acls", path: "/acls", height: 570 },
   ],
   demo: [
