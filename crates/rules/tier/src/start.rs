@@ -77,7 +77,8 @@ pub struct BackedUpLog {
 }
 
 impl BackedUpLog {
-    /// Whether the replica loads the copy now, without a role. Otherwise it discards a half-loaded log, and needs no store.
+    /// Whether the replica loads the copy now, without a role.
+    /// Otherwise it discards a half-loaded log, and needs no store.
     ///
     /// # Errors
     /// Those of `standing`, which is never called for a log that a load can change.

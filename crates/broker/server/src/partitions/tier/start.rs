@@ -368,7 +368,8 @@ pub(super) fn standing_of(log: &Log, pointer: &TierPointer) -> Result<Standing, 
     Standing::of(pointer, log.local_log_start_offset()..log.log_end_offset(), |offset| log.listed_epoch(offset), batch)
 }
 
-/// Whether a log keeps a stored producer after a loss. A coordinator from an old copy repeats the epochs of its producers.
+/// Whether a log keeps a stored producer after a loss.
+/// A coordinator from an old copy repeats the epochs of its producers.
 pub(super) fn survives_loss(producer: &ProducerEntry) -> bool {
     producer.coordinator_epoch < 0 || producer.current_txn_first_offset >= 0
 }

@@ -192,7 +192,7 @@ impl Cluster {
     fn layout(&self) -> Layout {
         let topic = |(name, topic): (&&str, &ModelTopic)| {
             let mut layout = TopicLayout {
-                is_backed_up: topic.name == "backed-up",
+                is_backed_up: *name == "backed-up",
                 name: (*name).into(),
                 id: topic.id,
                 is_internal: name.starts_with("__"),
