@@ -1,12 +1,11 @@
 //! The forecast of a group's lag in a topic.
 
+use crate::capacity::HEADROOM;
 use crate::problem::{CRITICAL_MS, WARNING_MS};
 use crate::{Forecast, GroupPartition, GroupTopic, Lag, MINUTE_MS, Reason, Topic};
 
 /// A lag that changes by less than this part of the passing time is steady.
 const STEADY_GROWTH: f64 = 0.02;
-/// A group must read this much faster than producers write before the rates alone predict that it catches up.
-const FASTER: f64 = 1.05;
 /// The trend compares the lag with the lag of at least this long ago.
 const TREND_MS: i64 = 10 * MINUTE_MS;
 /// The default of `auto.commit.interval.ms`. A healthy group has this much lag between two commits.
@@ -40,7 +39,7 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
         return match read.progress.consumed_per_second.zip(read.progress.produced_per_second) {
             None => Forecast::Unknown { reason: Reason::NotMeasuredYet },
             Some((0.0, _)) => AWAITS_COMMIT,
-            Some((consumed, produced)) if produced > consumed * FASTER => Forecast::FallingBehind,
+            Some((consumed, produced)) if produced > consumed * HEADROOM => Forecast::FallingBehind,
             Some(_) => Forecast::KeepsUp,
         };
     }
@@ -98,7 +97,7 @@ pub(crate) fn size_limit(read: &GroupTopic, topic: &Topic) -> Option<(i64, u64)>
 fn catch_up_ms(read: &GroupTopic, worst: &GroupPartition) -> Option<i64> {
     let consumed = worst.consumed_per_second?;
     let produced = worst.produced_per_second?;
-    if consumed <= produced * FASTER {
+    if consumed <= produced * HEADROOM {
         return None;
     }
     let surplus = read.progress.consumed_per_second? - read.progress.produced_per_second?;

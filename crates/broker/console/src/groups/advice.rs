@@ -44,7 +44,7 @@ fn step(cx: &Context, group: &str, step: &Step) -> Markup {
     html! {
         (sentence(cx, group, &step.text))
         @if let Some(command) = &step.command { (ui::code(cx, command.to_string())) }
-        @if let Some(note) = step.note() { (sentence(cx, group, &note)) }
+        @if let Some(note) = &step.note { (sentence(cx, group, note)) }
         @if let Some(action) = &step.action { p { (button(cx, group, action)) } }
     }
 }

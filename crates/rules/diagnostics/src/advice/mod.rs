@@ -61,8 +61,8 @@ pub struct Step {
     pub text: Sentence,
     /// The command that does it.
     pub command: Option<Command>,
-    /// Whether the command only shows a preview until the reader adds `--execute`, or removes `--dry-run`.
-    pub previews: bool,
+    /// Says how to make the change, if the command only shows a preview.
+    pub note: Option<Sentence>,
     /// The same change in the console.
     pub action: Option<Action>,
 }
@@ -135,32 +135,23 @@ impl Advice {
 
 impl From<Sentence> for Step {
     fn from(text: Sentence) -> Step {
-        Step { text, command: None, previews: false, action: None }
+        Step { text, command: None, note: None, action: None }
     }
 }
 
 impl Sentence {
     fn run(self, command: Command) -> Step {
-        Step { text: self, command: Some(command), previews: false, action: None }
+        Step { command: Some(command), ..Step::from(self) }
     }
 
     fn preview(self, command: Command) -> Step {
-        Step { previews: true, ..self.run(command) }
+        Step { note: Some(say!("This shows a preview. Add `--execute` to make the change.")), ..self.run(command) }
     }
 }
 
 impl Step {
     fn offering(self, action: impl Into<Option<Action>>) -> Step {
         Step { action: action.into(), ..self }
-    }
-
-    /// Returns the sentence that follows a command with a preview.
-    pub fn note(&self) -> Option<Sentence> {
-        let is_dry_run = self.command.as_ref()?.to_string().ends_with(" --dry-run");
-        self.previews.then(|| match is_dry_run {
-            true => say!("This shows a preview. Remove `--dry-run` to make the change, which cannot be undone."),
-            false => say!("This shows a preview. Add `--execute` to make the change."),
-        })
     }
 }
 

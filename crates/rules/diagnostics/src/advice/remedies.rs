@@ -32,7 +32,8 @@ impl Case<'_> {
                 "If the consumer cannot process the record, skip it. The group keeps running, and topic {saved} gets a copy:",
                 saved = name(&saved)
             )
-            .preview(command.option("--to-offset", next).option("--save-to", &saved)).offering(is_committed.then(|| Action::Skip(Arc::clone(read), partition, offset)))
+            .preview(command.option("--to-offset", next).option("--save-to", &saved))
+            .offering(is_committed.then(|| Action::Skip(Arc::clone(read), partition, offset)))
         } else {
             say!("If the consumer cannot process the record, stop all members, and skip it:")
                 .preview(self.reset(read, &[partition]).option("--to-offset", next))
@@ -100,13 +101,12 @@ impl Case<'_> {
         );
         let mut rates = self.group.topic(read)?.partitions.iter().filter_map(|it| it.lasting_rates(self.sample.at_ms));
         let has_lasted = rates.any(|(consumed, produced)| produced > consumed * HEADROOM);
-        (has_lasted
-            && self.has_plain_consumers()
-            && !is_compacted
-            && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX))
-        .then(|| {
-            text.preview(command.flag("--keep-key-order").flag("--dry-run"))
-                .offering(Action::Grow(Arc::clone(read), partitions))
+        let can_grow = !is_compacted && partitions <= current.saturating_mul(GROWTH_FACTOR_MAX);
+        (has_lasted && can_grow && self.has_plain_consumers()).then(|| Step {
+            text,
+            command: Some(command.flag("--keep-key-order").flag("--dry-run")),
+            note: Some(say!("This shows a preview. Remove `--dry-run` to make the change, which cannot be undone.")),
+            action: Some(Action::Grow(Arc::clone(read), partitions)),
         })
     }
 

@@ -215,7 +215,7 @@ fn sides(collision: &GroupIdCollision) -> [String; 3] {
 
 pub(super) fn step(step: &Step) -> ReportedStep {
     let command = step.command.as_ref().map(ToString::to_string);
-    let note = step.note().map(|note| note.to_string());
+    let note = step.note.as_ref().map(ToString::to_string);
     ReportedStep { text: step.text.to_string(), command, note }
 }
 

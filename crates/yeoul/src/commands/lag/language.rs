@@ -2,9 +2,10 @@
 
 use diagnostics::advice::Phrase;
 
+use crate::profiles::variable;
+
 /// The sentences that the console lacks.
-const KOREAN: [(&str, &str); 4] = [
-    ("What to do", "조치 방법"),
+const KOREAN: [(&str, &str); 3] = [
     ("Alternative", "다른 방법"),
     ("Clients can work.", "클라이언트가 동작할 수 있습니다."),
     ("Clients fail.", "클라이언트가 실패합니다."),
@@ -20,8 +21,7 @@ pub enum Language {
 impl Language {
     /// Reads the locale's variables in the order of POSIX.
     pub fn of_user() -> Language {
-        let mut values = ["LC_ALL", "LC_MESSAGES", "LANG"].into_iter().filter_map(|name| std::env::var(name).ok());
-        let locale = values.find(|value| !value.is_empty()).unwrap_or_default();
+        let locale = ["LC_ALL", "LC_MESSAGES", "LANG"].into_iter().find_map(variable).unwrap_or_default();
         if locale.split(['_', '.']).next() == Some("ko") { Language::Korean } else { Language::English }
     }
 
