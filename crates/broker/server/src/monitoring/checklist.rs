@@ -98,9 +98,7 @@ impl Checklist<'_> {
 
     /// Returns the topics of users that have no copy in the store.
     pub(crate) fn without_backup<'a>(&self, sample: &'a Sample) -> Vec<&'a Topic> {
-        let topics = sample.topics.iter().map(|topic| &**topic).filter(|topic| !topic.is_internal);
-        // The registry copies its topic to the store by itself.
-        let topics = topics.filter(|topic| &*topic.name != registry::TOPIC);
+        let topics = sample.topics.iter().map(|topic| &**topic).filter(|topic| needs_backup(topic));
         topics.filter(|it| !self.image.tiers.is_backed_up(it.id) && !self.image.tiers.is_tiered(it.id)).collect()
     }
 
@@ -160,7 +158,7 @@ impl Checklist<'_> {
         if self.sample.problems.iter().any(|problem| matches!(problem, Problem::TierFails { .. })) {
             return failed("backup", "the store fails", "Repair the store. The problems above have its error.");
         }
-        if self.sample.topics.iter().all(|topic| topic.is_internal) {
+        if !self.sample.topics.iter().any(|topic| needs_backup(topic)) {
             return unknown("backup", "there are no topics yet");
         }
         if self.sample.problems.iter().any(|it| matches!(it, Problem::BackupLate { .. })) {
@@ -209,6 +207,11 @@ impl Checklist<'_> {
         text.extend(topics.take(COMMANDS_MAX).map(|topic| format!("\n  {}", alter().option("--topic", &topic.name))));
         text
     }
+}
+
+/// The registry copies its topic to the store by itself.
+fn needs_backup(topic: &Topic) -> bool {
+    !topic.is_internal && &*topic.name != registry::TOPIC
 }
 
 fn passed(name: &str) -> Check {
