@@ -370,12 +370,21 @@ fn report_wait(status: &str) {
 
 /// Explains which log directory the broker cannot write to. Empty if there is none.
 fn denied_hint(log_dirs: &[PathBuf]) -> String {
+    if let Some(dir) = log_dirs.iter().find(|dir| is_on_read_only_volume(dir)) {
+        let remedy = "Mount it for writing, or choose another directory with `--data` or `log.dirs`";
+        return format!("\nhint: {} is on a read-only volume. {remedy}", dir.display());
+    }
     let denied = log_dirs.iter().find_map(|dir| DeniedDirectory::of(dir));
     denied.map_or_else(String::new, |denied| {
         format!(
             "\nhint: {denied}. Change the owner or the mode, or choose another directory with `--data` or `log.dirs`"
         )
     })
+}
+
+fn is_on_read_only_volume(dir: &Path) -> bool {
+    let volume = dir.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+    volume.is_some_and(|it| it.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }
 
 /// Explains a port conflict with another Yeoul broker.
