@@ -146,7 +146,8 @@ def single_copies_end_with_the_printed_commands(home):
         for step in report_with(first, "single_copy")["problems"][0]["steps"]:
             words = shlex.split(step["command"])[1:]
             check((done := yeoul(*words, *["--state-dir", home] * (words[0] == "rebalance"))).returncode == 0, done)
-        check("inter.broker.listener.name" in report_with(first)["advice"][0] and not report_with(cluster[2])["advice"], "wrong advice")
+        backup, listener = report_with(first)["advice"]
+        check("no backup" in backup and "inter.broker.listener.name" in listener and report_with(cluster[2])["advice"] == [backup], "wrong advice")
 
 
 def apache_kafka_gets_other_commands_and_can_be_awaited(home):

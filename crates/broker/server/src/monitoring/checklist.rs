@@ -155,8 +155,17 @@ impl Checklist<'_> {
             let fix = self.set("yeoul.backup.enable=true", self.without_backup(self.visible).into_iter());
             return failed("backup", "a topic has no backup, so the loss of all disks loses its records", &fix);
         }
-        if self.sample.problems.iter().any(|problem| matches!(problem, Problem::TierFails { .. })) {
-            return failed("backup", "the store fails", "Repair the store. The problems above have its error.");
+        if self
+            .sample
+            .problems
+            .iter()
+            .any(|problem| matches!(problem, Problem::TierFails { .. } | Problem::BackupLate { .. }))
+        {
+            return failed(
+                "backup",
+                "the store fails, or the backup is late",
+                "Follow the steps of the problems above.",
+            );
         }
         if !self.sample.topics.iter().any(|topic| needs_backup(topic)) {
             return unknown("backup", "there are no topics yet");
@@ -166,6 +175,9 @@ impl Checklist<'_> {
         }
         if self.sample.backup().is_some_and(|it| it.lag_ms.is_none()) {
             return unknown("backup", "its age is unknown");
+        }
+        if self.sample.backup().is_some_and(|backup| backup.lag_ms.is_none()) {
+            return unknown("backup", "a leader does not report the age of its backup");
         }
         self.passed_if_all_answer("backup")
     }
@@ -211,6 +223,11 @@ impl Checklist<'_> {
 
 /// The registry copies its topic to the store by itself.
 fn needs_backup(topic: &Topic) -> bool {
+    !topic.is_internal && &*topic.name != registry::TOPIC
+}
+
+/// The brokers copy offsets and schemas without a setting of their topics.
+fn is_of_user(topic: &Topic) -> bool {
     !topic.is_internal && &*topic.name != registry::TOPIC
 }
 
