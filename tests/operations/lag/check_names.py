@@ -117,7 +117,7 @@ def the_remedy_separates_two_names(case):
     browser.get(f"/groups/{case.group}").says("at least 2 applications", "shop-audit-1", "different names")
 
     rewind, copy, reserve = (line for line in described.stderr.splitlines() if line.lstrip().startswith("yeoul "))
-    says(rewind, "--to-datetime")
+    says(rewind, "--to-earliest")
     same(shell(copy).returncode, 0)
     same(case.offsets(f"{case.group}-shop-audit"), {0: 1, 1: 1})
     says(shell(reserve).stdout, "shop-audit-1 on 127.0.0.1", "Nothing has changed")

@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-use chrono::DateTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -134,7 +133,7 @@ pub struct NameReport {
 pub struct Separation {
     /// A group id for the second application.
     pub new_group: String,
-    /// Previews a reset to the time at which the second application joined. `None` if no message can be missed.
+    /// Previews a reset to the earliest offsets. `None` if no message can be missed.
     pub rewind: Option<Vec<String>>,
     /// Copies the committed offsets to the new group. `None` if the group has none.
     pub copy: Option<Vec<String>>,
@@ -170,13 +169,12 @@ impl GroupIdCollision {
         Separation { new_group, rewind, copy, reserve }
     }
 
+    /// No later offset is known to precede all missed records: see `docs/decisions/shared-groups.md`.
     fn rewind(&self, group_id: &str) -> Option<Vec<String>> {
         if matches!(self.kind, CollisionKind::RejectedJoin | CollisionKind::ForeignAssignment | CollisionKind::Topics) {
             return None;
         }
-        let joined = DateTime::from_timestamp_millis(self.second.joined_ms.unwrap_or(self.since_ms))?;
-        let time = joined.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
-        Some(command(&["--reset-offsets", "--all-topics"], &[("--group", group_id), ("--to-datetime", &time)]))
+        Some(command(&["--reset-offsets", "--all-topics", "--to-earliest"], &[("--group", group_id)]))
     }
 
     /// Returns the name of the first application for a reservation.
@@ -267,6 +265,13 @@ mod tests {
         assert_eq!(reserve(billing(), longer("10.0.0.1")), None);
         let of = |principal: &str| Side { principal: Some(principal.to_owned()), ..side(None, "rdkafka", "10.0.0.1") };
         assert_eq!(reserve(of("User:a"), of("User:b")).unwrap(), "--owner g --principal User:a");
+    }
+
+    #[test]
+    fn the_rewind_ignores_the_time_of_the_join_because_the_group_can_have_lagged() {
+        let second = Side { joined_ms: Some(1_000), ..Side::default() };
+        let rewind = GroupIdCollision::new(CollisionKind::Names, Side::default(), second).separation("g", true).rewind;
+        assert_eq!(rewind.unwrap().join(" "), "--reset-offsets --all-topics --to-earliest --group g");
     }
 
     #[test]

@@ -201,7 +201,7 @@ impl Case<'_> {
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
         let rewind = say!(
-            "Each application has missed the messages that the other has read. Stop both, and go back to when they met. The preview counts the messages to read again. Choose an earlier time if the group was behind then, or shared before:"
+            "Each application has missed the messages that the other has read. To recover all of them, stop both, and go back to the start. Both then repeat their own messages too, so check that this is safe. The preview counts the messages:"
         );
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
         let start = say!(

@@ -13,8 +13,8 @@ use super::flags::General;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::say;
 
-const REWIND: &str = "Each has missed the records that the other has read. Stop both, and go back to when they met. Choose\n     \
-    an earlier time if the group was behind then, or shared before. This counts the records; add --execute to reset:";
+const REWIND: &str = "Each has missed the records that the other has read. To recover all of them, stop both, and go back to the start.\n     \
+    Both then repeat their own records too, so check that this is safe. This counts the records; add --execute to reset:";
 
 /// Prints the findings and the reservations of some groups.
 /// A failure prints nothing, because the description is complete without them.

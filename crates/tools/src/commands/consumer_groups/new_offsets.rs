@@ -61,13 +61,15 @@ pub async fn determine(
     for (partition, target) in &targets {
         warn_of_adjustment(partition, target, report)?;
     }
-    if scenarios.values().any(|scenario| matches!(scenario, Scenario::ToTime(_))) && !is_called_as_script() {
+    if scenarios.values().any(|scenario| matches!(scenario, Scenario::ToTime(_) | Scenario::ToEarliest))
+        && !is_called_as_script()
+    {
         count_moves(&targets, committed);
     }
     Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
 }
 
-/// A time does not show how far a group moves, nor in which direction.
+/// The new offsets do not show how far a group moves, nor in which direction.
 fn count_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
     let moves =
         targets.iter().filter_map(|(it, target)| Some(i128::from(target.offset()) - i128::from(*committed.get(it)?)));
