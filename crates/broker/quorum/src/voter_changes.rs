@@ -137,7 +137,7 @@ fn explain(refusal: VoterRefusal, key: &ReplicaKey, voters: &VoterSet) -> String
         VoterRefusal::InvalidKey => format!("{key} is not a valid voter. It needs a node id and a directory id."),
         VoterRefusal::Busy => "An election or another change of the voters is in progress. Try again.".to_owned(),
         VoterRefusal::StaticQuorum => "The voters cannot change, because the kraft.version feature is 0. \
-            Run `yeoul features upgrade --feature kraft.version=1` first."
+            Run `yeoul features --bootstrap-server BROKER upgrade --feature kraft.version=1` first."
             .to_owned(),
         VoterRefusal::Duplicate => format!("Node {id} is already part of the set of voters: {voters}."),
         VoterRefusal::NotFound => format!("Cannot remove voter {key}, because the voters are {voters}."),

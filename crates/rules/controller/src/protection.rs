@@ -30,7 +30,7 @@ pub fn is_protected(image: &Image, topic: &str) -> bool {
 
 pub(crate) fn refusal(topic: &str, consequence: &str) -> Refusal {
     let message = format!(
-        "Topic {topic} is protected, so {consequence}. To end the protection, run `yeoul configs --alter --topic {topic} \
+        "Topic {topic} is protected, so {consequence}. To end the protection, run `yeoul configs --bootstrap-server BROKER --alter --topic {topic} \
          --add-config {YEOUL_DELETION_PROTECTION}=false`."
     );
     Refusal::new(ErrorCode::PolicyViolation, message)

@@ -175,7 +175,7 @@ fn unregister(nodes: &Nodes, id: i32, dry_run: bool, out: &mut impl Write) -> Re
     if dry_run {
         return Ok(writeln!(out, "DRY RUN of unregistering KRaft controller {id}")?);
     }
-    let retry = format!("To try again, run `yeoul cluster unregister-controller --id {id}`");
+    let retry = format!("To try again, run `yeoul cluster unregister-controller --bootstrap-server BROKER --id {id}`");
     block_on(async {
         let result = nodes.connect().await?.unregister_controller(id).await;
         result.map_err(|error| Failure::Failed(format!("Failed to unregister controller {id}: {error}\n{retry}")))?;
