@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
 use config::{BrokerConfig, Listener};
 use diagnostics::advice::{Check, Command, node_ids, printable};
 use diagnostics::{DiskState, Partition, Problem, Sample, Topic};
@@ -155,31 +156,27 @@ impl Checklist<'_> {
             let fix = self.set("yeoul.backup.enable=true", self.without_backup(self.visible).into_iter());
             return failed("backup", "a topic has no backup, so the loss of all disks loses its records", &fix);
         }
-        if self
-            .sample
-            .problems
-            .iter()
-            .any(|problem| matches!(problem, Problem::TierFails { .. } | Problem::BackupLate { .. }))
-        {
-            return failed(
-                "backup",
-                "the store fails, or the backup is late",
-                "Follow the steps of the problems above.",
-            );
+        if self.sample.topics.iter().any(|topic| self.is_paused(topic)) {
+            let paused = self.visible.topics.iter().map(|it| &**it).filter(|it| self.is_paused(it));
+            let fix = format!("Resume its uploads:{}", self.set_each("remote.log.copy.disable=false", paused));
+            return failed("backup", "a tiered topic uploads no new records", &fix);
+        }
+        if self.sample.problems.iter().any(|it| matches!(it, Problem::TierFails { .. } | Problem::BackupLate { .. })) {
+            let fix = "Follow the steps of the problems above.";
+            return failed("backup", "the store fails, or the backup is late", fix);
         }
         if !self.sample.topics.iter().any(|topic| needs_backup(topic)) {
             return unknown("backup", "there are no topics yet");
         }
-        if self.sample.problems.iter().any(|it| matches!(it, Problem::BackupLate { .. })) {
-            return failed("backup", "the backup is late", "Check the store, and the logs of the leaders.");
-        }
         if self.sample.backup().is_some_and(|it| it.lag_ms.is_none()) {
             return unknown("backup", "its age is unknown");
         }
-        if self.sample.backup().is_some_and(|backup| backup.lag_ms.is_none()) {
-            return unknown("backup", "a leader does not report the age of its backup");
-        }
         self.passed_if_all_answer("backup")
+    }
+
+    fn is_paused(&self, topic: &Topic) -> bool {
+        self.image.tiers.is_tiered(topic.id)
+            && self.image.configs.of_topic(&topic.name).get(REMOTE_LOG_COPY_DISABLE) == Some(true)
     }
 
     fn disks(&self) -> Check {
@@ -211,23 +208,25 @@ impl Checklist<'_> {
 
     /// Returns the commands that change a default, and those of the topics that override it.
     fn set<'a>(&self, setting: &str, topics: impl Iterator<Item = &'a Topic>) -> String {
-        let alter = || Command::new("configs", self.connection).flag("--alter").option("--add-config", setting);
-        let mut text = format!(
-            "Change the default:\n  {}\nIf a topic overrides it, change the topic too:",
-            alter().flag("--broker-defaults")
-        );
-        text.extend(topics.take(COMMANDS_MAX).map(|topic| format!("\n  {}", alter().option("--topic", &topic.name))));
-        text
+        format!(
+            "Change the default:\n  {}\nIf a topic overrides it, change the topic too:{}",
+            self.alter(setting).flag("--broker-defaults"),
+            self.set_each(setting, topics)
+        )
+    }
+
+    fn set_each<'a>(&self, setting: &str, topics: impl Iterator<Item = &'a Topic>) -> String {
+        let line = |topic: &Topic| format!("\n  {}", self.alter(setting).option("--topic", &topic.name));
+        topics.take(COMMANDS_MAX).map(line).collect()
+    }
+
+    fn alter(&self, setting: &str) -> Command {
+        Command::new("configs", self.connection).flag("--alter").option("--add-config", setting)
     }
 }
 
 /// The registry copies its topic to the store by itself.
 fn needs_backup(topic: &Topic) -> bool {
-    !topic.is_internal && &*topic.name != registry::TOPIC
-}
-
-/// The brokers copy offsets and schemas without a setting of their topics.
-fn is_of_user(topic: &Topic) -> bool {
     !topic.is_internal && &*topic.name != registry::TOPIC
 }
 
