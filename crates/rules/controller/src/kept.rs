@@ -60,16 +60,18 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
             records.push(record(deletion, KeptTopic { new_topic_id: context.random_uuid(), ..origin.clone() }));
         }
         let retention_ms = retention_ms(image, &after, context.config, topic);
-        if retention_ms > 0
-            && let Some(generation) = image.tiers.generation(topic.id)
-        {
+        let Some(generation) = image.tiers.generation(topic.id) else { continue };
+        let deletion = TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() };
+        if retention_ms > 0 {
             let kept = KeptTopic {
                 new_topic_id: context.random_uuid(),
                 deleted_ms: now_ms,
                 deadline_ms: now_ms.saturating_add(retention_ms),
                 ..contents(image, topic)
             };
-            records.push(record(&TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() }, kept));
+            records.push(record(&deletion, kept));
+        } else if image.tiers.has_deletion_record(topic.id, generation) {
+            records.push(deletion.into());
         }
     }
     records.extend(decided);

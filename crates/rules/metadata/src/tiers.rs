@@ -109,6 +109,11 @@ impl Tiers {
         self.deletions.get(&(topic_id, generation)).filter(|it| self.has_ended(it))
     }
 
+    /// Whether a folder has a deletion, even if a failover has dropped the end of its topic.
+    pub fn has_deletion_record(&self, topic_id: Uuid, generation: i64) -> bool {
+        self.deletions.contains_key(&(topic_id, generation))
+    }
+
     /// The record that keeps a copy precedes the end of its topic, which a failover can drop.
     fn has_ended(&self, deletion: &TierDeletionRecord) -> bool {
         self.generation(deletion.topic_id) != Some(deletion.generation)
@@ -150,7 +155,7 @@ impl Tiers {
     /// Drops the pointers of a topic, and adds the deletion of its folder.
     pub(crate) fn remove_topic(&mut self, topic_id: Uuid) {
         if let Some(generation) = self.generation(topic_id)
-            && !self.deletions.contains_key(&(topic_id, generation))
+            && !self.has_deletion_record(topic_id, generation)
         {
             let deletion = TierDeletionRecord { topic_id, generation, ..Default::default() };
             self.deletions.insert_mut((topic_id, generation), deletion);

@@ -143,7 +143,7 @@ pub struct DeletionSchedule {
 }
 
 impl DeletionSchedule {
-    /// Returns the offset for [`is_garbage`], if this round has something to delete.
+    /// Returns the offset for [`is_garbage`], if a deletion is due in this round.
     pub fn due_below(&self) -> Option<i64> {
         (self.deleted_below < self.previous_tier_end).then_some(self.previous_tier_end)
     }

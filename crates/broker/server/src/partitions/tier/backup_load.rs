@@ -195,6 +195,8 @@ impl BackupLoader {
             *begun = None;
             self.begin(load, pointer.start, objects_from(&manifest, pointer.start)).await?;
             *begun = Some(pointer.manifest.clone());
+        } else {
+            self.reserve(load, objects_from(&manifest, pointer.start), load.log.size_bytes()).await?;
         }
         self.load_objects(load, objects_from(&manifest, load.log.log_end_offset())).await?;
         let end = load.log.log_end_offset();
@@ -216,24 +218,25 @@ impl BackupLoader {
 
     async fn begin(&self, load: &Arc<BackupLoad>, start: i64, objects: &[TierObject]) -> Result<(), LoadError> {
         load.on_disk(BackupLoad::clear).await?;
-        let space = load.on_disk(|load| Ok(load.directory.dir.space()?)).await?;
-        let needed = objects.iter().map(|object| object.bytes.unsigned_abs()).fold(0, u64::saturating_add);
-        self.reserve(load, needed, space.usable_bytes)?;
+        let needed = self.reserve(load, objects, 0).await?;
         tracing::info!(partition = %load.log.id(), bytes = needed, "the replica loads its backup");
         Ok(load.on_disk(move |load| load.begin(start)).await?)
     }
 
     /// Checks the space that the other loads will leave.
-    fn reserve(&self, load: &Arc<BackupLoad>, needed: u64, usable: u64) -> Result<(), LoadError> {
+    /// Returns the bytes of the objects, of which the log has `loaded`.
+    async fn reserve(&self, load: &Arc<BackupLoad>, objects: &[TierObject], loaded: u64) -> Result<u64, LoadError> {
+        let space = load.on_disk(|load| Ok(load.directory.dir.space()?)).await?;
+        let needed = objects.iter().map(|object| object.bytes.unsigned_abs()).fold(0, u64::saturating_add);
         let mut running = self.running.lock();
         let neighbors = running.iter().filter(|(it, _)| it.directory.id == load.directory.id);
         let awaited = neighbors.map(|(it, bytes)| bytes.saturating_sub(it.log.size_bytes()));
-        let usable = awaited.fold(usable, u64::saturating_sub);
+        let usable = awaited.fold(space.usable_bytes, u64::saturating_sub).saturating_add(loaded);
         if needed > usable {
             return Err(LoadError::NoRoom { needed, usable, dir: load.directory.dir.path().display().to_string() });
         }
         running.push((Arc::clone(load), needed));
-        Ok(())
+        Ok(needed)
     }
 
     /// The downloads continue while the disk writes. No write runs when this returns.

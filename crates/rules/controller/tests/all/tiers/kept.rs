@@ -124,6 +124,9 @@ fn half_a_deletion_never_deletes_the_folder_of_a_live_topic() {
     });
     expire(cluster, DEADLINE_MS);
     assert!(sweep(cluster, DEADLINE_MS).is_empty());
+    set(cluster, "yeoul.backup.deleted.retention.ms", "0");
+    delete(cluster);
+    assert_eq!(sweep(cluster, 0), [0], "the deadline of the failed deletion has no effect");
 }
 
 #[test]
