@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use config::keys::topic::{CLEANUP_POLICY, DELETE_RETENTION_MS, MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS};
 use config::{BrokerConfig, Scope, TopicConfig};
 use metadata::{Delta, Image, ResourceType};
 use protocol::messages::{ConfigRecord, MetadataRecord, TierMetadata, TierMetadataRecord};
@@ -17,6 +18,8 @@ const KEPT: usize = 2;
 const OMITTED_BYTES_MAX: usize = 1000;
 /// In `TierMetadata::omitted`, the name of a user follows this text.
 pub const OMITTED_PASSWORD: &str = "the password of user ";
+/// In a backup, the settings of this invalid topic name are the cluster's defaults for compaction.
+pub const DEFAULTS_TOPIC: &str = "";
 
 /// What a backup contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,7 +104,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     let retention_ms = defaults.retention_ms.unwrap_or(-1);
     let retention_bytes = defaults.retention_bytes.map_or(-1, u64::cast_signed);
     let mut backup = TierMetadata { time_ms, retention_ms, retention_bytes, ..Default::default() };
-    for record in image.records() {
+    for record in image.records().chain(compaction_defaults(config)) {
         match &record {
             MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}
             MetadataRecord::UserScramCredential(it) => backup.omitted.push(format!("{OMITTED_PASSWORD}{}", it.name)),
@@ -122,6 +125,20 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     Ok(backup)
 }
 
+/// The image lacks the defaults of a broker's file. With others, a new cluster would expire the keys of a compacted
+/// topic, or compact a history.
+fn compaction_defaults(config: &BrokerConfig) -> Vec<MetadataRecord> {
+    let names = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name, MAX_COMPACTION_LAG_MS.name, MIN_COMPACTION_LAG_MS.name];
+    let defaults = config::describe_topic(config, &Default::default());
+    let records = defaults.into_iter().filter(|it| names.contains(&it.name.as_str())).map(|it| ConfigRecord {
+        resource_type: ResourceType::TOPIC.0,
+        resource_name: DEFAULTS_TOPIC.to_owned(),
+        name: it.name,
+        value: it.value,
+    });
+    records.map(MetadataRecord::from).collect()
+}
+
 /// The default of a small cluster must not lower `min.insync.replicas` of the cluster that restores it.
 fn is_default_minimum(image: &Image, record: &ConfigRecord) -> bool {
     let is_marked = image.configs.get(&metadata::ConfigResource::default_minimum_marker(), &record.name).is_some();
@@ -133,7 +150,7 @@ fn is_secret(record: &ConfigRecord) -> bool {
     record.resource_type == ResourceType::BROKER.0 && config::is_sensitive(Scope::Broker, &record.name)
 }
 
-/// The inverse of [`of_image`].
+/// The inverse of [`of_image`]. The image also has the settings of [`DEFAULTS_TOPIC`].
 ///
 /// # Errors
 /// The reason why a record is unusable.

@@ -122,7 +122,31 @@ fn a_backup_has_the_image_without_its_secrets() {
     let settings = ["listener.name.a.ssl.key.password", "rsm.config.secret_access_key", "unknown"].map(setting);
     let credentials = [UserScramCredentialRecord::default().into(), DelegationTokenRecord::default().into()];
     let stored = backup::of_image(&with(with(image(), settings), credentials), &defaults(), 0).unwrap();
-    assert_eq!((backup::image_of(&stored), stored.omitted.len()), (Ok(image()), 5));
+    let compaction = [
+        ("cleanup.policy", "delete"),
+        ("delete.retention.ms", "86400000"),
+        ("max.compaction.lag.ms", "9223372036854775807"),
+        ("min.compaction.lag.ms", "0"),
+    ];
+    let compaction = compaction.map(|(name, value)| {
+        MetadataRecord::from(ConfigRecord {
+            resource_type: ResourceType::TOPIC.0,
+            resource_name: backup::DEFAULTS_TOPIC.into(),
+            name: name.into(),
+            value: Some(value.into()),
+        })
+    });
+    assert_eq!((backup::image_of(&stored), stored.omitted.len()), (Ok(with(image(), compaction)), 5));
+}
+
+#[test]
+fn a_backup_has_the_cleanup_policy_of_the_brokers_file() {
+    let mut file = BrokerConfig::standalone("/data".as_ref());
+    file.set("log.cleanup.policy", "compact");
+    let stored = backup::of_image(&image(), &BrokerConfig::new(&file).unwrap().0, 0).unwrap();
+    let restored = backup::image_of(&stored).unwrap();
+    let policy = restored.configs.of_topic(backup::DEFAULTS_TOPIC).text(config::keys::topic::CLEANUP_POLICY);
+    assert_eq!(policy, Some("compact"));
 }
 
 #[test]

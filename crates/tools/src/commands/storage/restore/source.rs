@@ -201,11 +201,17 @@ impl Source {
             value: value.to_string(),
             is_inherited: true,
         });
+        let defaults = ConfigResource::topic(backup::DEFAULTS_TOPIC);
+        let compaction = self.image.configs.of(&defaults).map(|(name, value)| RestoredSetting {
+            name: name.into(),
+            value: value.into(),
+            is_inherited: true,
+        });
         // Without the backup, the replicas would not load the copy.
         let backup =
             RestoredSetting { name: YEOUL_BACKUP_ENABLE.name.into(), value: "true".into(), is_inherited: true };
         let backup = self.image.tiers.is_backed_up(topic.id).then_some(backup);
-        inherited.into_iter().chain(backup).chain(own).collect()
+        inherited.into_iter().chain(compaction).chain(backup).chain(own).collect()
     }
 }
 
