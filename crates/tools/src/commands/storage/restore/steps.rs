@@ -115,7 +115,7 @@ pub(super) fn for_recreated(topics: &BTreeSet<String>, flags: &str) -> Vec<Step>
     let keep_out = "Keep the clients out, or they create the topics again. Stop them, or block the brokers' port in a \
         firewall, or restart the brokers with another port in `listeners` and `advertised.listeners`. \
         `auto.create.topics.enable=false` is not enough for Kafka Streams and Connect.";
-    let reading = "--from-beginning --timeout-ms 10000 --formatter-property print.key=true";
+    let reading = "--exit-at-end --formatter-property print.key=true";
     let save = |topic: &String| format!("yeoul consume{flags} --topic={topic} {reading} > {topic}.txt");
     // The flag takes a regular expression.
     let delete =
@@ -166,5 +166,6 @@ mod tests {
     fn a_deletion_matches_no_other_topic() {
         let steps = for_recreated(&BTreeSet::from(["a.b".to_owned()]), "");
         assert_eq!(steps[2].commands, [r"yeoul topics --delete --topic='a\.b'"]);
+        assert!(steps[1].commands[0].contains("--exit-at-end"), "a timeout could cut the saved records");
     }
 }
