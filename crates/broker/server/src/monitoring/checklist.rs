@@ -1,5 +1,7 @@
 //! The launch checklist of `yeoul status --production` (pure). Each broker checks its own settings for its reading.
 
+mod fixes;
+
 use std::collections::BTreeSet;
 
 use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
@@ -14,15 +16,14 @@ use super::inspection::{authenticates, has_tls};
 const USED_SHARE_MAX: f64 = 0.8;
 /// The number of topics that get their own command.
 const COMMANDS_MAX: usize = 10;
-const SECURE: &str =
-    "Create certificates, users and settings. See docs/security.md, and:\n  yeoul security init --help";
 
 /// A check of a broker's own settings.
 struct Rule {
     name: &'static str,
     fails: fn(&BrokerConfig) -> bool,
     finding: &'static str,
-    fix: &'static str,
+    /// Takes the words that connect a command to the cluster.
+    fix: fn(&[String]) -> String,
 }
 
 const RULES: [Rule; 5] = [
@@ -30,15 +31,13 @@ const RULES: [Rule; 5] = [
         name: "logins",
         fails: |config| exposed(config).any(|listener| !authenticates(config, listener) || !has_tls(listener)),
         finding: "a listener lacks TLS or logins",
-        fix: SECURE,
+        fix: fixes::logins,
     },
     Rule {
         name: "permissions",
         fails: |config| config.authorization.as_ref().is_none_or(|it| it.allows_without_acls),
         finding: "clients need no ACL to read or delete a topic",
-        fix: "Grant the ACLs of docs/permissions.md. Then restart each node with:\n  \
-              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n  \
-              allow.everyone.if.no.acl.found=false",
+        fix: fixes::permissions,
     },
     Rule {
         name: "listener for brokers",
@@ -48,21 +47,19 @@ const RULES: [Rule; 5] = [
             for_clients.all(|listener| listener.name == network.inter_broker_listener)
         },
         finding: "a flood of clients can stall replication",
-        fix: "Add a listener BROKERS in one rolling restart, as in docs/client-budgets.md. In a second one, add:\n  \
-              inter.broker.listener.name=BROKERS",
+        fix: |_| fixes::LISTENER.to_owned(),
     },
     Rule {
         name: "topic creation",
         fails: |config| config.topics.auto_create,
         finding: "a mistyped name creates a topic",
-        fix: "Restart each broker with:\n  auto.create.topics.enable=false",
+        fix: |_| "Restart each broker with:\n  auto.create.topics.enable=false".to_owned(),
     },
     Rule {
         name: "store",
-        fails: |config| config.tier.url.is_none(),
-        finding: "there is no store for a backup",
-        fix: "Choose a store, as in docs/tiering.md. Restart each node with:\n  \
-              remote.log.storage.system.enable=true\n  rsm.config.url=s3://BUCKET/PREFIX",
+        fails: |config| config.tier.url.is_none() || config.has_default_store(),
+        finding: "there is no store outside the log directories",
+        fix: |_| fixes::STORE.to_owned(),
     },
 ];
 
@@ -107,8 +104,11 @@ impl Checklist<'_> {
         let name = "replicas";
         let needed: u16 = if self.sample.witness.is_some() { 2 } else { 3 };
         if self.sample.brokers.len() < needed.into() {
-            let fix = "Run three brokers, or two with a witness. See docs/cluster.md and docs/two-brokers.md.";
-            return failed(name, "one failed broker stops writes, or loses records", fix);
+            return failed(name, "one failed broker stops writes, or loses records", &fixes::nodes(self.connection));
+        }
+        let voters = self.sample.contact.quorum.controllers().len();
+        if (1..3).contains(&voters) {
+            return failed(name, "one failed controller stops all failovers", &fixes::nodes(self.connection));
         }
         let mut partitions = self.sample.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.clone().any(|partition| partition.replicas < needed) {
@@ -122,7 +122,7 @@ impl Checklist<'_> {
             let fix = self.set("min.insync.replicas=2", topics);
             return failed(name, "min.insync.replicas of a topic is 1, or needs all replicas", &fix);
         }
-        passed(name)
+        if voters == 0 { unknown(name, "no active controller answers") } else { passed(name) }
     }
 
     fn racks(&self) -> Check {
@@ -147,7 +147,9 @@ impl Checklist<'_> {
             self.sample.brokers.iter().filter(|it| it.condition.failed_checks.iter().any(|it| it == rule.name));
         match &failing.map(|broker| broker.id).collect::<Vec<_>>()[..] {
             [] => self.passed_if_all_answer(rule.name),
-            ids => failed(rule.name, &format!("{} (broker {})", rule.finding, node_ids(ids)), rule.fix),
+            ids => {
+                failed(rule.name, &format!("{} (broker {})", rule.finding, node_ids(ids)), &(rule.fix)(self.connection))
+            }
         }
     }
 
@@ -162,11 +164,13 @@ impl Checklist<'_> {
             return failed("backup", "a tiered topic uploads no new records", &fix);
         }
         if self.sample.problems.iter().any(|it| matches!(it, Problem::TierFails { .. } | Problem::BackupLate { .. })) {
-            let fix = "Follow the steps of the problems above.";
-            return failed("backup", "the store fails, or the backup is late", fix);
+            let fix = format!("Follow the steps for this problem in:\n  {}", Command::new("status", self.connection));
+            return failed("backup", "the store fails, or the backup is late", &fix);
         }
         if !self.sample.topics.iter().any(|topic| needs_backup(topic)) {
-            return unknown("backup", "there are no topics yet");
+            let create = Command::new("topics", self.connection).flag("--create").option("--topic", "TOPIC");
+            let fix = vec!["Create your topics, and check again:".to_owned(), format!("  {create}")];
+            return Check { fix, ..unknown("backup", "there are no topics yet") };
         }
         if self.sample.backup().is_some_and(|it| it.lag_ms.is_none()) {
             return unknown("backup", "its age is unknown");
@@ -181,10 +185,7 @@ impl Checklist<'_> {
 
     fn disks(&self) -> Check {
         let name = "disk space";
-        let fix = format!(
-            "Add space, or lower the retention of the largest topics:\n  {}",
-            Command::new("log-dirs", self.connection).flag("--describe")
-        );
+        let fix = fixes::disks(self.connection);
         let mut disks = self.sample.disks();
         if let Some(disk) = disks.find(|it| it.state != DiskState::Online || it.used_share() > Some(USED_SHARE_MAX)) {
             let finding = format!("{} has less than 20 % usable space (broker {})", printable(&disk.path), disk.broker);
