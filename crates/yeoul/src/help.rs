@@ -14,7 +14,7 @@ const SECTIONS: [(&str, &str); 7] = [
     ("Group commands", "groups share-groups console-share-consumer streams-groups streams-application-reset"),
     (
         "Data commands",
-        "schemas lake cache get-offsets delete-records erase transactions log-dirs scrub dump-log storage",
+        "schemas backup lake cache get-offsets delete-records erase transactions log-dirs scrub dump-log storage",
     ),
     (
         "Cluster commands",

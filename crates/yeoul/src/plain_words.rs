@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use yeoul_tools::java::kafka_syntax::{SortedWords, sort_words};
 
 /// The commands that accept words, and the flag that a name stands for.
-const NAME_FLAGS: [(&str, &str); 13] = [
+const NAME_FLAGS: [(&str, &str); 14] = [
     ("console-producer", "--topic"),
     ("console-consumer", "--topic"),
     ("console-share-consumer", "--topic"),
@@ -19,6 +19,7 @@ const NAME_FLAGS: [(&str, &str); 13] = [
     ("scrub", "--topic"),
     ("drop", "--topic"),
     ("purge", "--topic"),
+    ("restore", "--topic"),
     ("consumer-groups", "--group"),
     ("share-groups", "--group"),
     ("streams-groups", "--group"),
@@ -88,6 +89,7 @@ mod tests {
     #[test]
     fn plain_words_become_the_action_and_the_name() {
         for (typed, meant) in [
+            ("storage restore orders --as old", "storage restore --as old --topic orders"),
             ("produce greetings", "console-producer --topic greetings"),
             (
                 "consume --group g greetings --from-beginning",

@@ -17,13 +17,6 @@ const COMMANDS: [(&[&str], &str); 11] = [
     (&["context", "login", "use"], "yeoul profile"),
 ];
 
-const BACKUP: &str = "the brokers make the backup continuously, so no command starts one (docs/backup.md)
-    switch it on:  give all brokers a store and yeoul.backup.enable=true
-    a new cluster: yeoul security init --store URL --backup
-    see its age:   yeoul status
-    verify it:     yeoul storage restore --from URL --dry-run
-    restore it:    yeoul storage restore --from URL";
-
 /// Flags that Kafka has removed, and the flag to use instead.
 const OLD_FLAGS: [&str; 3] = ["--zookeeper", "--broker-list", "--bootstrap-servers"];
 
@@ -75,9 +68,6 @@ fn tip(error: &clap::Error) -> Option<String> {
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let word = text(ContextKind::InvalidSubcommand)?;
-            if matches!(word, "backup" | "backups") {
-                return Some(BACKUP.to_owned());
-            }
             let (_, command) = COMMANDS.iter().find(|(words, _)| words.contains(&word))?;
             Some(format!("use '{command}'"))
         }
@@ -111,7 +101,7 @@ mod tests {
         assert!(error("yeoul start").contains("tip: use 'yeoul server'\n"));
         assert!(!error("yeoul start").contains("similar"));
         assert!(error("yeoul create").contains("tip: use 'yeoul topics --create --topic NAME'\n"));
-        assert!(error("yeoul backup").contains("yeoul storage restore --from URL"));
+        assert!(error("yeoul backups").contains("'backup'"));
         // Clap suggests commands with a similar name.
         assert!(error("yeoul topic").contains("'topics'"));
     }

@@ -80,8 +80,11 @@ def checklist(cluster):
         done = yeoul(cluster[1], user, "status", "--production", "--output", "json")
         same(done.returncode, 1)
         return {found["name"]: found for found in json.loads(done.stdout)["checks"]}
-    failing = {name for name, found in checks().items() if found["passes"] is False and found["fix"]}
+    failing = {name for name, found in checks().items() if found["passes"] is False and any(line.startswith("  ") for line in found["fix"])}
     same(failing - {"disk space"}, {"replicas", "racks", "logins", "topic creation", "store", "backup"})
+    backup = yeoul(cluster[1], "admin", "backup", "--output", "json")
+    same((backup.returncode, {it["name"]: it["passes"] for it in json.loads(backup.stdout)["checks"]}), (1, {"store": False, "backup": False}))
+    same(yeoul(cluster[1], "alice", "backup").returncode, 1)
     check(not checks("alice") and "orders" not in str(checks("bob")), "the checklist shows too much")
     check("클라이언트가" in yeoul(cluster[1], "admin", "status", locale="ko_KR.UTF-8").stdout, "the verdict is not Korean")
 

@@ -68,6 +68,8 @@ pub enum Command {
     Wait(migrate::WaitArgs),
     /// Show the nodes and the problems of a cluster, with their causes and remedies
     Status(status::StatusArgs),
+    /// Show the state of the backup, and the commands that verify and restore it
+    Backup(status::backup::BackupArgs),
     /// Check that the node in this container is ready
     Health(health::HealthArgs),
     /// Query topics with SQL, in DuckDB
@@ -116,6 +118,7 @@ impl Command {
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
             Command::Status(args) => status::run(&args),
+            Command::Backup(args) => status::backup::run(&args),
             Command::Health(_) => health::run(),
             Command::Scrub(args) => scrub::run(&args),
             Command::Erase(args) => erase::run(&args),

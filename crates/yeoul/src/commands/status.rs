@@ -1,5 +1,6 @@
 //! `yeoul status`: shows the nodes and the problems of a cluster. A broker applies the rules of `diagnostics`.
 
+pub mod backup;
 mod text;
 
 use std::io::{self, Write};
@@ -83,13 +84,19 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         warn_of_unreachable(&report).await;
         timeout.map_or(Ok(()), Err)?;
         if args.production && report.checks.is_empty() {
-            return Err(Failure::failed(
-                "The launch checklist needs the permission Describe for the cluster, and a broker of this version",
-            ));
+            return Err(without_checklist(&args.brokers));
         }
         let passes = !args.production || report.checks.iter().all(|check| check.passes == Some(true));
         if passes && report.clients_work == Some(true) { Ok(written?) } else { Err(Failure::Reported) }
     })
+}
+
+fn without_checklist(brokers: &Brokers) -> Failure {
+    Failure::failed(format!(
+        "These checks need a Yeoul broker of this version, and the permission Describe for the cluster. An administrator can grant it:\n  \
+         {} --command-config ADMIN_FILE --add --allow-principal User:NAME --operation Describe --cluster",
+        Command::new("acls", &[]).option("--bootstrap-server", brokers.bootstrap_server.join(","))
+    ))
 }
 
 /// Only a client can try the advertised addresses.

@@ -77,7 +77,8 @@ pub fn obstacle(report: &StatusReport) -> String {
     }
 }
 
-fn checklist(checks: &[Check]) -> String {
+/// Formats the results, and then the fixes.
+pub fn checklist(checks: &[Check]) -> String {
     let row = |check: &Check| {
         let result = check.passes.map_or("unknown", |passes| if passes { "ok" } else { "FAILED" });
         vec![check.name.clone(), result.to_owned(), or_missing(check.finding.as_ref())]
@@ -85,6 +86,10 @@ fn checklist(checks: &[Check]) -> String {
     let mut text = format!("\n{}", aligned(["CHECK", "RESULT", "FINDING"], checks.iter().map(row)));
     for check in checks.iter().filter(|check| !check.fix.is_empty()) {
         text += &format!("\nFix: {}\n  {}\n", check.name, check.fix.join("\n  "));
+    }
+    let is_setting = |line: &String| line.starts_with("  ") && !line.starts_with("  yeoul ");
+    if checks.iter().flat_map(|check| &check.fix).any(is_setting) {
+        text += "\nEach KEY=VALUE is a line for the node's file. Without a file, give `yeoul server` --override 'KEY=VALUE'.\n";
     }
     text
 }

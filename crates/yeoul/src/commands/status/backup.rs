@@ -1,0 +1,73 @@
+//! `yeoul backup`: the part of the status that concerns the backup, and the related commands.
+
+use diagnostics::advice::{Check, StatusReport};
+use serde_json::json;
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::table::Form;
+
+use super::{ask, text, without_checklist};
+
+const EXAMPLES: &str = "\
+  yeoul backup
+  yeoul backup --bootstrap-server 127.0.0.1:9092 --output json";
+
+/// The names of the launch checks that concern the backup.
+const CHECKS: [&str; 2] = ["store", "backup"];
+
+/// The arguments of `backup`.
+#[derive(Debug, clap::Args)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct BackupArgs {
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+/// Prints the state of the backup. Fails unless each topic has a current copy.
+pub fn run(args: &BackupArgs) -> Result<(), Failure> {
+    block_on(async {
+        let related = related_commands(&args.brokers.flags());
+        // The operator of a lost cluster needs these commands most.
+        let report = state(&args.brokers)
+            .await
+            .map_err(|failure| Failure::failed(format!("{}\n\n{related}", failure.into_reason())))?;
+        let passes = report.checks.iter().all(|check| check.passes == Some(true));
+        let age = report.backup.as_ref().map(|backup| backup.summary().to_string());
+        let text = format!("{}\n{}\n{related}", verdict(&report.checks, age), text::checklist(&report.checks));
+        args.form.output.print(text, &json!({ "backup": report.backup, "checks": report.checks }))?;
+        if passes { Ok(()) } else { Err(Failure::Reported) }
+    })
+}
+
+/// Returns the status with only the checks of the backup.
+async fn state(brokers: &Brokers) -> Result<StatusReport, Failure> {
+    let mut report = ask(brokers).await?.ok_or_else(|| without_checklist(brokers))?.report;
+    report.checks.retain(|check| CHECKS.contains(&check.name.as_str()));
+    if report.checks.len() == CHECKS.len() { Ok(report) } else { Err(without_checklist(brokers)) }
+}
+
+/// `age` covers only the backed-up topics that the caller may describe, so it is no verdict.
+fn verdict(checks: &[Check], age: Option<String>) -> String {
+    let has = |result: Option<bool>| checks.iter().any(|check| check.passes == result);
+    let verdict = match (has(Some(false)), has(None)) {
+        (true, _) => "The backup does not protect all records.",
+        (false, true) => "It is unknown whether the backup protects all records.",
+        (false, false) => "Each topic has a copy in the store.",
+    };
+    age.map_or_else(|| verdict.to_owned(), |age| format!("{verdict}\nYour backed-up topics: {age}"))
+}
+
+fn related_commands(flags: &str) -> String {
+    format!(
+        "\
+No command starts a backup: when it is on, the brokers copy continuously (docs/backup.md). URL is their rsm.config.url.
+  Verify the backup:       yeoul storage restore --from URL --dry-run
+  Restore a lost cluster:  yeoul storage restore --from URL --bootstrap-server NEW_BROKER:9092
+  List deleted topics:     yeoul storage deleted{flags}
+  Bring a topic back:      yeoul storage restore --topic TOPIC{flags}
+  Protect a topic:         yeoul configs --alter --topic TOPIC --add-config yeoul.deletion.protection=true{flags}"
+    )
+}
