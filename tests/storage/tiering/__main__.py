@@ -58,6 +58,7 @@ LONG_LAYOUTS = {
     "replica starts": Layout(starts.LONG_SCENARIOS, SEPARATE),
     "loads, lost disk": Layout([loads.lost_disk], [BROKER, BROKER, CONTROLLER]),
     "loads, forgotten abort": Layout([loads.forgotten_abort], [BROKER, BROKER, CONTROLLER]),
+    "loads, override": Layout([loads.override], [BROKER, BROKER, CONTROLLER]),
     "loads, unclean": Layout([loads.unclean_leader, loads.damage, loads.age], [BROKER, BROKER, CONTROLLER]),
     "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),
     "deletions": Layout(deletions.SCENARIOS, SINGLE),

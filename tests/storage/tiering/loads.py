@@ -136,6 +136,22 @@ def damage(cluster):
     same(list(abandoned.send(cluster.producer(), 1)), [0])
 
 
+def override(cluster):
+    """after the override, a half-loaded leader leaves the partition to a whole replica"""
+    topic = History(cluster, "overridden", [1, 2], BACKED_UP | {"min.insync.replicas": 2}).add(5)
+    wait_for_backup(cluster[1])
+    cluster[2].stop()
+    cluster[1].stop()
+    (cluster[1].data / "overridden-0" / "backup.loading").touch()
+    with unusable(cluster.store):
+        cluster.start(1)
+        cluster.start(2)
+        wait_for_status(cluster, "partition 0 of overridden")
+        cluster.yeoul("configs", "--alter", "--topic", topic.name, "--add-config", "yeoul.backup.enable=false")
+        topic.wait_for(leader=2)
+        lead(topic.add(1), 1).check_records()
+
+
 def age(cluster):
     """the age grows without the store, is unknown after a restart, and delays no write"""
     node, topic = cluster[2], History(cluster, "aging", [2], BACKED_UP).add(3)

@@ -1,7 +1,7 @@
 //! AlterPartition: a leader changes its in-sync replicas (KIP-497, KIP-841, KIP-903) or ends its recovery (KIP-704).
 //!
 //! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`], and a leader can ask for
-//! an [`epoch_renewal`].
+//! an [`epoch_renewal`]. A replica that lacks committed records sends a [`loss_report`].
 
 use metadata::{Image, LeaderRecovery, Partition};
 use protocol::messages::alter_partition_request::{
@@ -20,6 +20,8 @@ use crate::{Context, Decision};
 const UNKNOWN_EPOCH: i64 = -1;
 /// Marks an [`epoch_renewal`], in place of the leader recovery state.
 const RENEWAL: i8 = -2;
+/// Marks a [`loss_report`] in the same way.
+const LOSS: i8 = -100;
 /// A controller registers this feature if it accepts an [`epoch_renewal`]. Its level stays 0.
 pub(crate) const RENEWAL_FEATURE: &str = "yeoul.epoch.renewals";
 
@@ -66,6 +68,9 @@ fn decide(
 ) -> Result<Decision<PartitionData>, ErrorCode> {
     if withdrawal(sender, proposal.partition_index, old).as_ref() == Some(proposal) {
         return withdraw(rules, sender, old, proposal);
+    }
+    if loss_report(sender, proposal.partition_index, old).as_ref() == Some(proposal) {
+        return disqualify(rules, sender, old, proposal);
     }
     check_leader(old, sender, proposal)?;
     if *proposal == epoch_renewal(proposal.partition_index, old) {
@@ -129,6 +134,28 @@ fn withdraw(
     if !can_continue {
         return Err(ErrorCode::NotEnoughReplicas);
     }
+    Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
+}
+
+/// Returns the proposal with which a broker that lacks committed records leaves the ISR and the ELR, also below
+/// `min.insync.replicas`. `None` if it is in neither, or if no other broker is. Apache Kafka rejects it.
+pub fn loss_report(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
+    let has_other = partition.replicas.iter().any(|id| *id != broker_id && partition.has_committed_records(*id));
+    (has_other && partition.has_committed_records(broker_id))
+        .then(|| Proposal { leader_recovery_state: LOSS, ..epoch_renewal(number, partition) })
+}
+
+fn disqualify(
+    rules: &TopicRules<'_>,
+    sender: i32,
+    old: &Partition,
+    proposal: &Proposal,
+) -> Result<Decision<PartitionData>, ErrorCode> {
+    let cause = Cause::UncleanShutdown(sender);
+    let mut change = rules.change(proposal.partition_index, old, cause).ok_or(ErrorCode::InvalidRequest)?;
+    // The sender will empty its log, which needs a new leader epoch as after a withdrawal.
+    change.leader = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?.leader;
+    let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
 }
 

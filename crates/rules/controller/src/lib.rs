@@ -104,7 +104,7 @@ pub use alter_configs::{
     Precheck, SecurityChange, alter_configs, incremental_alter_configs, is_sasl_setting, precheck_alter_configs,
     precheck_incremental_alter_configs,
 };
-pub use alter_partition::{alter_partition, can_renew_epochs, epoch_renewal, withdrawal};
+pub use alter_partition::{alter_partition, can_renew_epochs, epoch_renewal, loss_report, withdrawal};
 pub use backups::{backup_features, backup_from_file, obstacle_to_backup};
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};

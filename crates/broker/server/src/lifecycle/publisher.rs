@@ -544,10 +544,14 @@ impl Publisher {
     ) -> Result<bool, AppendError> {
         let Assigned { committed, topic, number, known, kind, .. } = *assigned;
         let id = (topic.id, number);
-        if kind != ReplicaKind::Witness
-            && committed.image.tiers.is_backed_up(topic.id)
-            && let Some(tiered) = Tiered::in_image(&committed.image, &self.cluster_id, id)
+        let is_backed_up = kind != ReplicaKind::Witness && committed.image.tiers.is_backed_up(topic.id);
+        let backup = is_backed_up.then(|| Tiered::in_image(&committed.image, &self.cluster_id, id)).flatten();
+        if self.starts.has_lost_backup(id, log, backup.as_ref().map(|it| &it.folder))
+            && self.starts.report_loss(id, known, self.node_id)
         {
+            return Ok(false);
+        }
+        if let Some(tiered) = backup {
             let checked = TieredLog { id, tiered: &tiered, known, node_id: self.node_id, log, directory };
             return self.starts.check_backup(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)));
         }

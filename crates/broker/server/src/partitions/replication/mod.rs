@@ -36,7 +36,7 @@ mod local_replica;
 mod move_throttle;
 mod proposals;
 mod truncations;
-mod withdrawals;
+pub(super) mod withdrawals;
 mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};

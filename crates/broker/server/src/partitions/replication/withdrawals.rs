@@ -44,7 +44,7 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
 }
 
 /// Returns the number of proposals that the controller has accepted.
-async fn send(node: &Node, proposals: &[(Uuid, PartitionData)]) -> usize {
+pub(crate) async fn send(node: &Node, proposals: &[(Uuid, PartitionData)]) -> usize {
     let mut accepted = 0;
     for proposals in proposals.chunks(PROPOSALS_MAX) {
         let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });

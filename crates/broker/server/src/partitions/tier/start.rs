@@ -104,6 +104,22 @@ impl Starts {
         }
     }
 
+    /// Whether a log lacks records of a backup that has ended. `backup` is the folder of the present one.
+    pub(crate) fn has_lost_backup(&self, id: PartitionId, log: &Log, backup: Option<&Folder>) -> bool {
+        match self.backup_loads.borrow().get(&id).filter(|load| !load.has_ended()) {
+            Some(load) => Some(&load.folder) != backup,
+            None => backup.is_none() && log.is_half_loaded(),
+        }
+    }
+
+    /// Leaves the partition to the other electable replicas, which may be whole.
+    /// Returns whether the log must wait for that without a role. It then gets another check.
+    pub(crate) fn report_loss(&self, id: PartitionId, known: &metadata::Partition, node_id: i32) -> bool {
+        let Some(report) = controller::loss_report(node_id, id.1, known) else { return false };
+        self.tier.loads.losses.put(id, report);
+        true
+    }
+
     /// Ends any load of a log, and empties the log if it is half-loaded. Its first records can have deleted keys.
     /// Blocks on disk I/O.
     pub(crate) fn abandon_load(

@@ -10,9 +10,10 @@ use ::tier::objects_from;
 use ::tier::start::was_aborted;
 use diagnostics::ReplicaFault;
 use futures::StreamExt;
-use futures::future::join4;
+use futures::future::join5;
 use host::threads::Mutex;
 use protocol::messages::TierEpoch;
+use protocol::messages::alter_partition_request::PartitionData;
 use storage::ProducerEntry;
 use storage::files::producer_snapshot;
 use tokio::sync::oneshot;
@@ -22,7 +23,7 @@ use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
-use crate::partitions::replication::{PartitionId, Replicas};
+use crate::partitions::replication::{PartitionId, Replicas, withdrawals};
 use crate::partitions::{Partitions, Tiered};
 
 /// The number of concurrent requests of each kind.
@@ -40,6 +41,8 @@ pub(super) struct Loads {
     pub(super) ends: Inbox<PartitionId, Wanted>,
     pub(super) manifests: Inbox<PartitionId, Wanted>,
     pub(super) backups: Inbox<PartitionId, Weak<BackupLoad>>,
+    /// See [`controller::loss_report`].
+    pub(super) losses: Inbox<PartitionId, PartitionData>,
     /// The backed-up replicas that wait for the store.
     pub(super) faults: Mutex<BTreeMap<PartitionId, ReplicaFault>>,
     /// The publisher takes all of them at once.
@@ -97,7 +100,8 @@ pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn(
     node.scheduler.spawn("tier-start", Phase::Broker, async move {
         let Loads { ends, manifests, .. } = &loader.tier.loads;
         let checks = loader.repeat_checks(loader.replicas.below_tier());
-        join4(loader.serve(ends), loader.serve(manifests), checks, loader.start_backup_loads()).await;
+        join5(loader.serve(ends), loader.serve(manifests), checks, loader.start_backup_loads(), loader.report_losses())
+            .await;
     });
 }
 
@@ -107,6 +111,19 @@ impl Loader {
             inbox.filled().await;
             let answer = |(id, wanted)| async move { self.answer(id, self.load(id, wanted).await).await };
             futures::stream::iter(inbox.take()).for_each_concurrent(LOADS_MAX, answer).await;
+        }
+    }
+
+    /// The publisher's next check repeats a lost or rejected report.
+    async fn report_losses(&self) {
+        loop {
+            self.tier.loads.losses.filled().await;
+            let reports = Vec::from_iter(self.tier.loads.losses.take().into_iter().map(|(id, report)| (id.0, report)));
+            withdrawals::send(&self.node, &reports).await;
+            RETRY.wait().await;
+            for (topic_id, report) in reports {
+                self.replicas.below_tier().put((topic_id, report.partition_index), ());
+            }
         }
     }
 

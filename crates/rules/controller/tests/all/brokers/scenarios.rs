@@ -324,6 +324,19 @@ fn a_replica_withdraws_from_the_isr_only_while_enough_others_remain() {
 }
 
 #[test]
+fn replicas_that_report_a_loss_cannot_be_elected_except_the_last() {
+    let mut shell = three_replicas();
+    for (broker_id, isr) in [(1, vec![2, 3]), (2, vec![3])] {
+        let partitions = Vec::from_iter(controller::loss_report(broker_id, 0, shell.partition(0)));
+        let topics = vec![alter_partition_request::TopicData { topic_id: shell.topic().id, partitions }];
+        shell.alter(&AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics });
+        let new = shell.partition(0);
+        assert_eq!((new.leader, &new.isr, new.elr.len()), (isr[0], &isr, 0));
+    }
+    assert!((1..=3).all(|id| controller::loss_report(id, 0, shell.partition(0)).is_none()));
+}
+
+#[test]
 fn only_the_leader_renews_its_epoch_and_a_repeated_request_changes_nothing() {
     let mut shell = three_replicas();
     let old = shell.partition(0).clone();
