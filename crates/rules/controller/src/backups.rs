@@ -28,6 +28,12 @@ pub fn backup_features(config: &BrokerConfig) -> impl Iterator<Item = (&'static 
     features.into_iter().filter_map(|(name, is_set)| is_set.then_some((name, 0, 1)))
 }
 
+/// Whether a broker has a store outside its log directories, as a backup and its restore need.
+pub(crate) fn has_separate_store(image: &Image, broker_id: i32) -> bool {
+    let broker = image.cluster.broker(broker_id).filter(|_| image.cluster.has_tier_store(broker_id));
+    broker.is_some_and(|broker| broker.features.iter().all(|it| it.name != DEFAULT_STORE))
+}
+
 fn is_in_file(config: &BrokerConfig) -> bool {
     parse(config.values().file.get(ENABLE)) == Some(true)
 }

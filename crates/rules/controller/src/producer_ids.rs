@@ -5,6 +5,7 @@ use protocol::ErrorCode;
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};
 
 use crate::Decision;
+use crate::backups::has_separate_store;
 use crate::brokers::check_epoch;
 
 /// Number of ids in a block.
@@ -26,7 +27,9 @@ pub fn allocate_producer_ids(
     }
     // The tier remembers producers that metadata from an old copy has forgotten.
     // Their ids would make new records pass for duplicates.
-    let lowest = image.tiers.id().map_or(0, |_| now_ms.saturating_mul(PRODUCER_ID_BLOCK_SIZE.into()));
+    // So would the ids in a backup that this cluster restores later, because followers learn them from the batches.
+    let can_meet_lost_ids = image.tiers.id().is_some() || has_separate_store(image, request.broker_id);
+    let lowest = if can_meet_lost_ids { now_ms.saturating_mul(PRODUCER_ID_BLOCK_SIZE.into()) } else { 0 };
     let producer_id_start = image.producer_ids.next_producer_id.max(lowest);
     let Some(next_producer_id) = producer_id_start.checked_add(i64::from(PRODUCER_ID_BLOCK_SIZE)) else {
         return refused(ErrorCode::UnknownServerError);

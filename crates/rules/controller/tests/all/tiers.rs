@@ -451,3 +451,13 @@ fn a_restore_of_a_backed_up_topic_keeps_its_pointers_or_fails() {
     let image = cluster.image();
     assert_eq!((image.features.level(TIER_VERSION), image.tiers.backup_end(request.topic_id, 0)), (2, Some(9)));
 }
+
+#[test]
+fn a_cluster_that_can_restore_a_backup_takes_its_first_producer_ids_from_the_clock() {
+    let request = AllocateProducerIdsRequest { broker_id: 1, broker_epoch: 10 };
+    let first_id = |cluster: &TestCluster| allocate_producer_ids(cluster.image(), &request, 5).reply.producer_id_start;
+    let mut cluster = cluster();
+    assert_eq!(first_id(&cluster), 5000);
+    cluster.apply(&[node(1, false, &[TIER_VERSION, TIER_STORE, "yeoul.tier.default.store"])]);
+    assert_eq!(first_id(&cluster), 0);
+}
