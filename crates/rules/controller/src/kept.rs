@@ -140,14 +140,15 @@ pub(crate) fn purge_requested(image: &Image, request: &RestoreTierRequest) -> Re
     }
 }
 
-/// Adds the list of copies to a reply, or one whole copy with its erasures.
+/// Adds the list of copies to a reply, or one whole copy with its erasures. A topic's name limits the list.
 pub(crate) fn describe(
     image: &Image,
     request: &RestoreTierRequest,
     mut reply: RestoreTierResponse,
 ) -> RestoreTierResponse {
     if request.lists_kept {
-        for (deletion, kept) in image.tiers.kept() {
+        let is_wanted = |name: &str| request.topic_name.is_empty() || request.topic_name == name;
+        for (deletion, kept) in image.tiers.kept().filter(|(_, kept)| is_wanted(&kept.name)) {
             let summary = KeptTopic { name: kept.name.clone(), settings: Vec::new(), partitions: Vec::new(), ..*kept };
             reply.kept.push(TierDeletionRecord { kept: Some(summary), ..*deletion });
         }

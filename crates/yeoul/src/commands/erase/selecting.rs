@@ -169,11 +169,12 @@ async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Select
     if args.topic.as_deref().is_some_and(gets_erasure) {
         return Vec::new();
     }
-    let request = RestoreTierRequest { lists_kept: true, validate_only: true, ..Default::default() };
+    let topic_name = args.topic.clone().unwrap_or_default();
+    let request = RestoreTierRequest { topic_name, lists_kept: true, validate_only: true, ..Default::default() };
     let listed = match client.call(&request, |it| (it.error_code, it.error_message.clone())).await {
         Ok(response) => response.kept,
         // For such a user, a kept copy counts as a hidden topic.
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
+        Err(error) if args.all_topics && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
         Err(error) => return vec![Unsearched { topic: None, reason: format!("Cannot list the kept copies: {error}") }],
     };
     let mut names = BTreeSet::from_iter(listed.into_iter().filter_map(|it| Some(it.kept?.name)));

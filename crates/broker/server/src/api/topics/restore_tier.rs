@@ -1,7 +1,7 @@
 //! RestoreTier: Yeoul's own API for `yeoul storage restore`.
 //! The broker checks the store, because a controller may have none.
 
-use authorizer::checks::restore_tier;
+use authorizer::checks::{describe_erasures, restore_tier};
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::ErrorCode;
 use protocol::messages::{RestoreTierRequest, RestoreTierResponse};
@@ -20,6 +20,10 @@ const PARALLEL_CHECKS: usize = 16;
 impl Guard for RestoreTierRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {
         if self.lists_kept {
+            // The receipts of the topic's erasures show such a user its copies too.
+            if !self.topic_name.is_empty() && access.allows(describe_erasures::TOPIC, &self.topic_name) {
+                return None;
+            }
             let error = access.check_cluster(restore_tier::KEPT).err()?;
             let message = "The list needs the permission Describe on the cluster.";
             return Some(self.refused(call.version, error, Some(message.to_owned())));

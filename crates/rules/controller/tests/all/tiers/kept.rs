@@ -170,3 +170,12 @@ fn a_restore_must_apply_each_erasure_and_the_receipt_of_a_later_one_names_it() {
     let place = &cluster.image().erasures.get(ERASURE).unwrap().places[&ErasurePlace::RESTORED];
     assert!(place.obstacle.contains(&request.topic_id.to_string()));
 }
+
+#[test]
+fn the_list_for_one_topic_shows_no_other_copy() {
+    let cluster = &mut deleted();
+    for (name, copies) in [("", 1), ("t", 1), ("other", 0)] {
+        let request = RestoreTierRequest { lists_kept: true, topic_name: name.into(), ..Default::default() };
+        assert_eq!(cluster.run(|context| restore_tier(context, &request)).kept.len(), copies);
+    }
+}
