@@ -2,6 +2,7 @@
 //!
 //! The usual loops do the work. A [`Pass`] only ends their pauses, and waits until each has completed a round.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use super::leader::terms_of;
 use super::{Tier, TierError, backup};
 use crate::node::Node;
 use crate::partitions::Partition;
+use crate::partitions::replication::PartitionId;
 
 /// A slow or absent store delays a shutdown by at most this time.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -35,6 +37,8 @@ pub(crate) struct LastUpload {
     wanted: watch::Sender<Pass>,
     /// Whether the last pass has begun. It spares each produce request a lock.
     is_closing: AtomicBool,
+    /// The size of the ISR of each backed-up partition, when the shutdown began.
+    in_sync_before: Mutex<BTreeMap<PartitionId, usize>>,
     /// The pass that the backup of the group offsets has completed.
     pub(crate) offsets: Mutex<Pass>,
 }
@@ -44,6 +48,7 @@ impl Default for LastUpload {
         LastUpload {
             wanted: watch::channel(Pass::None).0,
             is_closing: AtomicBool::new(false),
+            in_sync_before: Mutex::default(),
             offsets: Mutex::default(),
         }
     }
@@ -62,8 +67,17 @@ impl LastUpload {
 
     /// Whether producers must retry later, because nobody would upload their records.
     pub(crate) fn has_closed(&self, partition: &Partition) -> bool {
-        partition.in_sync <= 1 && self.is_closing.load(Ordering::Acquire)
+        if !self.is_closing.load(Ordering::Acquire) {
+            return false;
+        }
+        let id = (partition.topic_id, partition.log.id().partition);
+        !expects_successor(partition.in_sync, self.in_sync_before.lock().get(&id).copied())
     }
+}
+
+/// An ISR that shrinks during this shutdown shows that other brokers stop too, unlike in a rolling restart.
+fn expects_successor(in_sync: usize, in_sync_before: Option<usize>) -> bool {
+    in_sync > 1 && in_sync_before.is_none_or(|before| in_sync >= before)
 }
 
 /// Call it while the broker still leads its partitions. It logs the outcome.
@@ -74,7 +88,19 @@ pub(crate) async fn run(node: &Node, tier: &Tier) {
         return;
     }
     tracing::info!("uploading the last records to the backup, for at most {TIME_MAX:?}");
+    let topics = image.topics.iter().filter(|topic| image.tiers.is_backed_up(topic.id));
+    let in_sync = BTreeMap::from_iter(
+        topics.flat_map(|topic| topic.partitions().map(move |(number, known)| ((topic.id, number), known.isr.len()))),
+    );
+    let is_replicated = in_sync.values().any(|count| *count > 1);
+    *tier.last_upload.in_sync_before.lock() = in_sync;
     let reason = match timeout(TIME_MAX, upload(node, tier)).await {
+        Ok(Ok(())) if is_replicated => {
+            return tracing::info!(
+                "the backup has this leader's records up to the start of the shutdown. The next leaders upload later \
+                 ones. If all brokers stop while producers run, keep the log directories"
+            );
+        }
         Ok(Ok(())) => return tracing::info!("the backup has all records from before this shutdown"),
         Ok(Err(error)) => error.to_string(),
         Err(_) => tier.last_error(node).unwrap_or_else(|| "the time is up".to_owned()),
@@ -104,4 +130,15 @@ fn unfinished_partitions(node: &Node, tier: &Tier) -> usize {
     let leaders = tier.leaders.progress.lock().clone();
     let terms = terms_of(node.id, &node.published().image);
     terms.keys().filter(|id| leaders.get(id).is_none_or(|progress| progress.lock().completed_pass != pass)).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_stays_open_only_while_its_other_replicas_stay() {
+        assert_eq!([3, 2, 1].map(|in_sync| expects_successor(in_sync, Some(3))), [true, false, false]);
+        assert!(expects_successor(2, Some(2)) && expects_successor(2, None) && !expects_successor(1, None));
+    }
 }
