@@ -180,7 +180,11 @@ impl Registry {
 
     async fn list(&self) -> Result<(), Failure> {
         let mut table = Table::new(&["SUBJECT"]);
-        for subject in self.subjects().await? {
+        let subjects = self.subjects().await?;
+        if subjects.is_empty() && self.output == Output::Text {
+            say(format_args!("There are no subjects that you may see. `yeoul schemas register` adds one."));
+        }
+        for subject in subjects {
             table.add([json!(subject)]);
         }
         Ok(write!(io::stdout(), "{}", table.show(self.output))?)

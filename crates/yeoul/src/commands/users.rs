@@ -8,6 +8,7 @@ use client::{Cluster, ScramChange, ScramUser};
 use config::shell_word;
 use data_encoding::HEXLOWER;
 use host::Host;
+use protocol::ErrorCode;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use serde_json::{Value, json};
 use yeoul_tools::HELP;
@@ -16,6 +17,9 @@ use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::table::{Output, Table};
 
 use super::security::random;
+
+const DENIED: &str = "This command needs the permission Describe on the cluster, and Alter for a change. \
+    Use the --profile or --command-config of an administrator.";
 
 const EXAMPLES: &str = "\
   yeoul users add shop
@@ -70,7 +74,10 @@ struct Login {
 pub fn run(args: &UsersArgs) -> Result<(), Failure> {
     block_on(async {
         let mut cluster = args.brokers.connect().await?;
-        let mut all = cluster.describe_scram_users(None).await?;
+        let mut all = cluster.describe_scram_users(None).await.map_err(|error| match error.code() {
+            Some(ErrorCode::ClusterAuthorizationFailed) => Failure::failed(DENIED),
+            _ => Failure::from(error),
+        })?;
         all.sort_by(|one, other| one.name.cmp(&other.name));
         let mut users = Users { cluster, all, output: args.output, flags: args.brokers.flags() };
         match &args.action {
