@@ -2,6 +2,7 @@
 
 from tests.harness.checks import check, same
 from tests.replication.cluster.topics import EARLIEST, expect
+from tests.storage.tiering.loads import status
 from tests.storage.tiering.tiers import LATEST_TIERED, History
 
 
@@ -23,6 +24,7 @@ def switching_off(cluster):
     topic.configure({"remote.log.copy.disable": "true", "local.retention.ms": -2})
     cluster.restart()
     same(topic.add().check_records().offset(LATEST_TIERED), 199)
+    cluster.until(lambda: "copy.disable=false --topic switched" in status(cluster, "--production"), "the backup check fails")
     message = topic.configure({"remote.storage.enable": "false"}, "INVALID_CONFIG")
     check("remote.log.delete.on.disable" in message, f"the refusal says: {message}")
     topic.configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})

@@ -154,14 +154,14 @@ impl Checklist<'_> {
     }
 
     fn backup(&self) -> Check {
-        if !self.without_backup(self.sample).is_empty() {
-            let fix = self.set("yeoul.backup.enable=true", self.without_backup(self.visible).into_iter());
-            return failed("backup", "a topic has no backup, so the loss of all disks loses its records", &fix);
-        }
         if self.sample.topics.iter().any(|topic| self.is_paused(topic)) {
             let paused = self.visible.topics.iter().map(|it| &**it).filter(|it| self.is_paused(it));
             let fix = format!("Resume its uploads:{}", self.set_each("remote.log.copy.disable=false", paused));
             return failed("backup", "a tiered topic uploads no new records", &fix);
+        }
+        if !self.without_backup(self.sample).is_empty() {
+            let fix = self.set("yeoul.backup.enable=true", self.without_backup(self.visible).into_iter());
+            return failed("backup", "a topic has no backup, so the loss of all disks loses its records", &fix);
         }
         if self.sample.problems.iter().any(|it| matches!(it, Problem::TierFails { .. } | Problem::BackupLate { .. })) {
             let fix = format!("Follow the steps for this problem in:\n  {}", Command::new("status", self.connection));
