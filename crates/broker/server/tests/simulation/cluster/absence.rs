@@ -13,10 +13,13 @@ use protocol::messages::create_topics_request::CreatableTopic;
 
 use super::Cluster;
 use super::bad_machines::scenario;
+use super::bucket::Outage;
 use super::connections::{Connections, succeeded};
+use super::disks::read;
 use super::events::Event;
 use super::features::{Feature, Features};
 use super::layout::Layout;
+use super::node::Node;
 use super::stored::StoredLog;
 use super::transactions::Producer;
 use crate::support::produce;
@@ -48,6 +51,7 @@ pub struct Absence {
     further_keys: Cell<usize>,
     /// Whether the value was acknowledged. Otherwise it can arrive after its tombstone.
     has_value: Cell<bool>,
+    tombstone_offset: Cell<Option<i64>>,
     /// A wrong clock or damage can delay the cleaner, so only chosen faults demand that the tombstone vanishes.
     pub expects_removal: Cell<bool>,
 }
@@ -56,6 +60,16 @@ impl Absence {
     pub fn creatable() -> CreatableTopic {
         let settings = [("delete.retention.ms", "1000"), ("segment.ms", "300"), ("min.cleanable.dirty.ratio", "0")];
         Features::compaction().topic(KEYS_TOPIC, 1, &settings)
+    }
+
+    /// Checks a copy that has the records below `end`.
+    pub fn check_backup(&self, log: &StoredLog, end: i64) {
+        let table = log.content().table();
+        let has = |key: &'static str| table.contains_key(&Some(key.into()));
+        let is_deleted = self.has_value.get() && self.tombstone_offset.get().is_some_and(|offset| offset < end);
+        assert!(!(is_deleted && has("deleted")), "{} has the deleted key", log.name);
+        assert!(!has("aborted"), "{} has the aborted record", log.name);
+        assert!(end == 0 || has("filler"), "{} has lost a key", log.name);
     }
 
     pub async fn run(&self, mut connections: Connections<'_>) {
@@ -80,7 +94,8 @@ impl Absence {
         }
         // This aborts the transaction.
         Producer::start(connections, KEYS_TOPIC).await;
-        connections.retry(async |connections| write(connections, None, "deleted", None).await).await;
+        let offset = connections.retry(async |connections| write(connections, None, "deleted", None).await).await;
+        self.tombstone_offset.set(Some(offset));
         while self.stage.get() == Stage::Absent {
             write(connections, None, "filler", Some("value")).await;
             clients.pause(600).await;
@@ -94,12 +109,13 @@ impl Absence {
     }
 }
 
+/// Returns the offset of the record.
 async fn write(
     connections: &mut Connections<'_>,
     producer: Option<Producer>,
     key: &str,
     value: Option<&str>,
-) -> Option<()> {
+) -> Option<i64> {
     let clients = connections.clients;
     let leader = connections.metadata(clients.any_broker(), KEYS_TOPIC).await?[0].leader_id;
     (leader >= 0).then_some(())?;
@@ -111,8 +127,11 @@ async fn write(
     let batch = builder.append(now_ms() + ahead_ms, Some(key.as_bytes()), value.map(str::as_bytes), &[]).build();
     let transactional_id = producer.map(|_| KEYS_TOPIC.to_owned());
     let request = ProduceRequest { timeout_ms: 1_000, transactional_id, ..produce(KEYS_TOPIC, 0, batch) };
-    let error_code = connections.request(leader, &request, 12).await?.responses[0].partition_responses[0].error_code;
-    if producer.is_some() { (error_code == 0).then_some(()) } else { succeeded("Produce", error_code) }
+    let produced = connections.request(leader, &request, 12).await?.responses[0].partition_responses.remove(0);
+    if producer.is_none() {
+        succeeded("Produce", produced.error_code)?;
+    }
+    (produced.error_code == 0).then_some(produced.base_offset)
 }
 
 impl Cluster<'_> {
@@ -188,5 +207,47 @@ fn a_slow_copy_misses_no_deletion() {
         cluster.run_for(ABSENCE);
         absence.stage.set(Stage::Returned);
         cluster.nodes[3].repair_disk();
+    });
+}
+
+#[test]
+fn a_backup_misses_no_deletion_that_compaction_completes_while_the_store_is_absent() {
+    let mut layout = Layout::with_compacted_backup();
+    layout.features.outlast_time_jumps();
+    scenario(layout, |cluster| {
+        let absence = &cluster.clients.absence;
+        let bucket = &cluster.clients.tiers.bucket;
+        let has_key = |bytes: &[u8]| bytes.windows(7).any(|it| it == b"deleted");
+        cluster.warm_up();
+        absence.stage.set(Stage::Preparing);
+        cluster.run_until("the keys are written", |_| absence.stage.get() == Stage::Prepared);
+        cluster.run_until("the store has the value", |_| {
+            bucket.state().objects.iter().any(|(key, content)| !key.contains("/backup/") && has_key(content))
+        });
+        bucket.state().outages.extend((2..=4).map(|id| (id, (Outage::Fails, Duration::MAX, 1))));
+        absence.stage.set(Stage::Absent);
+        let has_tombstone = |node: &Node| {
+            let mut files = node.disk.files("keys-0").into_iter();
+            files
+                .any(|path| path.extension() == Some("log".as_ref()) && has_key(&read(node, &path).unwrap_or_default()))
+        };
+        // The cleaner waits half an hour for the backup before each of its cleanings.
+        for round in 0.. {
+            cluster.run_for(Duration::from_secs(3));
+            if !cluster.nodes.iter().any(has_tombstone) {
+                break;
+            }
+            assert!(round < 30, "the tombstone stays");
+            // A write that spans the jump looks like a hanging disk. Its replica would leave the ISR.
+            cluster.are_clients_paused = true;
+            cluster.run_for(Duration::from_secs(1));
+            host::threads::sleep(Duration::from_mins(30));
+            cluster.are_clients_paused = false;
+        }
+        bucket.state().outages.clear();
+        cluster.run_until("the backup passes the tombstone", |cluster| {
+            Some(cluster.clients.tiers.end(KEYS_TOPIC)) > absence.tombstone_offset.get()
+        });
+        absence.stage.set(Stage::Returned);
     });
 }

@@ -74,7 +74,7 @@ impl State {
         if outage == Some(Outage::Unmounted) { self.mount_point.get_or_insert_default() } else { self }
     }
 
-    fn apply(&mut self, (key, content): Change) {
+    pub fn apply(&mut self, (key, content): Change) {
         let Some(content) = content else { return drop(self.objects.remove(&key)) };
         let is_same = self.written.insert(key.clone(), content.clone()).is_none_or(|old| old == content);
         assert!(is_same || key.rsplit('/').next().and_then(tier::number_of).is_none(), "the object {key} changes");

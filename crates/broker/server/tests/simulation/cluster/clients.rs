@@ -38,7 +38,7 @@ use super::schemas::Schemas;
 use super::share_group::ShareGroup;
 use super::tiers::{self, Tiers};
 use super::unclean::{UNCLEAN_TOPIC, UncleanTopic};
-use super::{CLIENTS, administrator, directories, reassignments, transactions, voters};
+use super::{CLIENTS, administrator, backups, directories, reassignments, transactions, voters};
 use crate::clients::{PARTITIONS, TOPIC};
 use crate::history::History;
 use crate::support::{fetch, produce};
@@ -157,6 +157,10 @@ impl Clients {
         clients.extend(self.has(Feature::Erasures).then(|| self.erasures.run(connect()).boxed_local()));
         if self.has(Feature::Tiering) {
             clients.extend([tiers::run(connect()).boxed_local(), self.read_again(connect()).boxed_local()]);
+        }
+        clients.extend(self.has(Feature::Backup).then(|| tiers::run(connect()).boxed_local()));
+        if self.layout.features.has_single_replicas {
+            clients.push(backups::elect_empty_replicas(connect()).boxed_local());
         }
         clients.count().await;
         if self.has(Feature::Erasures) {
@@ -503,6 +507,9 @@ pub async fn send_request(
 pub async fn create_topic(connections: &mut Connections<'_>, mut topic: CreatableTopic) -> Option<()> {
     if connections.clients.has(Feature::Tiering) {
         tiers::configure(connections.clients, &mut topic);
+    }
+    if connections.clients.has(Feature::Backup) {
+        backups::configure(connections.clients, &mut topic);
     }
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
     let error = connections.ask_any_broker(&request, 7).await?.topics[0].error_code;

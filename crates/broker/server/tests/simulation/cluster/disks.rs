@@ -64,8 +64,10 @@ impl Cluster<'_> {
         }
         self.check_receipts();
         let mut logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
-        for logs in logs.values_mut() {
-            self.clients.tiers.complete(self.clients, logs);
+        if self.clients.has(Feature::Tiering) {
+            for logs in logs.values_mut() {
+                self.clients.tiers.complete(self.clients, logs);
+            }
         }
         for (&(topic, partition), ids) in self.clients.replicas.borrow().iter() {
             self.note_replicas(ids);
@@ -189,7 +191,7 @@ pub fn quorum_state(node: &Node) -> Option<[i32; 2]> {
 
 /// Moves the records of a crashed server from its journals to its segment files, and returns the content of these
 /// files.
-fn recover(node: &Node) -> Logs {
+pub fn recover(node: &Node) -> Logs {
     let mut logs = Logs::new();
     for path in &node.config.node.log_dirs {
         let opened = LogDir::open(node.host(), path, node.options.log_dirs.clone());

@@ -72,6 +72,10 @@ pub enum Event {
     RewrittenObject,
     LateWrite,
     FaultAtStoreStep,
+    FullCopy,
+    CompactedBackup,
+    OpenTransactionInBackup,
+    InterruptedLoad,
     ReadFromFollower,
 }
 

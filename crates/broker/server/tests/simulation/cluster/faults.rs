@@ -87,8 +87,7 @@ const FAULTS: [(Fault, usize); 24] = [
 pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
     let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
     let alternations = layout.features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
-    let of_store =
-        layout.features.has(Feature::Tiering).then_some([(Fault::StoreOutage, 12), (Fault::AtStoreStep, 12)]);
+    let of_store = layout.features.has_store().then_some([(Fault::StoreOutage, 12), (Fault::AtStoreStep, 12)]);
     let faults = chosen
         .chain(alternations)
         .chain(layout.witness.map(|_| (Fault::Relay, 8)))

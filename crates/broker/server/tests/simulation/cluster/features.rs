@@ -37,6 +37,8 @@ pub enum Feature {
     Erasures,
     /// Every fifth seed has it.
     Tiering,
+    /// Another fifth of the seeds has it.
+    Backup,
     /// Only the simulation of the schema registry has it.
     Schemas,
 }
@@ -110,7 +112,7 @@ const SETTINGS: [(Feature, Choices); 3] = [
     ),
 ];
 
-const TIERING: Choices = &[
+const STORE: Choices = &[
     ("remote.log.storage.system.enable", &["true"]),
     ("rsm.config.url", &["s3://simulated"]),
     ("remote.log.manager.task.interval.ms", &["100", "500"]),
@@ -131,6 +133,8 @@ pub struct Features {
     /// The settings of all nodes.
     pub settings: Vec<(&'static str, &'static str)>,
     pub options: ServerOptions,
+    /// Whether the partitions of the main topic have one replica each.
+    pub has_single_replicas: bool,
 }
 
 pub fn any_of<T: Clone>(random: &SeededRandom, choices: &[T]) -> T {
@@ -142,7 +146,13 @@ impl Default for Features {
         // Creating and reading journals of the usual size would take a quarter of a simulation's time.
         let log_dirs = LogDirOptions { journal_bytes_min: 512 * 1024, ..LogDirOptions::default() };
         let options = ServerOptions { log_dirs, ..ServerOptions::default() };
-        Features { enabled: Vec::new(), cleanup: Cleanup::default(), settings: Vec::new(), options }
+        Features {
+            enabled: Vec::new(),
+            cleanup: Cleanup::default(),
+            settings: Vec::new(),
+            options,
+            has_single_replicas: false,
+        }
     }
 }
 
@@ -157,7 +167,13 @@ impl Features {
         let settings = choices.map(|(name, values)| (*name, any_of(random, values))).collect();
         // Compaction reads only the segments below the last checkpoint.
         let options = random_options(random, is_compacted);
-        Features { enabled, cleanup: Cleanup { is_compacted, retention_ms }, settings, options }
+        Features {
+            enabled,
+            cleanup: Cleanup { is_compacted, retention_ms },
+            settings,
+            options,
+            has_single_replicas: false,
+        }
     }
 
     pub fn compaction() -> Features {
@@ -174,15 +190,8 @@ impl Features {
                 self.enable(feature);
             }
         }
-        // These tasks would delete an empty group with its generation, and the old states of a share group.
-        // The checks need both.
         if self.has(Feature::TimeJump) {
-            self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
-            self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));
-            // The checks need the markers and tombstones of the internal topics, which every run compacts.
-            self.settings.push(("log.cleaner.delete.retention.ms", "604800000"));
-            // As in Kafka, a broker exits if its registration takes longer, also because of a pause.
-            self.settings.push(("initial.broker.registration.timeout.ms", "604800000"));
+            self.outlast_time_jumps();
         }
         // The check of unclean elections reads the whole metadata log, and a new node would copy only a snapshot.
         if self.has(Feature::UncleanElections) {
@@ -195,6 +204,17 @@ impl Features {
         }
     }
 
+    pub fn outlast_time_jumps(&mut self) {
+        // These tasks would delete an empty group with its generation, and the old states of a share group.
+        // The checks need both.
+        self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
+        self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));
+        // The checks need the markers and tombstones of the internal topics, which every run compacts.
+        self.settings.push(("log.cleaner.delete.retention.ms", "604800000"));
+        // As in Kafka, a broker exits if its registration takes longer, also because of a pause.
+        self.settings.push(("initial.broker.registration.timeout.ms", "604800000"));
+    }
+
     pub fn enable(&mut self, feature: Feature) {
         self.enabled.push(feature);
     }
@@ -204,7 +224,21 @@ impl Features {
         self.enabled.retain(|feature| *feature != Feature::Compaction);
         self.cleanup.is_compacted = false;
         self.enable(Feature::Tiering);
-        self.settings.extend(TIERING.iter().map(|(name, values)| (*name, any_of(random, values))));
+        self.add_store(random);
+    }
+
+    pub fn enable_backup(&mut self, random: &SeededRandom) {
+        self.enable(Feature::Backup);
+        self.add_store(random);
+        self.settings.push((super::backups::ENABLE, any_of(random, &["true", "false"])));
+    }
+
+    pub fn has_store(&self) -> bool {
+        self.has(Feature::Tiering) || self.has(Feature::Backup)
+    }
+
+    fn add_store(&mut self, random: &SeededRandom) {
+        self.settings.extend(STORE.iter().map(|(name, values)| (*name, any_of(random, values))));
         self.settings.push(("yeoul.tier.heartbeat.interval.ms", "800"));
     }
 
@@ -228,7 +262,8 @@ impl Features {
         let config =
             |(name, value): (&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
         let configs = settings.into_iter().map(config).collect();
-        CreatableTopic { name: name.to_owned(), num_partitions, replication_factor: -1, configs, ..Default::default() }
+        let replication_factor = if self.has_single_replicas { 1 } else { -1 };
+        CreatableTopic { name: name.to_owned(), num_partitions, replication_factor, configs, ..Default::default() }
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod absence;
 mod administrator;
+mod backups;
 mod bad_machines;
 mod batches;
 mod bucket;
@@ -93,7 +94,10 @@ fn layout_of(seed: u64) -> Layout {
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {
         layout.features.enable(Feature::Erasures);
     }
-    if seed % 5 == 2 || std::env::var_os("TIERING").is_some() {
+    let is_tiered = seed % 5 == 2 || std::env::var_os("TIERING").is_some();
+    if (seed % 5 == 4 && !is_tiered) || std::env::var_os("BACKUP").is_some() {
+        layout.features.enable_backup(&SeededRandom::new(seed.rotate_left(32)));
+    } else if is_tiered {
         layout.features.enable_tiering(&SeededRandom::new(seed.rotate_left(32)));
     }
     layout
@@ -108,6 +112,9 @@ fn simulate_faults(seed: u64, layout: Layout, settings: &[(&str, &str)], faults:
         faults(&mut cluster);
         cluster.recover();
         cluster.check_disks();
+        if clients.has(Feature::Backup) {
+            cluster.check_backups();
+        }
         Run::new(cluster.nodes.iter().map(|node| &node.disk), &clients.history, clients.events.names())
     })
 }
@@ -129,6 +136,8 @@ struct Cluster<'a> {
     are_clients_paused: bool,
     /// Whether a failed log directory or a damaged broker epoch can leave a broker without eligible replicas.
     has_lost_eligibility: bool,
+    /// The earlier states of the store, in a run with the backup.
+    moments: Vec<backups::Moment>,
 }
 
 impl<'a> Cluster<'a> {
@@ -161,6 +170,7 @@ impl<'a> Cluster<'a> {
             pending_damage: None,
             are_clients_paused: false,
             has_lost_eligibility: false,
+            moments: Vec::new(),
         }
     }
 
@@ -211,7 +221,13 @@ impl<'a> Cluster<'a> {
         self.run_until("the clients finish", |cluster| cluster.client_process.has_ended());
         self.run_until("only replicas have logs", |cluster| cluster.only_replicas_have_logs());
         if self.clients.has(Feature::Tiering) {
-            self.settle_tiers(&ends);
+            self.await_uploads(&ends);
+        }
+        if self.clients.has(Feature::Backup) {
+            self.await_backup();
+        }
+        if self.layout.features.has_store() {
+            self.settle_store();
         }
         self.check_quorum_leaders();
     }
@@ -254,6 +270,9 @@ impl<'a> Cluster<'a> {
         }
         self.run_store();
         self.check_new_receipts();
+        if self.clients.has(Feature::Backup) {
+            self.keep_moment();
+        }
         sleep(turn);
     }
 

@@ -22,7 +22,7 @@ use tracing::info;
 
 use super::clients::{Clients, METADATA_TOPIC};
 use super::events::{Event, Events};
-use super::features::{Feature, SECOND_DIRECTORY, any_of};
+use super::features::{SECOND_DIRECTORY, any_of};
 use super::stored::check_aborted;
 use super::tiers::Tiers;
 use crate::clients::TOPIC;
@@ -106,7 +106,7 @@ impl Node {
         seed: u64,
     ) -> Node {
         let replacement = voters.is_none().then(Replacement::default);
-        let tiers = clients.has(Feature::Tiering).then(|| clients.tiers.clone());
+        let tiers = clients.layout.features.has_store().then(|| clients.tiers.clone());
         let tier_store = tiers.as_ref().map(|tiers| tiers.bucket.client(config.node.id, !seed));
         let mut node = Node {
             id: config.node.id,

@@ -94,7 +94,7 @@ impl Cluster<'_> {
         info!(node = self.nodes[index].id, "the operator restores a snapshot");
         let epoch = read(&self.nodes[index], &Path::new(DATA).join(".kafka_cleanshutdown"));
         put_back(&self.nodes[index], &snapshot, epoch);
-        self.clients.outcomes.allows_old_markers.set(self.layout.features.has(Feature::Tiering));
+        self.clients.outcomes.allows_old_markers.set(self.layout.features.has_store());
         for &started in starts {
             self.nodes[started].down_until = uptime();
             self.run_until("a node starts", |cluster| cluster.nodes[started].serves_or_is_retired());

@@ -43,7 +43,7 @@ impl StoredLog {
     }
 
     /// Returns whether the records of a batch are committed, or `None` if their transaction is open.
-    fn is_committed(&self, header: &BatchHeader) -> Option<bool> {
+    pub fn is_committed(&self, header: &BatchHeader) -> Option<bool> {
         let later = (header.producer_id, header.base_offset)..(header.producer_id, i64::MAX);
         if header.is_transactional() {
             self.markers.range(later).next().map(|(_, commits)| *commits)

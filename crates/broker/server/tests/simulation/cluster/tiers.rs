@@ -1,4 +1,4 @@
-//! Tiered topics: their operator, the faults of the store, and the checks of each committed pointer.
+//! Tiered and backed-up topics: their operator, the faults of the store, and the checks of each committed pointer.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,7 @@ use server::Server;
 use tier::Folder;
 use tracing::{debug, info};
 
+use super::absence::KEYS_TOPIC;
 use super::administrator::TEMPORARY_TOPIC;
 use super::bucket::{Bucket, Outage, Trap};
 use super::clients::Clients;
@@ -26,7 +27,7 @@ use super::faults::Fault;
 use super::features::Feature;
 use super::stored::StoredLog;
 use super::unclean::UNCLEAN_TOPIC;
-use super::{Cluster, RECOVERY_MAX};
+use super::{Cluster, RECOVERY_MAX, backups};
 use crate::clients::TOPIC;
 use crate::history::verified_batches;
 use crate::support::CLUSTER_ID;
@@ -83,6 +84,11 @@ impl Tiers {
         image.tiers.topics().flat_map(of_topic).collect()
     }
 
+    /// Returns the end of the objects of a topic's first partition.
+    pub fn end(&self, topic: &str) -> i64 {
+        self.partitions().iter().find(|it| &*it.topic == topic).map_or(0, |it| it.pointer.end)
+    }
+
     fn committed(&self, key: &str) -> Bytes {
         let content = self.bucket.state().written.get(key).cloned();
         content.unwrap_or_else(|| panic!("a commit names {key}, which the store has never had"))
@@ -104,6 +110,7 @@ impl Tiers {
         let name = format!("the tier of {}-{}", partition.topic, partition.number);
         debug!(?folder, ?pointer, "{name} changes");
         assert!(old.start <= pointer.start && old.end <= pointer.end, "{name} returns from {old:?} to {pointer:?}");
+        clients.events.add_if(old.end > old.start && old.full_copy_ms != pointer.full_copy_ms, Event::FullCopy);
         let mut objects = self.objects(partition);
         objects.retain(|object| object.end_offset > pointer.start);
         let mut end = objects.first().map_or(pointer.start, |first| first.base_offset.min(pointer.start));
@@ -137,7 +144,8 @@ impl Tiers {
         }
         if &*partition.topic == TOPIC {
             let end = clients.history.add_batches(partition.number, object.base_offset, &bytes);
-            assert_eq!(end, object.end_offset, "{key} lacks records");
+            let may_end_with_gap = clients.history.cleanup.is_compacted && end < object.end_offset;
+            assert!(end == object.end_offset || may_end_with_gap, "{key} lacks records");
         }
     }
 
@@ -204,10 +212,10 @@ pub fn configure(clients: &Clients, topic: &mut CreatableTopic) {
     topic.configs.extend(settings.map(|(name, it)| CreatableTopicConfig { name: name.into(), value: Some(it.into()) }));
 }
 
-/// Switches tiering on for the checked topics, and then on and off for the administrator's topic.
+/// Switches tiering or the backup on for the checked topics, and then on and off for the administrator's topic.
 pub async fn run(mut connections: Connections<'_>) {
     let clients = connections.clients;
-    for topic in [TOPIC].into_iter().chain(clients.has(Feature::UncleanElections).then_some(UNCLEAN_TOPIC)) {
+    for topic in clients.checked_topics().into_iter().filter(|it| [TOPIC, UNCLEAN_TOPIC, KEYS_TOPIC].contains(it)) {
         clients.pause(5_000).await;
         connections.retry(async |connections| switch(connections, topic, true).await).await;
     }
@@ -216,10 +224,10 @@ pub async fn run(mut connections: Connections<'_>) {
     }
 }
 
-async fn switch(connections: &mut Connections<'_>, topic: &str, is_tiered: bool) -> Option<()> {
-    info!(topic, is_tiered, "the operator switches tiering");
-    let configs =
-        vec![AlterableConfig { name: ENABLE.into(), config_operation: 0, value: Some(is_tiered.to_string()) }];
+async fn switch(connections: &mut Connections<'_>, topic: &str, is_on: bool) -> Option<()> {
+    let name = if connections.clients.has(Feature::Backup) { backups::ENABLE } else { ENABLE };
+    info!(topic, is_on, "the operator switches {name}");
+    let configs = vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(is_on.to_string()) }];
     let resource_type = metadata::ResourceType::TOPIC.0;
     let resources = vec![AlterConfigsResource { resource_type, resource_name: topic.into(), configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
@@ -263,15 +271,20 @@ impl Cluster<'_> {
         }
     }
 
-    /// Waits until the tier has the records from the time of the faults, and the listing equals the manifests.
-    pub(super) fn settle_tiers(&mut self, ends: &[i64]) {
+    /// Waits until the tier has the records from the time of the faults.
+    pub(super) fn await_uploads(&mut self, ends: &[i64]) {
         let Clients { tiers, events, .. } = self.clients;
-        let deadline = uptime() + RECOVERY_MAX;
         let is_tiered = |it: &&Tiered| &*it.topic == TOPIC && it.pointer.end >= ends[it.number as usize];
         // A leader whose clock is behind closes no segment.
         self.run_until("the uploads continue", |_| {
             events.contains(Event::ClockSkew) || tiers.partitions().iter().filter(is_tiered).count() == ends.len()
         });
+    }
+
+    /// Waits until the listing equals the manifests.
+    pub(super) fn settle_store(&mut self) {
+        let Clients { tiers, events, .. } = self.clients;
+        let deadline = uptime() + RECOVERY_MAX;
         while let keys @ [_, ..] = &tiers.differences()[..] {
             assert!(uptime() < deadline, "the listing differs from the manifests: {keys:?}");
             self.run_for(Duration::from_millis(100));

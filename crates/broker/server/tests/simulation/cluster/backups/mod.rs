@@ -1,0 +1,136 @@
+//! Backed-up topics. The simulation keeps the store as it was at many moments, and compares what a restore would
+//! return with the clients' history. A new cluster then restores one of these moments.
+
+mod moment;
+mod restore;
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::messages::ElectLeadersRequest;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::Cluster;
+use super::absence::KEYS_TOPIC;
+use super::clients::Clients;
+use super::connections::Connections;
+use super::events::Event;
+use crate::clients::{PARTITIONS, TOPIC};
+use crate::history::Known;
+use crate::world::now_ms;
+pub use moment::Moment;
+use moment::PartitionCopy;
+
+pub const ENABLE: &str = "yeoul.backup.enable";
+const MOMENT_INTERVAL_MS: i64 = 300;
+
+/// Adds the settings for the backup. Some topics get it only during the faults, when they are compacted already.
+pub fn configure(clients: &Clients, topic: &mut CreatableTopic) {
+    let settings = [
+        (ENABLE, clients.any_of(&[Some("true"), Some("false"), None])),
+        // Each cleaning then causes a full copy.
+        ("max.compaction.lag.ms", clients.any_of(&[Some("1000"), None])),
+        // An erasure waits for a kept copy.
+        ("yeoul.backup.deleted.retention.ms", clients.any_of(&[Some("0"), Some("2000")])),
+    ];
+    for (name, value) in settings.into_iter().filter(|(_, value)| value.is_some()) {
+        topic.configs.push(CreatableTopicConfig { name: name.into(), value: value.map(Into::into) });
+    }
+}
+
+/// An only replica with a new disk stays offline until the operator asks for an unclean election.
+pub async fn elect_empty_replicas(mut connections: Connections<'_>) {
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, timeout_ms: 1_000 };
+    while connections.clients.continues_after(1_000).await {
+        connections.ask_any_broker(&request, 2).await;
+    }
+}
+
+impl Cluster<'_> {
+    pub(super) fn keep_moment(&mut self) {
+        if self.moments.last().is_none_or(|last| now_ms() >= last.time_ms + MOMENT_INTERVAL_MS) {
+            self.moments.push(Moment::now(self.clients));
+        }
+    }
+
+    /// Waits until a restore would return all records that the clients know now.
+    pub(super) fn await_backup(&mut self) {
+        let ends = Vec::from_iter((0..PARTITIONS).map(|partition| self.clients.history.end_offset(partition)));
+        let is_complete = |it: &&PartitionCopy| it.topic == TOPIC && it.end >= ends[it.number as usize];
+        for _ in 0..super::RECOVERY_MAX.as_secs() {
+            let moment = Moment::now(self.clients);
+            if moment.copies().iter().filter(is_complete).count() == ends.len() {
+                return self.moments.push(moment);
+            }
+            self.run_for(Duration::from_secs(1));
+        }
+        panic!("the backup does not reach the offsets {ends:?}");
+    }
+
+    /// Needs the outcomes of all transactions, so it comes last.
+    pub(super) fn check_backups(&self) {
+        let mut checked = BTreeSet::new();
+        for moment in &self.moments {
+            for copy in moment.copies() {
+                let version = (copy.topic, copy.number, copy.name.number, copy.end, moment.receipts.len());
+                if checked.insert(version) {
+                    self.clients.check_copy(moment, &copy);
+                }
+            }
+        }
+        let index = self.clients.any_of(&[self.moments.len() - 1, self.below(self.moments.len())]);
+        self.restore_backup(&self.moments[index]);
+    }
+
+    /// Whether a node has a half-loaded log.
+    fn is_loading(&self, index: usize) -> bool {
+        self.nodes[index].disk.files("backup.loading").iter().any(|path| path.ends_with("backup.loading"))
+    }
+}
+
+impl Clients {
+    fn check_copy(&self, moment: &Moment, copy: &PartitionCopy) {
+        let name = &copy.log.name;
+        let requested = self.erasures.requested.borrow();
+        for (offset, (header, record)) in copy.log.content().records {
+            let is_erased =
+                moment.receipts.iter().any(|id| requested[id].covers((copy.topic, copy.number), &header, &record));
+            assert!(!is_erased, "{name} returns the erased record at offset={offset}");
+        }
+        self.events.add_if(copy.log.end() > copy.end, Event::OpenTransactionInBackup);
+        match copy.topic {
+            TOPIC => self.compare_with_history(moment, copy),
+            KEYS_TOPIC => self.absence.check_backup(&copy.log, copy.end),
+            _ => {}
+        }
+    }
+
+    /// Only a record inside the copy excuses the lack of an older value. Otherwise its key would vanish.
+    fn compare_with_history(&self, moment: &Moment, copy: &PartitionCopy) {
+        let PartitionCopy { number, log, .. } = copy;
+        let name = &log.name;
+        let content = log.content();
+        for ((_, offset), known) in self.history.known.borrow().range((*number, 0)..(*number, copy.end)) {
+            let Known { header, record, .. } = known;
+            let is_committed = self.is_committed(*number, known);
+            if let Some((stored_header, stored)) = content.records.get(offset) {
+                assert!(stored == record, "{name} has another record at offset={offset}");
+                let is_visible = !header.is_control() && log.is_committed(stored_header) == Some(true);
+                assert!(is_committed || !is_visible, "{name} returns the aborted record at offset={offset}");
+                // No index has the outcome of a transaction that begins in a tail backup.
+                let may_abort = !is_committed || *offset >= copy.objects_end;
+                assert!(is_visible || may_abort, "{name} aborts the committed record at offset={offset}");
+                continue;
+            }
+            let is_expired = *offset < log.start && record.timestamp < moment.expired_below_ms;
+            let is_erased = self.erasures.explain((TOPIC, *number), header, record, i64::MAX);
+            let is_removable = !header.is_control() && (!is_committed || content.has_compacted(header, record));
+            // Retention can have deleted the record that replaced it.
+            let is_compacted = self.history.cleanup.is_compacted
+                && (is_removable || *offset < log.start && self.history.cleanup.retention_ms.is_some());
+            assert!(is_expired || is_erased || is_compacted, "{name} lacks the record at offset={offset}");
+            self.events.add_if(is_compacted && *offset >= log.start && !is_erased, Event::CompactedBackup);
+        }
+    }
+}

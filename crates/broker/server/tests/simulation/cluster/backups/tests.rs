@@ -1,0 +1,96 @@
+//! Chosen faults that the random ones never or rarely reach.
+
+use std::time::Duration;
+
+use host::sim::SeededRandom;
+use host::threads::uptime;
+
+use super::super::Cluster;
+use super::super::bad_machines::scenario;
+use super::super::faults::Fault;
+use super::super::features::{Feature, Features};
+use super::super::layout::Layout;
+use super::super::node::Node;
+use super::super::unclean::UNCLEAN_TOPIC;
+use super::Moment;
+use crate::clients::TOPIC;
+
+impl Layout {
+    pub fn with_compacted_backup() -> Layout {
+        let mut layout = Layout::of(1..=1, 2..=4);
+        layout.features = Features::compaction();
+        layout.features.enable_backup(&SeededRandom::new(0));
+        layout.features.settings.extend([("log.roll.ms", "300"), ("yeoul.tier.backup.interval.ms", "500")]);
+        layout
+    }
+}
+
+/// The backup has all records, so the usual checks excuse no loss.
+fn lose_only_replica(during_load: impl FnOnce(&mut Cluster<'_>, usize)) {
+    let mut layout = Layout::with_compacted_backup();
+    layout.features.has_single_replicas = true;
+    scenario(layout, |cluster| {
+        let leader = cluster.warm_up();
+        cluster.run_until("the backup has objects", |cluster| cluster.clients.tiers.end(TOPIC) > 30);
+        cluster.are_clients_paused = true;
+        // The open transactions time out. A load would abort them in only one of their partitions.
+        cluster.run_for(Duration::from_secs(8));
+        cluster.await_backup();
+        let node = &mut cluster.nodes[leader];
+        node.lose_power();
+        *node = Node::new(cluster.clients, node.config.clone(), None, &cluster.network, 0);
+        node.options.replacement.as_mut().expect("the disk is empty").accepts_data_loss = true;
+        cluster.are_clients_paused = false;
+        cluster.run_until("the replica loads", |cluster| cluster.is_loading(leader));
+        during_load(cluster, leader);
+    });
+}
+
+#[test]
+fn an_only_replica_that_loses_its_disk_returns_with_all_backed_up_records() {
+    lose_only_replica(|_, _| {});
+}
+
+#[test]
+fn a_load_begins_again_after_each_power_failure() {
+    lose_only_replica(|cluster, index| {
+        for delay_ms in [0, 30, 100] {
+            cluster.run_for(Duration::from_millis(delay_ms));
+            cluster.lose_power_briefly(index);
+            cluster.run_until("the node returns", |cluster| cluster.nodes[index].serves_or_is_retired());
+        }
+    });
+}
+
+/// The check of each pointer proves that the stored offsets keep their batches.
+#[test]
+fn an_unclean_leader_loads_the_records_that_only_the_backup_has() {
+    let mut layout = Layout::with_compacted_backup();
+    layout.features.enable(Feature::UncleanElections);
+    layout.features.settings.push(("metadata.max.retention.bytes", "-1"));
+    scenario(layout, |cluster| {
+        let clients = cluster.clients;
+        let end = || clients.tiers.end(UNCLEAN_TOPIC);
+        cluster.warm_up();
+        cluster.run_until("the backup has objects", |_| end() > 0);
+        let [outdated, last] = [0, 1].map(|at| clients.unclean.replicas.borrow()[at] as usize - 1);
+        cluster.kill(outdated, Duration::MAX);
+        let old_end = end();
+        cluster.run_until("the backup passes the replica", |_| end() > old_end + 15);
+        cluster.begin(Fault::Kill, last, Duration::from_secs(8));
+        cluster.nodes[outdated].down_until = uptime();
+        cluster.run_until("the replica loads", |cluster| cluster.is_loading(outdated));
+    });
+}
+
+#[test]
+#[should_panic(expected = "a restore at")]
+fn a_backup_without_its_objects_is_found() {
+    scenario(Layout::with_compacted_backup(), |cluster| {
+        cluster.run_until("the backup has objects", |cluster| cluster.clients.tiers.end(TOPIC) > 0);
+        cluster.await_backup();
+        let mut moment = Moment::now(cluster.clients);
+        moment.objects.retain(|key, _| !key.ends_with(".log"));
+        moment.copies();
+    });
+}
