@@ -143,7 +143,8 @@ impl BackupLoad {
     fn finish(&self) -> Result<(), AppendError> {
         self.log.finish_load()?;
         self.has_ended.store(true, Ordering::Release);
-        tracing::info!(partition = %self.log.id(), end = self.log.log_end_offset(), "the replica has loaded its backup");
+        let end = self.log.log_end_offset();
+        tracing::info!(partition = %self.log.id(), end, "the replica has loaded its backup");
         Ok(())
     }
 }
