@@ -10,6 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use host::sim::DiskSpeed;
 use host::threads::uptime;
 use host::{Disk, OpenMode};
 use tracing::info;
@@ -60,7 +61,7 @@ impl Cluster<'_> {
         let newest_epoch = read(&self.nodes[index], &Path::new(DATA).join("yeoul.journal/broker-epoch"));
         let epoch = newest_epoch.filter(|_| self.below(3) > 0);
         info!(node = self.nodes[index].id, keeps_epoch = epoch.is_some(), "the operator restores a snapshot");
-        put_back(&self.nodes[index], &snapshot, epoch);
+        put_back(&mut self.nodes[index], &snapshot, epoch);
         self.clients.events.add(Event::RestoredController);
         self.run_until("the node returns", |cluster| cluster.nodes[index].serves_or_is_retired());
         self.run_for(SETTLING);
@@ -93,7 +94,7 @@ impl Cluster<'_> {
         }
         info!(node = self.nodes[index].id, "the operator restores a snapshot");
         let epoch = read(&self.nodes[index], &Path::new(DATA).join(".kafka_cleanshutdown"));
-        put_back(&self.nodes[index], &snapshot, epoch);
+        put_back(&mut self.nodes[index], &snapshot, epoch);
         self.clients.outcomes.allows_old_markers.set(self.layout.features.has_store());
         for &started in starts {
             self.nodes[started].down_until = uptime();
@@ -129,8 +130,10 @@ fn add(node: &Node, dir: &Path, snapshot: &mut Snapshot) {
 
 /// With the newest `epoch`, the broker seems not to have restarted since the snapshot.
 /// The controller then cannot notice the loss.
-fn put_back(node: &Node, snapshot: &Snapshot, epoch: Option<Vec<u8>>) {
+fn put_back(node: &mut Node, snapshot: &Snapshot, epoch: Option<Vec<u8>>) {
     let disk = &node.disk;
+    // No process runs meanwhile. With slow flushes, the other nodes would have an outage, which the model excludes.
+    disk.set_speed(DiskSpeed::default());
     for dir in node.config.node.log_dirs.iter() {
         disk.remove_dir_all(dir).expect("the directory exists");
     }
@@ -144,6 +147,7 @@ fn put_back(node: &Node, snapshot: &Snapshot, epoch: Option<Vec<u8>>) {
         }
         disk.sync_dir(path.parent().expect("no path is the root")).expect("the disk works");
     }
+    node.repair_disk();
 }
 
 const RESTORE: Simulation = Simulation { simulate: simulate_restore, replay_test: "one_restore" };
