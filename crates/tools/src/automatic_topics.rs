@@ -85,7 +85,7 @@ async fn create(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
         if !matches!(timeout(limit, cluster.partitions(topic, true)).await, Ok(Ok(_))) {
             return Err(Failure::Failed(format!(
                 "the topic `{topic}` does not exist, and the broker does not create topics automatically. \
-                 Create it with `yeoul topics --create --topic {topic}`"
+                 Create it with `yeoul topics --bootstrap-server BROKER --create --topic {topic}`"
             )));
         }
     }
@@ -100,7 +100,7 @@ fn rejected(topic: &str, error: &ClientError) -> String {
     let advice = match error.code() {
         Some(ErrorCode::InvalidReplicationFactor) => format!(
             ". Set default.replication.factor=1 on a single broker, or create the topic with \
-             `yeoul topics --create --topic {topic} --replication-factor 1`"
+             `yeoul topics --bootstrap-server BROKER --create --topic {topic} --replication-factor 1`"
         ),
         _ => String::new(),
     };

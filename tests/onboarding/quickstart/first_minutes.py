@@ -119,7 +119,7 @@ def mistyped_topics(home):
         broker.extra = {"auto.create.topics.enable": "false"}
         broker.start()
         done = yeoul("produce", "--topic", "other", *at, "--max-block-ms", "1000", input="one\n")
-        check(done.returncode == 1 and "yeoul topics --create --topic other" in done.stderr, f"it said {done}")
+        check(done.returncode == 1 and "yeoul topics --bootstrap-server BROKER --create --topic other" in done.stderr, f"it said {done}")
 
 
 def consumer_protocol(home):

@@ -43,7 +43,7 @@ The way back to Apache Kafka:
   2. For one broker after the other: stop it, run this command, and start it.
   3. Run this command with --check. Continue only if it succeeds, because the next step deletes the tier.
   4. Set remote.storage.enable=false and remote.log.delete.on.disable=true on each tiered topic.
-  5. Run `yeoul features disable --feature yeoul.tier.version`.";
+  5. Run `yeoul features --bootstrap-server BROKER disable --feature yeoul.tier.version`.";
 
 /// The arguments of `storage download`.
 #[derive(Args, Debug)]

@@ -172,7 +172,7 @@ pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static st
     if !broker.node.config().consumer_groups.accepts_consumer_protocol {
         Err("add consumer to group.coordinator.rebalance.protocols of the brokers")
     } else if broker.node.published().image.features.level("group.version") < 1 {
-        Err("run `yeoul features upgrade --feature group.version=1`")
+        Err("run `yeoul features --bootstrap-server BROKER upgrade --feature group.version=1`")
     } else {
         Ok(())
     }
@@ -183,7 +183,8 @@ pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
     if broker.node.published().image.features.level("share.version") >= 1 {
         return Ok(());
     }
-    let message = "share groups are disabled: run `yeoul features upgrade --feature share.version=1`";
+    let message =
+        "share groups are disabled: run `yeoul features --bootstrap-server BROKER upgrade --feature share.version=1`";
     Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
 }
 
@@ -192,7 +193,7 @@ pub(crate) fn check_streams_protocol(broker: &Broker) -> Result<(), &'static str
     if !broker.node.config().streams_groups.accepts_streams_protocol {
         Err("add streams to group.coordinator.rebalance.protocols of the brokers")
     } else if broker.node.published().image.features.level("streams.version") < 1 {
-        Err("run `yeoul features upgrade --feature streams.version=1`")
+        Err("run `yeoul features --bootstrap-server BROKER upgrade --feature streams.version=1`")
     } else {
         Ok(())
     }
