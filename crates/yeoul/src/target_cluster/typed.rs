@@ -54,8 +54,9 @@ impl Typed {
         let name = command.get_name().to_owned();
         // The planner measures a cluster only on request.
         let connects = name != "plan" || [PROFILE, SETTINGS].iter().any(|id| flags.contains_key(*id));
+        let reads_only_store = name == "restore" && flags.contains_key("from") && flags.contains_key("dry_run");
         let is_for_separate_registry = is_for_registry && flags.contains_key("schema_registry");
-        connects.then_some(Typed { name, flags, is_for_separate_registry })
+        (connects && !reads_only_store).then_some(Typed { name, flags, is_for_separate_registry })
     }
 
     /// Whether the command deletes or overwrites something in its cluster.
