@@ -12,6 +12,7 @@
 //! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
 mod deleted_topic;
+mod former_producers;
 mod partition;
 mod report;
 mod schemas;
@@ -229,15 +230,23 @@ impl<'a> Restore<'a> {
         let names = BTreeSet::from_iter(self.source.topics().map(|it| &*it.name));
         let applications = self.groups(groups, &names).await;
         let recreated = self.recreated().await?;
+        let users = self.present_users().await;
         let mut report = self.report.borrow_mut();
         if recreated.is_empty() {
             report.steps = steps::for_streams(&applications, &names, |topic| report.is_whole(topic), flags);
             report.steps.extend(steps::for_connect(&names));
-            report.steps.extend(steps::for_passwords(&self.source.backup.omitted, flags));
+            report.steps.extend(steps::for_passwords(&self.source.backup.omitted, &users, flags));
         } else {
             report.steps = steps::for_recreated(&recreated, flags);
         }
         Ok(())
+    }
+
+    /// Returns no user after an error. The advice then names all, and `users add` refuses those that exist.
+    async fn present_users(&self) -> Vec<String> {
+        let Some(target) = &self.target else { return Vec::new() };
+        let users = target::retry(&target.cluster, async |cluster| cluster.describe_scram_users(None).await).await;
+        users.unwrap_or_default().into_iter().map(|user| user.name).collect()
     }
 
     /// Returns the names of the backup's topics that other topics have in the new cluster.

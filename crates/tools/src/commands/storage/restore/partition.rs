@@ -14,6 +14,7 @@ use tier::tail_backups::TailBackupName;
 use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::Restore;
+use super::former_producers::{retired_id, with_retired_ids};
 use super::report::PartitionEnd;
 use super::source::Source;
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
@@ -184,13 +185,27 @@ impl Copier<'_> {
         while let Some(chunk) = chunks.try_next().await? {
             self.write(&mut new, chunk).await?;
         }
-        let open = super::tail_backups::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
+        let mut open = super::tail_backups::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
+        for producer in &mut open {
+            producer.producer_id = self.restored_id(producer.producer_id);
+        }
         let producers = producer_snapshot::encode(open, None).into();
         self.finish(new, object.end_offset, TierIndex { producers, ..index.clone() }).await
     }
 
+    /// Only a deleted topic returns to a cluster in which its producers still run.
+    fn retires_producers(&self) -> bool {
+        self.restore.source.former_topic_id.is_some()
+    }
+
+    fn restored_id(&self, producer_id: i64) -> i64 {
+        if self.retires_producers() { retired_id(producer_id) } else { producer_id }
+    }
+
     /// Verifies whole batches, and adds them to an object.
     pub(super) async fn write(&self, new: &mut NewObject, batches: Bytes) -> Result<(), Fault> {
+        let batches = if self.retires_producers() { with_retired_ids(&batches) } else { Ok(batches) };
+        let batches = batches.map_err(|error| Fault::damage(&self.from.log_key(new.builder.object()), error))?;
         new.builder.push(&batches).map_err(|error| Fault::damage(&self.from.log_key(new.builder.object()), error))?;
         self.restore.read_bytes.update(|bytes| bytes + batches.len() as u64);
         let Some((store, folder)) = &self.to else { return Ok(()) };
@@ -202,7 +217,10 @@ impl Copier<'_> {
     }
 
     /// Stores an object, and its index with the new chunks.
-    pub(super) async fn finish(&self, mut new: NewObject, end: i64, index: TierIndex) -> Result<TierObject, Fault> {
+    pub(super) async fn finish(&self, mut new: NewObject, end: i64, mut index: TierIndex) -> Result<TierObject, Fault> {
+        for abort in &mut index.aborted {
+            abort.producer_id = self.restored_id(abort.producer_id);
+        }
         // An object that only covers a gap needs a file too.
         self.write(&mut new, Bytes::new()).await?;
         if let Some(upload) = new.upload {

@@ -101,9 +101,10 @@ pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
     (!found.is_empty()).then(|| step(text, commands))
 }
 
-/// `omitted` is the list in the backup of the metadata.
-pub(super) fn for_passwords(omitted: &[String], flags: &str) -> Option<Step> {
-    let users = omitted.iter().filter_map(|it| it.strip_prefix(tier::backup::OMITTED_PASSWORD)).map(shell_word);
+/// `omitted` is the list in the backup of the metadata. The `present` users have a password in the new cluster.
+pub(super) fn for_passwords(omitted: &[String], present: &[String], flags: &str) -> Option<Step> {
+    let users = omitted.iter().filter_map(|it| it.strip_prefix(tier::backup::OMITTED_PASSWORD));
+    let users = users.filter(|user| !present.iter().any(|it| it.as_str() == *user)).map(shell_word);
     let commands = Vec::from_iter(users.map(|user| format!("yeoul users add{flags} -- {user}")));
     let text = "The backup has no passwords. Set them again for the users that the new cluster lacks. Each command \
         prints a random password, unless you give it the old one with --password-file.";
@@ -160,6 +161,13 @@ mod tests {
     #[test]
     fn state_without_offsets_needs_a_reset_too() {
         assert!(steps_of(&[], true)[1].text.contains("`shop-stock-sums-changelog`"));
+    }
+
+    #[test]
+    fn a_user_of_the_new_cluster_keeps_its_password() {
+        let omitted = ["admin", "shop"].map(|user| format!("{}{user}", tier::backup::OMITTED_PASSWORD));
+        let step = for_passwords(&omitted, &["admin".to_owned()], "").unwrap();
+        assert_eq!(step.commands, ["yeoul users add -- shop"]);
     }
 
     #[test]
