@@ -59,6 +59,8 @@ LONG_LAYOUTS = {
     "loads, lost disk": Layout([loads.lost_disk], [BROKER, BROKER, CONTROLLER]),
     "loads, forgotten abort": Layout([loads.forgotten_abort], [BROKER, BROKER, CONTROLLER]),
     "loads, override": Layout([loads.override], [BROKER, BROKER, CONTROLLER]),
+    "loads, missed": Layout([loads.missed_load], [BROKER, BROKER, BROKER, CONTROLLER]),
+    "loads, surviving producer": Layout([loads.surviving_producer], [BROKER, BROKER, CONTROLLER]),
     "loads, unclean": Layout([loads.unclean_leader, loads.damage, loads.age], [BROKER, BROKER, CONTROLLER]),
     "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),
     "deletions": Layout(deletions.SCENARIOS, SINGLE),

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import subprocess
 
 from tests.harness.broker import yeoul_binary
@@ -150,6 +151,41 @@ def override(cluster):
         cluster.yeoul("configs", "--alter", "--topic", topic.name, "--add-config", "yeoul.backup.enable=false")
         topic.wait_for(leader=2)
         lead(topic.add(1), 1).check_records()
+
+
+def missed_load(cluster):
+    """replicas that were down during a restore and the override leave the partition to a whole replica"""
+    settings = {"min.insync.replicas": 2, "unclean.leader.election.enable": "false"}
+    topic = History(cluster, "missed", [1, 2, 3], BACKED_UP | settings).add(5)
+    wait_for_backup(cluster[1])
+    cluster.yeoul("topics", "--delete", "--topic", topic.name)
+    cluster[2].stop()
+    cluster[3].stop()
+    cluster.yeoul("storage", "restore", "--topic", topic.name)
+    topic.configure({"yeoul.backup.enable": "false"})
+    cluster[1].stop()
+    cluster.start(2)
+    cluster.start(3)
+    cluster.until(lambda: re.search(r"\tElr: 1?\t", cluster.yeoul("topics", "--describe", "--topic", topic.name).stdout), "both leave the ELR")
+    lead(topic, 2).check_records()
+
+
+def surviving_producer(cluster):
+    """a replica that has copied a restored topic takes no new batch for a duplicate of a restored one"""
+    topic = History(cluster, "survived", [1], BACKED_UP)
+    same(topic.write("old", producer=(4711, 0, 0)), [0])
+    producer = RawProducer(topic)
+    expect(producer.produce("aborted"))
+    producer.end(False)
+    topic.add(1)
+    wait_for_backup(cluster[1])
+    cluster.yeoul("topics", "--delete", "--topic", topic.name)
+    cluster.yeoul("storage", "restore", "--topic", topic.name, "--as", "renamed")
+    topic.name = "renamed"
+    lead(topic, 3 - topic.leader().id)
+    same(topic.write("new", producer=(4711, 0, 0)), [4])
+    topic.expected |= {0: b"old", 4: b"new"}
+    topic.check_records()
 
 
 def age(cluster):

@@ -546,8 +546,8 @@ impl Publisher {
         let id = (topic.id, number);
         let is_backed_up = kind != ReplicaKind::Witness && committed.image.tiers.is_backed_up(topic.id);
         let backup = is_backed_up.then(|| Tiered::in_image(&committed.image, &self.cluster_id, id)).flatten();
-        if self.starts.has_lost_backup(id, log, backup.as_ref().map(|it| &it.folder))
-            && self.starts.report_loss(id, known, self.node_id)
+        let has_lost_backup = self.starts.has_lost_backup(id, log, backup.as_ref().map(|it| &it.folder));
+        if (has_lost_backup || self.has_missed_load(assigned, log)) && self.starts.report_loss(id, known, self.node_id)
         {
             return Ok(false);
         }
@@ -556,6 +556,21 @@ impl Publisher {
             return self.starts.check_backup(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)));
         }
         self.starts.abandon_load(id, log, directory, known.leader_epoch).map(|()| true)
+    }
+
+    /// Whether a log never got the records of a kept backup, for example because its broker was down.
+    ///
+    /// A log with a role does not count. Otherwise the replicas of an emptied partition would keep leaving the ISR.
+    fn has_missed_load(&self, assigned: &Assigned<'_>, log: &Log) -> bool {
+        let Assigned { committed, topic, number, kind, .. } = *assigned;
+        let is_blank = log.log_end_offset() == 0 || log.is_half_loaded();
+        if !is_blank || kind == ReplicaKind::Witness || self.partitions.in_any_role(topic.id, number).is_some() {
+            return false;
+        }
+        committed.image.tiers.restorable().any(|(deletion, kept)| {
+            let is_own_backup = deletion.topic_id == topic.id && kept.is_backup;
+            is_own_backup && kept.partitions.get(number as usize).is_some_and(|it| it.pointer.end > 0)
+        })
     }
 
     /// Readers and followers learn a pointer before local retention uses it.
