@@ -45,7 +45,7 @@ impl Forwardable for RestoreTierRequest {
         let node = &broker.node;
         Ok(match checked(self, node).await {
             Ok(request) => {
-                with_store(node.change(|context, _| controller::restore_tier(context, &request)).await?, node)
+                with_store(self, node.change(|context, _| controller::restore_tier(context, &request)).await?, node)
             }
             Err(refusal) => refusal,
         })
@@ -53,7 +53,7 @@ impl Forwardable for RestoreTierRequest {
 
     async fn delegate(&self, broker: &Broker, call: &Call) -> RestoreTierResponse {
         match checked(self, &broker.node).await {
-            Ok(request) => with_store(forward_change(&request, broker, call).await, &broker.node),
+            Ok(request) => with_store(self, forward_change(&request, broker, call).await, &broker.node),
             Err(refusal) => refusal,
         }
     }
@@ -63,7 +63,11 @@ impl Forwardable for RestoreTierRequest {
     }
 }
 
-fn with_store(response: RestoreTierResponse, node: &Node) -> RestoreTierResponse {
+fn with_store(request: &RestoreTierRequest, response: RestoreTierResponse, node: &Node) -> RestoreTierResponse {
+    // A list needs few permissions, so it must not reveal the store.
+    if request.lists_kept {
+        return response;
+    }
     let url = node.config().tier.url.as_deref().map(store::printable).unwrap_or_default();
     RestoreTierResponse { cluster_id: node.cluster_id.clone(), url, ..response }
 }
