@@ -62,7 +62,8 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
         let retention_ms = retention_ms(image, &after, context.config, topic);
         let Some(generation) = image.tiers.generation(topic.id) else { continue };
         let deletion = TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() };
-        if retention_ms > 0 {
+        let is_needed = !is_removed && image.tiers.is_backed_up(topic.id) && has_absent_candidate(topic);
+        if retention_ms > 0 || is_needed {
             let kept = KeptTopic {
                 new_topic_id: context.random_uuid(),
                 deleted_ms: now_ms,
@@ -76,6 +77,16 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
     }
     records.extend(decided);
     records
+}
+
+fn has_absent_candidate(topic: &Topic) -> bool {
+    topic.partitions().any(|(_, partition)| !partition.elr.is_empty())
+}
+
+/// Whether a copy must stay for an absent replica that can become the leader.
+/// Only the copy tells that replica that its empty log has missed a load.
+fn is_awaited(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTopic) -> bool {
+    kept.is_backup && image.topics.by_id(deletion.topic_id).is_some_and(|topic| has_absent_candidate(topic))
 }
 
 fn contents(image: &Image, topic: &Topic) -> KeptTopic {
@@ -114,7 +125,8 @@ fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &Kept
 /// Returns the `deletions` of a CommitTier that purges copies after their deadline.
 /// Unlike the report of a deleted folder, each has a `kept`.
 pub fn expired_copies(image: &Image, now_ms: i64) -> Vec<TierDeletionRecord> {
-    let expired = image.tiers.restorable().filter(|(_, kept)| kept.deadline_ms <= now_ms).take(EXPIRIES_MAX);
+    let due = image.tiers.restorable().filter(|(_, kept)| kept.deadline_ms <= now_ms);
+    let expired = due.filter(|(deletion, kept)| !is_awaited(image, deletion, kept)).take(EXPIRIES_MAX);
     expired.map(|(it, _)| TierDeletionRecord { swept_ms: now_ms, kept: Some(KeptTopic::default()), ..*it }).collect()
 }
 
@@ -133,6 +145,10 @@ pub(crate) fn purge(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTop
 /// A repetition finds nothing, and succeeds.
 pub(crate) fn purge_requested(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, Refusal> {
     match find(image, request.topic_id) {
+        Ok((deletion, kept)) if is_awaited(image, deletion, kept) => Err(Refusal::new(
+            ErrorCode::PolicyViolation,
+            "The copy stays while an eligible replica of its topic is out of sync. See `yeoul status`.",
+        )),
         Ok((deletion, kept)) if kept.name == request.topic_name => Ok(purge(image, deletion, kept)),
         // The audit trail has the name from the request.
         Ok(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "The copy with this id has another name.")),

@@ -130,6 +130,27 @@ fn half_a_deletion_never_deletes_the_folder_of_a_live_topic() {
 }
 
 #[test]
+fn the_copy_of_an_ended_backup_stays_while_an_eligible_replica_is_absent() {
+    let cluster = &mut cluster();
+    let set_elr = |cluster: &mut TestCluster, elr| {
+        let old = cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().to_record(TOPIC, 0);
+        let partition_epoch = old.partition_epoch + 1;
+        cluster.apply(&[PartitionRecord { eligible_leader_replicas: Some(elr), partition_epoch, ..old }.into()]);
+    };
+    let begin = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true, is_backup: true };
+    let end = TierTopicRecord { is_tiered: false, ..begin };
+    cluster.apply(&[FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 2 }.into(), begin.into()]);
+    set(cluster, "yeoul.backup.deleted.retention.ms", "0");
+    set_elr(cluster, vec![0]);
+    cluster.run(|context| Decision { records: keep_copies(context, vec![end.clone().into()], 0), reply: () });
+    let purge = RestoreTierRequest { purges_kept: true, ..restoration(cluster, "t") };
+    assert_eq!(send(cluster, &purge), ErrorCode::PolicyViolation);
+    assert!(expired_copies(cluster.image(), DEADLINE_MS).is_empty());
+    set_elr(cluster, Vec::new());
+    assert_eq!(expired_copies(cluster.image(), DEADLINE_MS).len(), 1);
+}
+
+#[test]
 fn a_restore_can_be_repeated_but_never_reuses_the_id_of_a_deleted_topic() {
     let cluster = &mut deleted();
     let first = restoration(cluster, "t");
