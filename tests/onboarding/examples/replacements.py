@@ -10,7 +10,7 @@ REPLACEMENTS = [
     (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
-    (r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets)\b(?!.*--(bootstrap-server|http|profile))", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets)\b(?!.*--(bootstrap-server|http|profile))", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
     (r"^(yeoul sql .*--topic flights)$", r"echo 'from flights;' | \1", "the suite has no terminal for the prompt"),
     (r"^yeoul local-cluster start( --nodes 2.*)?$", r"another_terminal yeoul local-cluster start\1 --port {port}", "it serves until Ctrl-C"),
@@ -156,6 +156,7 @@ GIVEN = [
 # (pattern, a part of the error, reason) of examples that fail on a broker of this suite
 REJECTED = [
     (r"^yeoul health$", "no node runs in this container", "the suite `packaging` runs it in the image"),
+    (r"^yeoul (status --production|backup)", "no store outside", "a default node fails the launch checklist"),
     (r"^yeoul reassign-partitions .*--(execute|verify)", "roker", "there is no second broker"),
     (r"^yeoul rebalance .*--(drain|remove)", "there is no broker 4", "there is no second broker"),
     (r"^yeoul storage restore --from s3", "has no backup", "no cluster was lost; the suite `tiering` restores one"),
