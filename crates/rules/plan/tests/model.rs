@@ -94,7 +94,7 @@ fn msk_follows_aws_also_with_many_readers_many_partitions_and_a_tier() {
 fn a_cheapest_choice_in_one_building_comes_with_the_cheapest_that_survives_a_zone() {
     let prices = Prices::built_in();
     let safer = |workload| plan(workload, &prices).cheapest_safer().map(|estimate| estimate.choice);
-    assert_eq!(safer(three_days(1.0)), Some(Choice::Cloud));
+    assert_eq!(safer(three_days(1.0)), Some(Choice::CloudTiered));
     assert_eq!(safer(three_days(100.0)), Some(Choice::MskExpress));
     assert_eq!(safer(Workload { replicas: 1, ..three_days(1.0) }), Some(Choice::MskStandard));
     assert_eq!(safer(Workload::new(10.0)), None, "MSK Express is the cheapest of all");
