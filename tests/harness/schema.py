@@ -120,7 +120,7 @@ def messages(file="messages"):
 def private_messages():
     """Returns Yeoul's own messages by name. A field can have an earlier message as its type."""
     structs = {}
-    for message in (messages("erasure") | messages("registry") | messages("tier")).values():
+    for message in (messages("erasure") | messages("get") | messages("registry") | messages("tier")).values():
         message.structs.update(structs)
         structs[message.name] = message
     return structs

@@ -61,7 +61,7 @@ const FILES: &[&str] = &[
 ];
 
 /// Yeoul's own messages. They join the enums of Kafka's requests, responses and metadata records.
-const OWN_FILES: &[&str] = &["erasure", "registry", "tier"];
+const OWN_FILES: &[&str] = &["erasure", "get", "registry", "tier"];
 
 fn generate(schemas: &Path) -> String {
     let files: Vec<(&str, Vec<Message>)> = FILES

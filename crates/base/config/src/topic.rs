@@ -184,6 +184,11 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
         ));
     }
+    if topic.get(YEOUL_GET_ENABLE) && !topic.cleanup_policy().compact {
+        return Err("yeoul.get.enable=true needs cleanup.policy=compact, and no remote.storage.enable. Compaction \
+                    deletes the older records of each key. To keep them, write the current values to a second topic."
+            .to_owned());
+    }
     if topic.get(REMOTE_STORAGE_ENABLE) { tier::validate(&topic) } else { Ok(()) }
 }
 
@@ -297,6 +302,15 @@ mod tests {
         assert_eq!(topic.message_timestamp_type, TimestampType::CreateTime);
         assert_eq!(topic.flush_ms, i64::MAX);
         assert!(topic.acks_flush);
+    }
+
+    #[test]
+    fn lookups_need_compaction() {
+        let is_valid = |policy| {
+            let settings = overrides(&[("yeoul.get.enable", "true"), ("cleanup.policy", policy)]);
+            validate_topic_configs(&broker(&[]), &settings).is_ok()
+        };
+        assert_eq!(["compact", "compact,delete", "delete"].map(is_valid), [true, true, false]);
     }
 
     #[test]
