@@ -16,6 +16,7 @@ pub mod erasure;
 mod error;
 pub mod http;
 mod partitioner;
+mod placement;
 mod producer;
 mod report;
 pub mod reset;
@@ -40,6 +41,7 @@ pub use consumer::{
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};
+pub use placement::{KeySample, Placement};
 pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
     TransactionOptions, TransactionRefusal, TransactionalProducer,
