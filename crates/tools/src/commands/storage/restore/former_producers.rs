@@ -3,11 +3,15 @@
 //! A producer can outlive the topic, and begin at sequence 0 in the restored one. A follower learns the old sequences
 //! from the batches. As a leader, it would then drop new batches as duplicates.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use protocol::records::{BatchError, BatchHeader, Batches, HEADER_BYTES, verify};
 
 /// Far above the ids that a controller gives out.
 const RETIRED: i64 = 1 << 62;
+/// The position of the checksum in a batch. It covers all later bytes.
+const CRC: Range<usize> = 17..21;
 
 pub(super) fn retired_id(producer_id: i64) -> i64 {
     producer_id | RETIRED
@@ -31,10 +35,8 @@ pub(super) fn with_retired_ids(batches: &[u8]) -> Result<Bytes, BatchError> {
 /// Also updates the checksum.
 fn set_header(batch: &mut [u8], header: BatchHeader) {
     batch[..HEADER_BYTES].copy_from_slice(&header.to_bytes());
-    if let Err(BatchError::CorruptCrc { computed, .. }) = verify(batch) {
-        let sealed = BatchHeader { crc: computed, ..header };
-        batch[..HEADER_BYTES].copy_from_slice(&sealed.to_bytes());
-    }
+    let crc = crc32c::crc32c(&batch[CRC.end..]);
+    batch[CRC].copy_from_slice(&crc.to_be_bytes());
 }
 
 #[cfg(test)]
