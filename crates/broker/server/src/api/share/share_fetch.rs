@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use authorizer::checks;
 use bytes::Bytes;
-use futures::future::select_all;
+use futures::future::{pending, select_all};
 use protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use protocol::{ErrorCode, Records};
@@ -365,10 +365,10 @@ impl ShareFetch {
             }
             let is_satisfied =
                 self.room.bytes > 0 || (self.bytes_min == 0 && self.targets.iter().any(|target| target.was_open));
-            if is_due || is_satisfied || changes.is_empty() {
+            if is_due || is_satisfied {
                 return;
             }
-            let has_failed = self.deliveries().count() < changes.len();
+            let has_failed = changes.is_empty() || self.deliveries().count() < changes.len();
             if has_failed {
                 if !self.targets.iter().any(Target::has_storage_error) {
                     return;
@@ -377,10 +377,12 @@ impl ShareFetch {
             }
             let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
             let begun = Instant::now();
+            let next_change =
+                async { if changes.is_empty() { pending().await } else { drop(select_all(changes).await) } };
             let is_hurried = tokio::select! {
                 biased;
                 () = self.call.peer.hurried() => true,
-                _ = timeout_at(self.deadline, select_all(changes)) => false,
+                _ = timeout_at(self.deadline, next_change) => false,
             };
             self.awaited += begun.elapsed();
             // The member may have left, and a lock would count as a delivery.

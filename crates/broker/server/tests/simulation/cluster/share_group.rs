@@ -272,6 +272,8 @@ impl Member<'_> {
     }
 }
 
+/// A leader that loads its backup reports a storage error too. That is no excuse here: while the members run, only a
+/// replica with all records may lead their topic.
 fn continues(clients: &Clients, api: &str, error_code: i16) -> Option<()> {
     let error = ErrorCode::from(error_code);
     assert!(
