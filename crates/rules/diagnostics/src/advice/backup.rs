@@ -5,10 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Advice, Sentence, Value, name, say, say_n};
 use crate::{MINUTE_MS, Problem, Sample, Topic};
 
-/// An older backup is a problem. This is ten times the default of `yeoul.tier.backup.interval.ms`.
-const LATE_MS: i64 = 10 * MINUTE_MS;
-
-/// The backup of the topics that the viewer may describe.
+/// The backup of some partitions, such as those that the viewer may describe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStatus {
@@ -21,6 +18,19 @@ pub struct BackupStatus {
 }
 
 impl BackupStatus {
+    /// An older backup is a problem. About a minute is normal.
+    pub const LATE_MS: i64 = 10 * MINUTE_MS;
+
+    /// Takes the age of each partition in milliseconds, if it is known. Returns `None` without partitions.
+    pub fn of(lags: impl IntoIterator<Item = Option<i64>>) -> Option<BackupStatus> {
+        let lags = Vec::from_iter(lags);
+        (!lags.is_empty()).then(|| BackupStatus {
+            partitions: lags.len(),
+            unknown_partitions: lags.iter().filter(|lag_ms| lag_ms.is_none()).count(),
+            lag_ms: lags.iter().try_fold(0, |max: i64, lag_ms| Some(max.max((*lag_ms)?))),
+        })
+    }
+
     /// Returns the figures as a sentence.
     pub fn summary(&self) -> Sentence {
         match self.lag_ms {
@@ -38,17 +48,12 @@ impl BackupStatus {
 impl Sample {
     /// Returns `None` if no topic is backed up.
     pub fn backup(&self) -> Option<BackupStatus> {
-        let lags = Vec::from_iter(self.backup_lags().map(|(_, lag_ms)| lag_ms));
-        (!lags.is_empty()).then(|| BackupStatus {
-            partitions: lags.len(),
-            unknown_partitions: lags.iter().filter(|lag_ms| lag_ms.is_none()).count(),
-            lag_ms: lags.iter().try_fold(0, |max: i64, lag_ms| Some(max.max((*lag_ms)?))),
-        })
+        BackupStatus::of(self.backup_lags().map(|(_, lag_ms)| lag_ms))
     }
 
     pub(crate) fn late_backup(&self) -> Option<Problem> {
         let (lag_ms, topic) = self.backup_lags().filter_map(|(topic, lag_ms)| Some((lag_ms?, &topic.name))).max()?;
-        (lag_ms > LATE_MS).then(|| Problem::BackupLate { topic: topic.clone(), lag_ms })
+        (lag_ms > BackupStatus::LATE_MS).then(|| Problem::BackupLate { topic: topic.clone(), lag_ms })
     }
 
     fn backup_lags(&self) -> impl Iterator<Item = (&Topic, Option<i64>)> {

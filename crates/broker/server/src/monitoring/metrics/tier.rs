@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use diagnostics::advice::BackupStatus;
 use metadata::Index;
 
 use super::SERIES_MAX;
@@ -59,12 +60,11 @@ fn of_backup(broker: &Broker) -> Vec<Family> {
             lags.push(led.and_then(|led| broker.partitions.tier.backup_lag_ms(image, &led, uptime_ms)));
         }
     }
-    let unknown_count = lags.iter().filter(|lag_ms| lag_ms.is_none()).count() as u64;
+    let status = BackupStatus::of(lags);
+    let unknown_count = status.as_ref().map_or(0, |it| it.unknown_partitions) as u64;
     let unknown = Family::gauge("yeoul_backup_unknown_partitions", "Led partitions whose backup has an unknown age");
     let mut families = vec![unknown.with(Vec::new(), Value::whole(unknown_count))];
-    if unknown_count == 0
-        && let Some(lag_ms) = lags.into_iter().flatten().max()
-    {
+    if let Some(lag_ms) = status.and_then(|it| it.lag_ms) {
         let lag = Family::gauge("yeoul_backup_lag_seconds", "Age of the oldest backup of a led partition");
         families.push(lag.with(Vec::new(), Value::Gauge(lag_ms as f64 / 1e3)));
     }

@@ -129,9 +129,11 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
                     _ => disk.largest_topics.push((id, size_bytes)),
                 }
             }
-            let waiting_since_ms = waiting.get(&(id, replica.log.id().partition)).copied();
-            let lag_ms = broker.partitions.tier.backup_lag_ms(&published.image, replica, uptime_ms);
-            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms, lag_ms, now_seconds)));
+            if replica.leads {
+                let waiting_since_ms = waiting.get(&(id, replica.log.id().partition)).copied();
+                let lag_ms = broker.partitions.tier.backup_lag_ms(&published.image, replica, uptime_ms);
+                logs.push(read_log(replica, size_bytes, waiting_since_ms, lag_ms, now_seconds));
+            }
         }
         if !logs.is_empty() {
             topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
