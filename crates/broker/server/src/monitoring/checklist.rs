@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
 use config::{BrokerConfig, Listener};
-use diagnostics::advice::{Check, Command, node_ids, printable};
-use diagnostics::{DiskState, Partition, Problem, Sample, Topic};
+use diagnostics::advice::{BackupStatus, Check, Command, node_ids, printable};
+use diagnostics::{DiskState, LogExtent, Partition, Problem, Sample, Topic};
 use metadata::Image;
 
 use super::inspection::{authenticates, has_tls};
@@ -175,6 +175,10 @@ impl Checklist<'_> {
         if self.sample.backup().is_some_and(|it| it.lag_ms.is_none()) {
             return unknown("backup", "its age is unknown");
         }
+        let tiered = self.sample.topics.iter().filter(|topic| self.image.tiers.is_tiered(topic.id));
+        if !tiered.flat_map(|topic| &topic.partitions).all(|it| uploads_in_time(it.log, self.sample.at_ms)) {
+            return unknown("backup", "a tiered partition has no working leader, or its uploads are late");
+        }
         self.passed_if_all_answer("backup")
     }
 
@@ -231,6 +235,13 @@ fn needs_backup(topic: &Topic) -> bool {
     !topic.is_internal && &*topic.name != registry::TOPIC
 }
 
+/// A tiered partition reports no age. Its tail backups skip a large backlog, so a waiting segment can lack a copy.
+fn uploads_in_time(log: Option<LogExtent>, now_ms: i64) -> bool {
+    let Some(log) = log else { return false };
+    let waiting_since_ms = log.tier.and_then(|tier| tier.waiting_since_ms);
+    waiting_since_ms.is_none_or(|since_ms| now_ms.saturating_sub(since_ms) <= BackupStatus::LATE_MS)
+}
+
 fn passed(name: &str) -> Check {
     Check { name: name.to_owned(), passes: Some(true), finding: None, fix: Vec::new() }
 }
@@ -241,4 +252,21 @@ fn unknown(name: &str, reason: &str) -> Check {
 
 fn failed(name: &str, finding: &str, fix: &str) -> Check {
     Check { passes: Some(false), fix: fix.lines().map(str::to_owned).collect(), ..unknown(name, finding) }
+}
+
+#[cfg(test)]
+mod tests {
+    use diagnostics::TierExtent;
+
+    use super::*;
+
+    #[test]
+    fn a_tiered_partition_needs_a_leader_without_an_old_backlog() {
+        let waiting = |waiting_since_ms| {
+            let tier = TierExtent { waiting_since_ms, ..Default::default() };
+            Some(LogExtent { tier: Some(tier), ..Default::default() })
+        };
+        let logs = [waiting(None), waiting(Some(1)), waiting(Some(0)), None];
+        assert_eq!(logs.map(|log| uploads_in_time(log, BackupStatus::LATE_MS + 1)), [true, true, false, false]);
+    }
 }
