@@ -178,7 +178,7 @@ async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Select
         Err(error) => return vec![Unsearched { topic: None, reason: format!("Cannot list the kept copies: {error}") }],
     };
     let mut names = BTreeSet::from_iter(listed.into_iter().filter_map(|it| Some(it.kept?.name)));
-    names.retain(|name| (args.all_topics || args.topic.as_ref() == Some(name)) && !gets_erasure(name));
+    names.retain(|name| !gets_erasure(name));
     names
         .into_iter()
         .map(|name| Unsearched { reason: text::kept_copy(&name, &client.flags), topic: Some(name) })
