@@ -94,7 +94,8 @@ pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
     let found = listed(topics.iter().filter(|it| it.to_lowercase().contains("offset")));
     let text = format!(
         "If Kafka Connect keeps its offsets in {found}, they can be ahead of the restored records, and source \
-         connectors would skip rows. Let each source connector start again. It then repeats rows."
+         connectors would skip rows. Start the workers, and run these commands for each source connector. Resume it \
+         only after the deletion has reported success. It then repeats rows."
     );
     let calls = [("PUT", "stop"), ("DELETE", "offsets"), ("PUT", "resume")];
     let commands = calls.map(|(method, path)| format!("curl -X {method} http://WORKER:8083/connectors/NAME/{path}"));
