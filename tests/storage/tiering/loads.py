@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import subprocess
+import time
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same
@@ -116,6 +117,16 @@ def unclean_leader(cluster):
         lead(topic, 1).add(1).check_records()
 
 
+def check_share_fetch_waits(node, topic):
+    """An immediate error would make a share consumer retry in a busy loop."""
+    topic_id = node.ask("Metadata", 12, {"topics": [{"name": topic.name}]})["topics"][0]["topic_id"]
+    request = {"group_id": "queue", "member_id": "member", "max_wait_ms": 500, "min_bytes": 1, "max_records": 1, "batch_size": 1,
+               "topics": [{"topic_id": topic_id, "partitions": [{"partition_index": 0}]}]}
+    begin = time.monotonic()
+    expect(node.ask("ShareFetch", 2, request)["responses"][0]["partitions"][0], "KAFKA_STORAGE_ERROR")
+    check(time.monotonic() - begin >= 0.1, "the ShareFetch has not waited")
+
+
 def damage(cluster):
     """a half-loaded log never leads, also after a crash, and continues after a repair or the override"""
     repaired, abandoned = topics = [History(cluster, name, [2], BACKED_UP).add(400) for name in ("repaired", "abandoned")]
@@ -127,6 +138,7 @@ def damage(cluster):
         path.write_bytes(bytes(path.stat().st_size))
     elect_empty_replicas(cluster)
     wait_for_status(cluster, "Clients fail", "2 partitions", "is damaged", "yeoul.backup.enable=false")
+    check_share_fetch_waits(cluster[2], repaired)
     cluster[2].kill()
     cluster.start()
     wait_for_status(cluster, "is damaged")
