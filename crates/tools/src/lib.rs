@@ -31,3 +31,4 @@ pub use commands::console_producer::SchemaChoice;
 pub use commands::storage::scram_credential;
 pub use commands::{Command, HELP, KAFKA_RELEASE, KAFKA_TOOLS, is_kafka_tool};
 pub use consumer_settings::consumer_options;
+pub use field_type::FieldType;

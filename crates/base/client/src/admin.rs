@@ -14,6 +14,7 @@ mod reassignments;
 mod share_groups;
 mod streams_groups;
 mod transactions;
+mod values;
 
 mod groups;
 mod offsets;

@@ -4,6 +4,7 @@ mod arguments;
 mod encoding;
 mod input;
 mod lines;
+mod placing;
 mod stall;
 
 use std::collections::VecDeque;
@@ -50,7 +51,7 @@ async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
         encoders = encoders(&plan, &cluster) => encoders?,
         code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
     };
-    // Kafka's tool does not report new topics.
+    // Kafka's tool does not report new topics, and always hashes the key.
     let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
     let counts = Counts::default();
     let linger = plan.producer.linger;
@@ -84,8 +85,10 @@ async fn encoders(plan: &Plan, cluster: &Cluster) -> Result<Encoders, Failure> {
 /// A producer and the records without a result.
 struct Sender<'a> {
     producer: Producer,
-    /// Looks for the topic before the first record.
+    /// Looks for the topic and for the partition of `--key` before the first record.
     lookup: Option<Cluster>,
+    /// `None` leaves the choice to the partitioner.
+    partition: Option<i32>,
     plan: Plan,
     encoders: Encoders,
     counts: &'a Counts,
@@ -113,6 +116,7 @@ impl<'a> Sender<'a> {
         Sender {
             producer,
             lookup,
+            partition: None,
             plan,
             encoders,
             counts,
@@ -166,8 +170,8 @@ impl<'a> Sender<'a> {
             code
         };
         let send = async {
-            if let Some(mut cluster) = self.lookup.take() {
-                create_if_missing(&mut cluster, &self.plan.topic).await?;
+            if let Some(cluster) = &mut self.lookup {
+                create_if_missing(cluster, &self.plan.topic).await?;
             }
             self.send_line(line).await
         };
@@ -189,13 +193,19 @@ impl<'a> Sender<'a> {
                 *text = encoder.encode(text, number).map_err(Failure::Failed)?;
             }
         }
+        if let Some(mut cluster) = self.lookup.take()
+            && self.plan.follows_key
+            && let Some(key) = &parts.key
+        {
+            self.partition = Some(Box::pin(placing::partition_of(&mut cluster, &self.plan.topic, key)).await?);
+        }
         let size = RecordSize {
             key_bytes: parts.key.as_ref().map(Bytes::len),
             value_bytes: parts.value.as_ref().map(Bytes::len),
         };
         let record = ProducerRecord {
             topic: self.plan.topic.clone(),
-            partition: None,
+            partition: self.partition,
             key: parts.key,
             value: parts.value,
             headers: parts.headers,

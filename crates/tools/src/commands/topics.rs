@@ -124,7 +124,7 @@ async fn alter(
         let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
         cluster.create_partitions(&topic.name, partitions, new).await?;
         if !is_called_as_script() {
-            growth::warn_of_moved_keys(&topic.name, topic.partitions.len(), partitions);
+            growth::warn_of_moved_keys(cluster, &topic.name, topic.partitions.len(), partitions).await;
         }
     }
     Ok(())

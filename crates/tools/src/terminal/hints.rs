@@ -10,6 +10,19 @@ use super::failure::Failure;
 use super::units::{parse_hours, parse_size};
 use crate::scripts::is_called_as_script;
 
+/// The risk of a key in several partitions, and the remedies.
+pub(crate) const RETURNING_KEYS: &str = "In a compacted topic, an old value returns when the tombstone of its key \
+    expires in another partition. Delete a key with a tombstone in each partition, or set a long delete.retention.ms.";
+
+/// Returns the warning for a key with values outside the `partition` of its newest record.
+pub fn for_conflicts(partition: i32, conflicts: &[i32]) -> String {
+    let others = Vec::from_iter(conflicts.iter().map(|it| format!("partition {it}"))).join(" and ");
+    format!(
+        "Warning: the key's newest record is in partition {partition}, but it also has a value in {others}. \
+         The timestamps decide between them. {RETURNING_KEYS}"
+    )
+}
+
 /// Returns a sentence that names the most similar of the `existing` names, or else the command that lists them.
 pub fn for_missing<'a>(name: &str, existing: impl IntoIterator<Item = &'a str>, list_command: &str) -> String {
     match closest(name, existing) {

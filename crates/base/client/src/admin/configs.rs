@@ -53,6 +53,16 @@ pub struct ConfigResource {
 }
 
 impl Cluster {
+    /// Returns one setting of a topic, or an empty text if it has no value.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::describe_configs`].
+    pub async fn topic_setting(&mut self, topic: &str, name: &str) -> Result<String, ClientError> {
+        let resource = ConfigResource { kind: ConfigResourceType::Topic, name: topic.to_owned() };
+        let settings = self.describe_configs(&resource).await?;
+        Ok(settings.into_iter().find(|it| it.name == name).and_then(|it| it.value).unwrap_or_default())
+    }
+
     /// Returns the settings of a resource and the source of each value, in the order of the response.
     ///
     /// # Errors

@@ -64,8 +64,9 @@ pub struct ConsoleProducerArgs {
     #[command(flatten)]
     pub registry: RegistryFlag,
     /// Partitioner: murmur2 like Kafka's client, crc32 like librdkafka, round-robin, or a partition number
-    #[arg(long, value_name = "PARTITIONER", default_value = "murmur2")]
-    pub partitioner: Partitioner,
+    /// [default: murmur2; with --key, the partition of the key's records]
+    #[arg(long, value_name = "PARTITIONER")]
+    pub partitioner: Option<Partitioner>,
     /// Client setting
     #[arg(long, alias = "producer-property", value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub command_property: Vec<String>,
@@ -128,6 +129,8 @@ pub struct Plan {
     pub registry: RegistryFlag,
     pub settings: Settings,
     pub sync: bool,
+    /// Whether all records have one key, and no flag chooses its partition.
+    pub follows_key: bool,
     pub client: ClientOptions,
     pub producer: ProducerOptions,
     /// The error that every line causes, if any.
@@ -155,8 +158,12 @@ impl ConsoleProducerArgs {
             schemas: self.schemas()?,
             registry: self.registry,
             sync: self.sync,
+            follows_key: self.key.is_some() && self.partitioner.is_none(),
             client: settings.client("console-producer", MAX_BLOCK_MS)?,
-            producer: ProducerOptions { partitioner: self.partitioner, ..producer_options(&settings)? },
+            producer: ProducerOptions {
+                partitioner: self.partitioner.unwrap_or_default(),
+                ..producer_options(&settings)?
+            },
             servers: self.bootstrap_server,
             settings,
         })

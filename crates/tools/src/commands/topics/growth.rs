@@ -4,6 +4,7 @@
 use std::io::Write;
 
 use client::{ClientError, Cluster, DescribedTopic};
+use config::keys::topic::CLEANUP_POLICY;
 use config::shell_word;
 use metadata::growth::is_streams_application;
 use protocol::ErrorCode;
@@ -11,6 +12,7 @@ use protocol::messages::list_groups_response::ListedGroup;
 use serde_json::{Value, json};
 
 use crate::terminal::failure::{Failure, say};
+use crate::terminal::hints::RETURNING_KEYS;
 use crate::terminal::table::Output;
 use crate::terminal::units::{parse_hours, span};
 
@@ -78,10 +80,17 @@ pub async fn grow(
 }
 
 /// Warns after a growth without `--keep-key-order`.
-pub fn warn_of_moved_keys(topic: &str, old: usize, count: i32) {
+pub async fn warn_of_moved_keys(cluster: &mut Cluster, topic: &str, old: usize, count: i32) {
+    let keep_order = "To prevent this next time, grow to a multiple with --keep-key-order.";
+    // A compacted topic refuses that flag.
+    let remedy = match cluster.topic_setting(topic, CLEANUP_POLICY.name).await {
+        Ok(policy) if policy.contains("compact") => RETURNING_KEYS.to_owned(),
+        Ok(_) => keep_order.to_owned(),
+        Err(_) => format!("{keep_order} {RETURNING_KEYS}"),
+    };
     say(format_args!(
         "Warning: topic {topic} has grown from {old} to {count} partitions, so keys move to other partitions. A group can read a new \
-         record of a key before the older ones. To prevent this next time, grow to a multiple with --keep-key-order."
+         record of a key before the older ones. {remedy}"
     ));
 }
 

@@ -1,0 +1,35 @@
+//! The current value of a key, which only Yeoul's brokers know. See `docs/get.md`.
+
+use std::time::Duration;
+
+use protocol::messages::{GetValueRequest, GetValueResponse};
+
+use crate::error::check;
+use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
+
+/// A broker tries for 5 s to prove its answer, and waits up to 5 s for a transaction.
+const HOLD_MAX: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Asks any broker for the newest record of a key. If the connection fails, it asks another broker.
+    ///
+    /// # Errors
+    /// [`ClientError::UnsupportedApi`] from Apache Kafka. UNKNOWN_TOPIC_OR_PARTITION, INVALID_CONFIG for a topic
+    /// without `yeoul.get.enable`, or LEADER_NOT_AVAILABLE without a proven answer. The broker has retried already.
+    pub async fn get_value(&mut self, request: &GetValueRequest) -> Result<GetValueResponse, ClientError> {
+        let deadline = self.retry_deadline();
+        let response = loop {
+            match self.get_value_once(request).await {
+                Err(error) if error.is_retriable() && self.pause(deadline).await => {}
+                response => break response?,
+            }
+        };
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(response)
+    }
+
+    async fn get_value_once(&mut self, request: &GetValueRequest) -> Result<GetValueResponse, ClientError> {
+        let broker = self.current_connection().await?.open_as(REPORT_CLIENT_ID).await?;
+        broker.call_within(request, i16::MAX, self.options().request_timeout + HOLD_MAX).await
+    }
+}
