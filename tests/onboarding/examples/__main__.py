@@ -24,7 +24,7 @@ GUIDE = [f"docs/guide/{page}.md" for page in ["concepts", "topics", "production"
 DOCUMENTS = [
     "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/demo.md", "docs/cluster.md", "docs/scaling.md",
     "docs/two-brokers.md", "docs/sql.md", "docs/schemas.md", "docs/upsert.md", "docs/erasure.md", "docs/tiering.md",
-    *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+    "docs/get.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
 # A translation has the same blocks, so they run only once.
 TRANSLATIONS = {name: name.replace(".md", ".ko.md") for name in ["README.md", "docs/questions.md", *GUIDE]}
 # A reader can begin at any section of these documents.

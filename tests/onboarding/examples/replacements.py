@@ -10,7 +10,7 @@ REPLACEMENTS = [
     (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),
     (r"^\.venv/bin/pip install -q .*", "true", "the same"),
-    (r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets)\b(?!.*--(bootstrap-server|http|profile))", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
+    (r"\byeoul (topics|configs(?= --alter)|produce|consume|consumer-groups|lag|cache|delete-records|acls|sql|status|backup|scrub|erase|users|schemas|storage (?:deleted|purge|restore(?= --topic))|get-offsets|get)\b(?!.*--(bootstrap-server|http|profile))", r"yeoul \1 --bootstrap-server 127.0.0.1:9092", "the next row"),
     (r"127\.0\.0\.1:9092,127\.0\.0\.1:9094,127\.0\.0\.1:9096", "{brokers}", "other suites run at the same time"),
     (r"^(yeoul sql .*--topic flights)$", r"echo 'from flights;' | \1", "the suite has no terminal for the prompt"),
     (r"^yeoul local-cluster start( --nodes 2.*)?$", r"another_terminal yeoul local-cluster start\1 --port {port}", "it serves until Ctrl-C"),
@@ -88,6 +88,10 @@ ORDERS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --create --if-not-exi
 CUSTOMERS = ORDERS + """
 seq -f 'customer-7|{{"customer": %g}}' 50 | kcat -P -b 127.0.0.1:{port} -t orders -p 0 -K '|'
 """
+STOCK = """
+yeoul topics --bootstrap-server 127.0.0.1:{port} --create --topic stock --config cleanup.policy=compact --config yeoul.get.enable=true
+echo 11 | kcat -P -b 127.0.0.1:{port} -t stock -k pen
+"""
 TRANSACTIONAL_ID = "yeoul transactions --bootstrap-server 127.0.0.1:{port} forceTerminateTransaction --transactionalId orders-1"
 NO_FLIGHTS = "yeoul topics --bootstrap-server 127.0.0.1:{port} --delete --if-exists --topic flights"
 FORMATTED = "rm -rf {home}/kraft-combined-logs; yeoul storage format --standalone -t $(yeoul storage random-uuid) -c server.properties"
@@ -121,6 +125,7 @@ GIVEN = [
     (r"^yeoul profile add", "touch client.properties", "the file"),
     (r"^yeoul lag .*invoices", GROUP, "the group"),
     (r"^yeoul consumer-groups .*--skip --group airports", GROUP.replace("invoices", "airports").replace("measured", "flights"), "offsets"),
+    (r"^yeoul get stock pen$", STOCK, "a topic with lookups"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
     (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
     (r"^yeoul lake drop --topic flights$", TABLES, "a table in both locations"),

@@ -137,7 +137,7 @@ struct Erasure {
     is_earlier: bool,
 }
 
-fn hex(text: &str) -> Result<Bytes, data_encoding::DecodeError> {
+pub(super) fn hex(text: &str) -> Result<Bytes, data_encoding::DecodeError> {
     data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map(Bytes::from)
 }
 

@@ -5,6 +5,7 @@ mod cache;
 mod completion;
 mod demo;
 mod erase;
+mod get;
 mod health;
 mod install_tools;
 mod lag;
@@ -72,6 +73,8 @@ pub enum Command {
     Backup(status::backup::BackupArgs),
     /// Check that the node in this container is ready
     Health(health::HealthArgs),
+    /// Print the current value of a key
+    Get(get::GetArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -124,6 +127,7 @@ impl Command {
             Command::Erase(args) => erase::run(&args),
             Command::Lag(args) => lag::run(&args),
             Command::Wait(args) => migrate::wait(&args),
+            Command::Get(args) => get::run(&args),
             Command::Sql(args) => sql::run(&args),
             Command::Cache(args) => cache::run(&args),
             Command::Plan(args) => plan::run(&args),
