@@ -20,6 +20,7 @@ from tests.operations.console.web import SECONDS_MAX, Browser
 from tests.operations.lag.applications import lag, shell
 
 TOPICS = {"orders": "customer", "payments": "customer", "stock": "sku"}
+STOCK_VALUE = "/topics/stock/value?key=sku-101"
 CHART_SECONDS_MAX = 30
 # The kinds of each group's forecast, diagnosis and problem.
 SITUATIONS = {
@@ -76,6 +77,17 @@ def first_record(bootstrap, topic):
         return consumer.poll(SECONDS_MAX)
 
 
+def current_stock(demo):
+    first = Browser(demo).api(STOCK_VALUE)
+    same(json.loads(first["value"]["text"])["product"], "green tea")
+    check(time.time() - first["timestamp_ms"] / 1000 < 120, f"the value is from the end of the earlier records: {first}")
+    demo.first_stock_offset = first["offset"]
+
+
+def changed_stock(demo):
+    wait_until(lambda: Browser(demo).api(STOCK_VALUE)["offset"] > demo.first_stock_offset, SECONDS_MAX, "a sale changes the stock", 0.2)
+
+
 def earlier_records(demo):
     for topic, key in TOPICS.items():
         record = first_record(demo.bootstrap, topic)
@@ -90,10 +102,11 @@ def earlier_records(demo):
 
 def commands(demo):
     lines = demo.greeting.split("terminal:\n")[1].split("\n\n")[0].splitlines()
-    same(len(lines), 3)
+    same(len(lines), 4)
     for line in lines:
         done = subprocess.run(line, shell=True, capture_output=True, text=True, timeout=SECONDS_MAX)
-        check(done.returncode == 0 and len(done.stdout.splitlines()) > 3, f"{line}: {done.stdout}{done.stderr}")
+        has_answer = '"in_stock":' in done.stdout if " get " in line else len(done.stdout.splitlines()) > 3
+        check(done.returncode == 0 and has_answer, f"{line}: {done.stdout}{done.stderr}")
 
 
 def taken_port(demo, home):
@@ -112,16 +125,18 @@ def growth(demo):
 
 def vandalism(demo):
     producer = Producer({"bootstrap.servers": demo.bootstrap})
-    producer.produce("stock", b"\xff{", partition=0)
+    producer.produce("stock", b"\xff{", b"\xff", partition=0)
     same(producer.flush(SECONDS_MAX), 0)
     admin, deleted = AdminClient({"bootstrap.servers": demo.bootstrap}), time.time()
-    admin.delete_topics(["orders"])["orders"].result(SECONDS_MAX)
+    for deletion in admin.delete_topics(["orders", "stock"]).values():
+        deletion.result(SECONDS_MAX)
 
     def is_read_again():
         partitions = Browser(demo).api("/groups/shipping")["partitions"]
         return len(partitions) == 3 and all(0 < (row["committed_offset"] or 0) < 1000 for row in partitions)
     wait_until(is_read_again, SECONDS_MAX, "shipping reads the new topic", 0.5)
     check(first_record(demo.bootstrap, "orders").timestamp()[1] / 1000 > deleted - 10, "the topic has only new orders")
+    wait_until(lambda: Browser(demo).request("GET", f"/api/v1{STOCK_VALUE}").status == 200, SECONDS_MAX, "the new topic stock has lookups", 0.2)
 
 
 def other_demos(first, home):
@@ -186,12 +201,14 @@ def early_stop(home):
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home, running_demo(home, os.environ["PATH"]) as demo:
         home = Path(home)
+        suite.step("demo: the first lookup in stock has the current value", current_stock, demo)
         suite.step("demo: each topic has an hour of keyed JSON at once", earlier_records, demo)
         suite.step("demo: the printed commands work", commands, demo)
         suite.step("demo: a taken port gives a clear error", taken_port, demo, home)
         suite.step("demo: the overview has charts of the measured traffic within 30 seconds", charts, demo)
         suite.step("demo: a second demo cleans up after kill -9, survives a deleted topic, and ends with its pipe", other_demos, demo, home)
         suite.step("demo: the console recognizes the four groups", groups, demo)
+        suite.step("demo: lookups follow the sales", changed_stock, demo)
         suite.step("demo: the advice cures the stuck group", cure, demo)
         suite.step("demo: SIGHUP leaves nothing behind", hangup, demo, home)
         suite.step("demo: SIGTERM during the start prints no warning", early_stop, home)

@@ -38,6 +38,7 @@ use crate::stop_signals::StopSignals;
 use config::shell_word;
 use directory::Directory;
 use login::Login;
+use shop::BEST_SELLER;
 use trade::Trade;
 
 const EXAMPLES: &str = "\
@@ -236,7 +237,7 @@ fn greeting(
 ) -> String {
     let broker = if is_default(address) { String::new() } else { format!(" --bootstrap-server {address}") };
     let query = "select product, sum(total) as won from orders group by all order by won desc limit 5";
-    let third =
+    let last =
         if has_duckdb { format!("sql{broker} '{query}'") } else { format!("topics{broker} --describe --topic orders") };
     let registry = registry.map(|url| format!("Schema registry: {url}\n")).unwrap_or_default();
     let program = shell_word(program);
@@ -251,12 +252,14 @@ fn greeting(
          \x20 fraud-check  is too slow\n\
          \x20 invoices     is stuck\n\
          \x20 shipping     is shared by two applications, by mistake\n\
+         The topic stock is compacted, and returns the current stock of a product by its key.\n\
          The topic products has Avro, and gets a table when you start the lake.\n\
          \n\
          Try in another terminal{enter}:\n\
          \x20 {program} consume{broker} --topic orders --max-messages 5\n\
+         \x20 {program} get{broker} stock {BEST_SELLER}\n\
          \x20 {program} lag{broker}\n\
-         \x20 {program} {third}\n\
+         \x20 {program} {last}\n\
          \n\
          Stop with Ctrl-C. This deletes {data}\n"
     )
@@ -278,7 +281,7 @@ mod tests {
     #[test]
     fn the_commands_name_another_port_and_need_no_missing_program() {
         let text = |address, has_duckdb| greeting("/my tools/yeoul", "", address, "", None, Path::new(""), has_duckdb);
-        assert_eq!(text("127.0.0.1:9192", true).matches(" --bootstrap-server 127.0.0.1:9192").count(), 3);
+        assert_eq!(text("127.0.0.1:9192", true).matches(" --bootstrap-server 127.0.0.1:9192").count(), 4);
         assert!(text(DEFAULT_BROKER, true).contains("  '/my tools/yeoul' sql 'select "));
         assert!(!text(DEFAULT_BROKER, false).contains(" sql "));
     }

@@ -43,7 +43,7 @@ def the_demo_prints_the_login_of_its_console(project):
 def the_commands_that_the_demo_suggests_work(project):
     demo = project.start(command=["demo"]).healthy()
     commands = re.findall(r"^  (yeoul .*)", demo.log(), re.MULTILINE)
-    same([bool(demo.call(command)) for command in commands], [True] * 3)
+    same([bool(demo.call(command)) for command in commands], [True] * 4)
 
 
 def the_lake_writes_to_its_volume(project):

@@ -10,6 +10,8 @@ pub const ORDERS: &str = "orders";
 pub const PAYMENTS: &str = "payments";
 /// The topic with a record for each change of the stock. Its key is the product's `sku`.
 pub const STOCK: &str = "stock";
+/// The key of the product whose stock changes most often.
+pub const BEST_SELLER: &str = "sku-101";
 /// The topics of the shop's events.
 pub const TOPICS: [&str; 3] = [ORDERS, PAYMENTS, STOCK];
 /// The number of partitions of each topic.

@@ -4,14 +4,18 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, ClientOptions, Cluster, NewTopic, Producer, ProducerOptions, ProducerRecord, Receipt};
+use client::{
+    ClientError, ClientOptions, Cluster, ConfigResource, ConfigResourceType, NewTopic, Producer, ProducerOptions,
+    ProducerRecord, Receipt,
+};
 use host::{Clock, Host};
 use protocol::Uuid;
+use protocol::messages::GetValueRequest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use yeoul_tools::terminal::failure::Failure;
 
-use super::shop::{Event, Shop, TOPICS};
+use super::shop::{BEST_SELLER, Event, STOCK, Shop, TOPICS};
 
 const HISTORY_MS: i64 = 3_600_000;
 /// Each request costs more than its records, so the shop sends them in rounds.
@@ -21,6 +25,9 @@ const ROUNDS_PER_CHECK: usize = 4;
 const BATCH_BYTES: usize = 4_096;
 /// The time for which the running shop repeats a record that fails.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Lookups need compaction. The lag keeps a day of changes, like the other topics.
+const STOCK_SETTINGS: [(&str, &str); 3] =
+    [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "86400000"), ("yeoul.get.enable", "true")];
 
 /// The id and the number of partitions of each topic. Clients start again when it changes.
 pub type Layout = Vec<(Uuid, usize)>;
@@ -31,6 +38,8 @@ pub struct Trade {
     clock: Arc<dyn Clock>,
     cluster: Cluster,
     layout: watch::Sender<Layout>,
+    /// The id of the topic that last got [`STOCK_SETTINGS`].
+    configured_stock: Option<Uuid>,
 }
 
 /// Returns a client with this `client.id`.
@@ -65,14 +74,24 @@ impl Trade {
     pub async fn open(address: &str, host: &Host) -> Result<Trade, Failure> {
         let mut cluster = connect(address, "shop").await?;
         for name in TOPICS {
-            create_topic(&mut cluster, name, &[]).await?;
+            create_topic(&mut cluster, name, if name == STOCK { &STOCK_SETTINGS } else { &[] }).await?;
         }
-        let layout = watch::Sender::new(layout(&mut cluster).await?);
+        let layout = watch::Sender::new(Layout::new());
         let shop = Shop::opening_at(host.clock.now_ms() - HISTORY_MS);
-        let mut trade = Trade { shop, clock: Arc::clone(&host.clock), cluster, layout };
+        let mut trade = Trade { shop, clock: Arc::clone(&host.clock), cluster, layout, configured_stock: None };
+        trade.check_layout().await?;
         let producer = trade.producer(ProducerOptions::default().delivery_timeout).await?;
         trade.send_due(&producer).await.map_err(Failure::failed)?;
+        trade.wait_for_lookups().await;
         Ok(trade)
+    }
+
+    /// The broker answers when it has indexed all partitions. The rest of the demo also works without that.
+    async fn wait_for_lookups(&mut self) {
+        let request = GetValueRequest { topic: STOCK.to_owned(), key: BEST_SELLER.into(), is_text: true, wait_ms: 0 };
+        if let Err(error) = self.cluster.get_value(&request).await {
+            tracing::warn!("the topic {STOCK} does not answer lookups yet: {error}");
+        }
     }
 
     /// Returns the changes of the topics.
@@ -109,10 +128,25 @@ impl Trade {
         }
     }
 
-    /// Returns whether the topics have changed.
+    /// Returns whether the topics have changed. The request also makes the broker create a deleted topic again.
     async fn check_layout(&mut self) -> Result<bool, ClientError> {
-        let new = layout(&mut self.cluster).await?;
+        let topics = self.cluster.metadata(Some(&TOPICS.map(str::to_owned)), true).await?.topics;
+        if let Some(stock) = topics.iter().find(|topic| topic.error_code == 0 && topic.name.as_deref() == Some(STOCK)) {
+            self.configure_stock(stock.topic_id).await?;
+        }
+        let new: Layout = topics.iter().map(|topic| (topic.topic_id, topic.partitions.len())).collect();
         Ok(self.layout.send_if_modified(|known| std::mem::replace(known, new) != *known))
+    }
+
+    /// Any client can cause the creation of the topic, so the settings follow it. Later changes by the user stay.
+    async fn configure_stock(&mut self, id: Uuid) -> Result<(), ClientError> {
+        if self.configured_stock != Some(id) {
+            let topic = ConfigResource { kind: ConfigResourceType::Topic, name: STOCK.to_owned() };
+            let settings = STOCK_SETTINGS.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
+            self.cluster.alter_configs(&topic, &settings).await?;
+            self.configured_stock = Some(id);
+        }
+        Ok(())
     }
 
     async fn producer(&self, delivery_timeout: Duration) -> Result<Producer, ClientError> {
@@ -126,12 +160,6 @@ impl Trade {
         let now_ms = self.clock.now_ms();
         send_all(producer, std::iter::from_fn(|| self.shop.next(now_ms)).flatten().map(record)).await
     }
-}
-
-/// The request also makes the broker create a deleted topic again.
-async fn layout(cluster: &mut Cluster) -> Result<Layout, ClientError> {
-    let topics = cluster.metadata(Some(&TOPICS.map(str::to_owned)), true).await?.topics;
-    Ok(topics.iter().map(|topic| (topic.topic_id, topic.partitions.len())).collect())
 }
 
 fn record(Event { topic, key, value, at_ms }: Event) -> ProducerRecord {
