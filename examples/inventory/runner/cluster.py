@@ -1,4 +1,4 @@
-"""The broker, and the commands that use it. All names of a run have a random prefix, so other topics and groups stay untouched."""
+"""The broker, and the commands that use it. On an existing cluster, names have a random prefix, so other topics and groups stay untouched."""
 
 import json
 import secrets
@@ -15,21 +15,26 @@ PROMPT_TIERING = ["log.initial.task.delay.ms=0", "log.retention.check.interval.m
 class Cluster:
     partitions = 3
 
-    def __init__(self, supervisor, yeoul, address, command_config, is_tiered):
+    def __init__(self, supervisor, yeoul, address, command_config, is_tiered, with_http=False):
         self.supervisor, self.yeoul, self.is_tiered = supervisor, yeoul, is_tiered
-        self.prefix, self.has_topics, self.broker = f"inventory-{secrets.token_hex(4)}-", False, None
+        self.has_topics, self.broker = False, None
+        self.prefix = f"inventory-{secrets.token_hex(4)}-" if address else ""
+        self.http_listener = f"127.0.0.1:{free_port()}" if with_http else ""
+        self.http_url = f"http://{self.http_listener}"
         self.address = address or self.start_broker()
         self.flags = ["--bootstrap-server", self.address, *(["--command-config", command_config] if command_config else [])]
         self.java_settings = supervisor.folder / "client.properties"
         self.java_settings.write_bytes((command_config.read_bytes() if command_config else b"") + f"\n\nbootstrap.servers={self.address}\n".encode())
-        say(f"using the broker at {self.address}. The names of this run's topics and groups start with {self.prefix}")
+        say(f"using the broker at {self.address}")
+        if self.prefix:
+            say(f"the names of this run's topics and groups start with {self.prefix}")
         self.own("topics")
 
     def start_broker(self):
         self.port = free_port()
         self.broker = self.supervisor.start("the broker", [
             self.yeoul, "server", "--data", self.supervisor.folder / "broker", "--port", self.port,
-            "--override", "yeoul.http.listener=", "--override", "group.initial.rebalance.delay.ms=0",
+            "--override", f"yeoul.http.listener={self.http_listener}", "--override", "group.initial.rebalance.delay.ms=0",
             *(f"--override={setting}" for setting in PROMPT_TIERING if self.is_tiered)])
         self.broker.wait_until(lambda: listens(self.port))
         return f"127.0.0.1:{self.port}"
@@ -44,9 +49,10 @@ class Cluster:
     def name(self, suffix):
         return self.prefix + suffix
 
-    def create_topic(self, suffix, setting="retention.ms=-1"):
+    def create_topic(self, suffix, *settings):
         self.has_topics = True
-        self.command("topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, "--config", setting).finish()
+        configs = [f"--config={setting}" for setting in settings or ["retention.ms=-1"]]
+        self.command("topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, *configs).finish()
         return self.name(suffix)
 
     def move_to_tier(self, topic):

@@ -19,6 +19,7 @@ CACHE = CACHES.absolute() / "inventory"
 JAVA_SOURCES = {"streams": ["kappa", "reservations"], "flink": ["lambda"]}
 # Spark 4.1 and Flink 2.2 support these releases.
 JAVA_RELEASES = ("21", "17")
+DEBIAN_PACKAGES = {"jdk": "openjdk-17-jdk-headless", "maven": "maven", "postgres": "postgresql"}
 CHEAP_JVM = ["-XX:+NeverActAsServerClassMachine", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"]
 
 
@@ -67,6 +68,8 @@ class Tools:
     def install(self, architectures, with_service):
         if with_service:
             self.build("streams")
+        if "kappa" in architectures:
+            self.jars("jdbc")
         if "lake" in architectures:
             self.python_packages("duckdb")
         if "lambda" in architectures:
@@ -111,7 +114,7 @@ class Tools:
                            "-cp", f"{self.jars(name)}/*", "-d", self.supervisor.folder / f"{name}-classes", *sources])
 
     def classpath(self, name):
-        return f"{self.supervisor.folder}/{name}-classes:{CACHE}/jars/{name}/*"
+        return f"{self.supervisor.folder}/{name}-classes:{CACHE}/jars/{name}/*:{CACHE}/jars/jdbc/*"
 
     @functools.cached_property
     def java_home(self):
@@ -156,8 +159,8 @@ class Tools:
         try:
             once(root / "complete", "", install)
         except (Failure, FileNotFoundError) as failure:
-            raise Failure(f"{failure}\nThis machine has no {name}, and the run could not unpack it. Install a JDK (17 or 21), Maven and "
-                          "PostgreSQL.\nOn Debian 12 and Ubuntu: apt-get install openjdk-17-jdk-headless maven postgresql") from None
+            raise Failure(f"{failure}\nThis machine has no {name}, and the run could not unpack it. Install it yourself.\n"
+                          f"On Debian 12 and Ubuntu: apt-get install {DEBIAN_PACKAGES[name]}") from None
         return root
 
     def download(self, patterns, without):

@@ -3,7 +3,7 @@
 The run installs what it needs into ${YEOUL_CACHE:-~/.cache/yeoul}/inventory. It writes the answer to standard output, and its progress
 to standard error. Set YEOUL to choose the program `yeoul`.
 
-Exit codes: 0 if all answers are correct, 1 if an answer differs or a program fails, 2 for invalid arguments.
+Exit codes: 0 if all answers are correct, 1 if an answer differs or a program fails, 2 for invalid arguments, 130 after Ctrl-C.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from runner.cluster import Cluster
 from runner.install import Tools, find_yeoul, locked_cache
 from runner.processes import Failure, Supervisor, say
 from runner.scenario import Scenario
+from runner.serve import serve
 from runner.services import Site
 
 ARCHITECTURES = ["kappa", "lambda", "lake"]
@@ -47,7 +48,8 @@ def readable_file(text):
 
 def parse_arguments():
     parser = argparse.ArgumentParser("examples/inventory/run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("architecture", choices=[*ARCHITECTURES, "all"], help="all runs the three on the same events, and compares them")
+    parser.add_argument("architecture", choices=[*ARCHITECTURES, "all", "serve"],
+                        help="all runs the three on the same events, and compares them. serve runs kappa and a stock page until Ctrl-C, without a database")
     parser.add_argument("--events", metavar="N", type=event_count, default=20_000, help="number of events (default: 20000)")
     parser.add_argument("--bootstrap-server", metavar="HOST:PORT", type=addresses,
                         help="use this cluster instead of a private broker. The run deletes its own topics and groups at the end")
@@ -60,6 +62,8 @@ def parse_arguments():
         parser.error("--command-config needs --bootstrap-server")
     if arguments.tiered and arguments.bootstrap_server:
         parser.error("--tiered needs the private broker, because a tiered topic raises a feature of its cluster")
+    if arguments.architecture == "serve" and (arguments.bootstrap_server or arguments.tiered):
+        parser.error("serve starts its own broker without a tier. Omit --bootstrap-server and --tiered")
     if arguments.without_service and arguments.architecture != "lake":
         parser.error("--without-service works only with lake")
     if arguments.update_pages and arguments.architecture != "all":
@@ -80,18 +84,22 @@ def interrupt(number, _):
 
 def run(arguments, cleanup):
     names = ARCHITECTURES if arguments.architecture == "all" else [arguments.architecture]
+    serves = arguments.architecture == "serve"
     if "," in tempfile.gettempdir():
         raise Failure("the broker cannot use a directory with a comma in its path. Set TMPDIR to another directory")
-    yeoul = find_yeoul(with_lake=names != ["kappa"])
+    yeoul = find_yeoul(with_lake="lake" in names or "lambda" in names)
     supervisor = Supervisor(Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-"))))
     cleanup.callback(supervisor.stop_all)
     try:
-        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered)
+        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered, with_http=serves)
         cleanup.callback(cluster.delete_own)
         tools = Tools(supervisor)
         with locked_cache():
             tools.install(names, not arguments.without_service)
-        scenario = Scenario(Site(supervisor, tools, cluster, cleanup, arguments.events), names, arguments.events, not arguments.without_service)
+        site = Site(supervisor, tools, cluster, cleanup, arguments.events)
+        if serves:
+            serve(site, arguments.events)
+        scenario = Scenario(site, names, arguments.events, not arguments.without_service)
         return scenario.play(), report.measurements(scenario.figures, supervisor)
     finally:
         ignore_signals()

@@ -20,6 +20,8 @@ PATIENCE = 300
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 LIBC = ctypes.CDLL(None)
 BEGIN = time.monotonic()
+# Each port is offered once, because its program may not listen yet.
+UNTRIED_PORTS = iter(random.sample(range(10000, 15000, 2), 1000))
 
 
 class Failure(Exception):
@@ -33,7 +35,7 @@ def say(message):
 
 def free_port():
     """A free port whose successor is also free, below the range of outgoing connections."""
-    for port in random.sample(range(10000, 15000, 2), 100):
+    for port in UNTRIED_PORTS:
         with socket.socket() as first, socket.socket() as second, contextlib.suppress(OSError):
             first.bind(("127.0.0.1", port))
             second.bind(("127.0.0.1", port + 1))

@@ -1,11 +1,13 @@
 """examples/inventory prints the lines of its reference, notices a wrong answer, and leaves nothing behind.
 
-    tests/run inventory [--only=lake,mistakes,cluster,tiered,restore,all]
+    tests/run inventory [--only=lake,mistakes,cluster,serve,tiered,restore,all]
 
-Only the areas `tiered`, `restore` and `all` need Java. NIGHTLY=1 adds them. `all` has INVENTORY_EVENTS events (default: 2 million).
+Only the areas `serve`, `tiered`, `restore` and `all` need Java. NIGHTLY=1 adds them. `all` has INVENTORY_EVENTS events (default: 2 million).
 """
 
+import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -16,21 +18,22 @@ from pathlib import Path
 
 from tests.data.inventory.total_loss import total_loss
 from tests.harness.broker import REPOSITORY, Broker, yeoul_binary
-from tests.harness.checks import check
+from tests.harness.checks import check, same
 from tests.harness.suite import Suite, selected
+from tests.operations.console.browsers import chromium, perform
 
 EXAMPLE = REPOSITORY / "examples" / "inventory"
 AREAS = ["lake", "mistakes", "cluster"]
-LONG_AREAS = ["tiered", "restore", "all"]
+LONG_AREAS = ["serve", "tiered", "restore", "all"]
 LAKE = ["lake", "--without-service"]
 
 
 @contextmanager
-def started(*words, example=EXAMPLE):
+def started(*words, example=EXAMPLE, **variables):
     """A run with its own folder for temporary files. Each of its processes has that folder in its environment."""
     with tempfile.TemporaryDirectory(prefix="yeoul-inventory-test-") as folder:
         os.chmod(folder, 0o755)
-        environment = {**os.environ, "YEOUL": yeoul_binary(), "TMPDIR": folder}
+        environment = {**os.environ, "YEOUL": yeoul_binary(), "TMPDIR": folder, **variables}
         with subprocess.Popen([example / "run", *map(str, words)], env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as run:
             try:
                 yield run
@@ -79,7 +82,7 @@ def notices(file, correct, wrong, message, *words):
 
 def rejects_nonsense():
     for words in ([], ["delta"], ["lake", "--events", "-1"], ["lake", "--events", "many"], ["lake", "--bootstrap-server", "host"],
-                  ["lake", "--command-config", __file__], ["kappa", "--without-service"], ["lake", "--update-pages"]):
+                  ["lake", "--command-config", __file__], ["kappa", "--without-service"], ["lake", "--update-pages"], ["serve", "--tiered"]):
         check("error: " in ends_with(2, *words)[1], f"no message for {words}")
 
 
@@ -96,6 +99,34 @@ def spares_the_cluster(broker):
     check(left == ["inventory"], f"the cluster has {left}")
 
 
+def serves(cache, count):
+    with started("serve", "--events", count, YEOUL_CACHE=cache) as run:
+        greeting = ""
+        while "Ctrl-C" not in greeting:
+            line = run.stdout.readline()
+            check(line, line or run.stderr.read())
+            greeting += line
+        sells_in_a_browser(greeting)
+        run.send_signal(signal.SIGINT)
+        run.communicate()
+    same(run.returncode, 128 + signal.SIGINT)
+    same([path for path in Path(cache, "inventory").rglob("*") if re.match("postgres|spark|flink|python-", path.name)], [])
+
+
+def sells_in_a_browser(greeting):
+    address = re.search(r"ready: (\S+)", greeting)[1]
+    sale, get, curl = re.findall(r"^  (.*)", greeting, re.MULTILINE)
+
+    def output(command):
+        return subprocess.run(command, shell=True, check=True, capture_output=True).stdout
+    before = json.loads(output(get))["quantity"]
+    with chromium(address) as browser:
+        perform(browser, "openStock /", f"stockShows sku-07 found {before}", "examine", "sell sku-07", f"stockShows sku-07 found {before - 1}")
+        output(sale)
+        perform(browser, f"stockShows sku-07 found {before - 2}", "stockShows sku-21 absent –", "receive sku-21", "stockShows sku-21 found 10")
+    same(json.loads(json.loads(output(curl))["value"]["text"])["quantity"], before - 2)
+
+
 def main():
     suite = Suite("inventory")
     areas = selected(suite, AREAS, LONG_AREAS)
@@ -108,6 +139,10 @@ def main():
     if "cluster" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-inventory-broker-") as home, Broker(home) as broker:
             suite.step("after SIGTERM, an existing cluster has only its earlier topics", spares_the_cluster, broker)
+    if "serve" in areas:
+        with tempfile.TemporaryDirectory(prefix="yeoul-inventory-cache-") as cache:
+            suite.step("serve installs no database, a sale changes its page, and Ctrl-C leaves nothing", serves, cache, 20_000)
+            suite.step("serve runs a second time, without a history", serves, cache, 0)
     if "tiered" in areas:
         suite.step("kappa replays a history that is only in the tier", prints_the_reference, 20_000, "kappa", "--tiered")
     if "all" in areas:

@@ -4,14 +4,18 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import subprocess
+import sys
 from pathlib import Path
 from urllib.parse import quote
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
+from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check, same, wait_until
+from tests.harness.ports import reserve_server_port
 from tests.harness.suite import NIGHTLY
 from tests.operations.console.members import commit, connect, offsets_of
 from tests.operations.console.shop import LONG_TOPIC, ODD_GROUP, Shop
@@ -69,6 +73,34 @@ def pages(broker):
     return done.stdout.strip()
 
 
+def chromium(address):
+    """The process of actions.mjs."""
+    return subprocess.Popen(["node", installed_program("actions.mjs"), address, *MATRIX], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def perform(process, *actions):
+    for action in actions:
+        print(action, file=process.stdin, flush=True)
+        findings = json.loads(process.stdout.readline() or '["actions.mjs has ended"]')
+        check(not findings, f"{action}: " + "\n".join(findings))
+
+
+@contextlib.contextmanager
+def stock_page(broker):
+    """The address of the inventory example's page."""
+    port = reserve_server_port()
+
+    def listens():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+    with subprocess.Popen([sys.executable, REPOSITORY / "examples/inventory/page/server.py", str(port), address_of(broker)]) as server:
+        try:
+            wait_until(listens, SECONDS_MAX, "the stock page listens")
+            yield f"http://127.0.0.1:{port}"
+        finally:
+            server.terminate()
+
+
 class Person:
     """Does the actions of actions.mjs, and verifies their results with librdkafka."""
 
@@ -78,10 +110,7 @@ class Person:
         self.consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "unused", "enable.auto.commit": False})
 
     def do(self, *actions):
-        for action in actions:
-            print(action, file=self.process.stdin, flush=True)
-            findings = json.loads(self.process.stdout.readline() or '["actions.mjs has ended"]')
-            check(not findings, f"{action}: " + "\n".join(findings))
+        perform(self.process, *actions)
 
     def topics(self):
         return self.admin.list_topics(timeout=SECONDS_MAX).topics
@@ -137,14 +166,40 @@ class Person:
         self.do("deleteTopic")
         check("letters" not in self.topics(), "the topic still exists")
 
+    def sell(self):
+        """The test writes the stock itself, to save two JVMs. The suite `inventory` runs the real jobs at night."""
+        topics = [NewTopic("requests", 1), NewTopic("stock", 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"})]
+        for creation in self.admin.create_topics(topics).values():
+            creation.result(SECONDS_MAX)
+        job = Producer({"bootstrap.servers": self.broker.bootstrap, "transactional.id": "kappa"})
+        job.init_transactions(SECONDS_MAX)
+
+        def begin(quantity):
+            job.begin_transaction()
+            job.produce("stock", json.dumps({"quantity": quantity, "events": 1}), "available seoul/sku-07")
+            same(job.flush(SECONDS_MAX), 0)
+        begin(1)
+        job.commit_transaction(SECONDS_MAX)
+        with stock_page(self.broker) as address:
+            self.do(f"openStock {address}", "stockShows sku-07 found 1", "stockShows sku-21 absent –", "sell sku-07")
+            order = json.loads(self.message("requests", 0, 0)[1])
+            same((order["kind"], order["sku"], order["quantity"]), ("ordered", "sku-07", 1))
+            begin(0)
+            self.do("stockShows sku-07 pending 1")
+            job.commit_transaction(SECONDS_MAX)
+            self.do("stockShows sku-07 sold-out 0")
+            for deletion in self.admin.delete_topics(["requests", "stock"]).values():
+                deletion.result(SECONDS_MAX)
+            self.do("stockShows sku-07 unavailable ?", "statesDiffer found absent pending unavailable", "closeStock")
+
     def sign_in(self):
         with console_broker(has_logins=True) as guarded:
             self.do("preferences", f"signIn {address_of(guarded)}", f"manageAccess {address_of(guarded)}")
 
 
 def run(suite):
-    with console_broker({"num.partitions": 1}) as broker:
-        with subprocess.Popen(node("actions.mjs", broker, *MATRIX), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    with console_broker({"num.partitions": 1, "transaction.state.log.num.partitions": 1}) as broker:
+        with chromium(address_of(broker)) as process:
             person = Person(broker, process)
             with contextlib.closing(person.consumer):
                 for title, action in [
@@ -155,6 +210,7 @@ def run(suite):
                         ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
                         ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
                         ("erase a message, and delete a group, messages and a topic", person.delete),
+                        ("the stock page sends a sale, and tells absent, pending and unavailable apart", person.sell),
                         ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in)]:
                     suite.step(f"browsers: {title}", action)
         suite.nightly_step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)

@@ -10,6 +10,8 @@ const browser = await launch()
 const context = await browser.newContext({ baseURL: base, locale: "en", timezoneId: "Asia/Seoul" })
 const page = await context.newPage()
 const findings = []
+// The label and the border of each state that the stock page has shown.
+const stockLooks = new Map()
 watch(page, "http://127.0.0.1:", text => findings.push(text))
 // The checks of updates move this clock forward instead of waiting.
 await page.clock.install()
@@ -245,11 +247,28 @@ const actions = {
     await click("button", "Set quotas")
     await shows("producer_byte_rate")
   },
+
+  // The stock page of examples/inventory.
+  openStock: address => page.goto(address),
+  closeStock: () => page.goto("about:blank"),
+  sell: sku => page.locator(`#${sku}`).getByRole("button", { name: "Sell 1" }).click(),
+  receive: sku => page.locator(`#${sku}`).getByRole("button", { name: "Receive 10" }).click(),
+  examine,
+
+  async stockShows(sku, state, quantity) {
+    const card = page.locator(`#${sku}.${state}`)
+    await card.getByText(quantity, { exact: true }).waitFor()
+    stockLooks.set(state, await card.evaluate(card => [card.querySelector(".state").textContent, getComputedStyle(card).border]))
+  },
+
+  async statesDiffer(...states) {
+    for (const part of [0, 1]) assert.equal(new Set(states.map(state => stockLooks.get(state)[part])).size, states.length)
+  },
 }
 
 for await (const line of readline.createInterface({ input: process.stdin })) {
-  const [name, argument] = line.split(" ")
-  await actions[name](argument).catch(async error => findings.push(`${error.message} on ${page.url()}: ${await page.locator("main").innerText()}`))
+  const [name, ...words] = line.split(" ")
+  await actions[name](...words).catch(async error => findings.push(`${error.message} on ${page.url()}: ${await page.locator("main").innerText()}`))
   console.log(JSON.stringify(findings.splice(0)))
 }
 await browser.close()
