@@ -7,6 +7,7 @@ use protocol::{ApiKey, ErrorCode, Uuid};
 use crate::api::ApiState;
 use crate::coordinators::Coordinators;
 use crate::log_dirs::LogDirs;
+use crate::lookups::Lookups;
 use crate::membership::{Membership, health};
 use crate::meters::Meters;
 use crate::monitoring::Monitoring;
@@ -29,6 +30,7 @@ pub(crate) struct Broker {
     pub(crate) partitions: Partitions,
     pub(crate) coordinators: Coordinators,
     pub(crate) schemas: Schemas,
+    pub(crate) lookups: Lookups,
     pub(crate) monitoring: Monitoring,
     pub(crate) api: ApiState,
 }

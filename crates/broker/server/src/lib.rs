@@ -15,6 +15,7 @@
 //! | 7 | `partitions` | leaders and followers, moves between directories, and fetch sessions |
 //! | | [`coordinators`] | groups, transactions and share groups |
 //! | | `schemas` | the schema registry: follows and writes the topic `_schemas` |
+//! | | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask all brokers |
 //! | | [`monitoring`] | metrics, the HTTP endpoints, and the console's access to the broker |
 //! | | `api` | the table of supported APIs, and their handlers by area |
 //! | | `lifecycle` | startup and shutdown ([`Server`]), and the publisher that applies committed metadata |
@@ -32,6 +33,7 @@ mod api;
 mod broker;
 mod lifecycle;
 mod log_dirs;
+mod lookups;
 mod membership;
 mod meters;
 mod node;
@@ -42,6 +44,7 @@ use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::Replacement;
 pub use lifecycle::{Server, ServerOptions};
+pub use lookups::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;
 pub use node::{ChangeError, StartError};

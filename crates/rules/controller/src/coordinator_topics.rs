@@ -4,6 +4,9 @@
 //! partition count, a coordinator looks for most groups in the wrong partition. Apache Kafka 4.4.0 allows the change,
 //! and loses the offsets of these groups at its next start.
 
+use config::Overrides;
+use config::keys::ValueType;
+use config::keys::topic::YEOUL_GET_ENABLE;
 use protocol::ErrorCode;
 
 use crate::Refusal;
@@ -24,6 +27,15 @@ pub(crate) fn state_in(topic: &str) -> Option<&'static str> {
 /// Whether the brokers themselves read this topic.
 pub(crate) fn is_internal(topic: &str) -> bool {
     state_in(topic).is_some() || ["__cluster_metadata", "__remote_log_metadata"].contains(&topic)
+}
+
+/// Rejects `yeoul.get.enable` for an internal topic. The error is the message for `INVALID_CONFIG`.
+pub(crate) fn check_lookups(topic: &str, settings: &Overrides) -> Result<(), String> {
+    let is_enabled = settings.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true);
+    if is_enabled && (is_internal(topic) || topic == SCHEMAS) {
+        return Err(format!("The internal topic {topic} cannot have yeoul.get.enable=true."));
+    }
+    Ok(())
 }
 
 /// Rejects new partitions for a coordinator's topic.

@@ -116,6 +116,7 @@ fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides,
     }
     let settings: Overrides =
         settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
+    crate::coordinator_topics::check_lookups(&topic.name, &settings).map_err(invalid)?;
     validate_topic_configs(context.config, &settings).map_err(invalid)?;
     Ok(settings)
 }

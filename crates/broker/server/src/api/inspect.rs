@@ -27,7 +27,7 @@ use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 use crate::partitions::scrub::peer_reads;
-use crate::{Broker, schemas};
+use crate::{Broker, lookups, schemas};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 const THROTTLE_MAX: Duration = Duration::from_secs(5);
@@ -90,6 +90,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;
             schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
+        Kind::Values => lookups::answer(broker, request.payload).await,
         Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
@@ -140,11 +141,15 @@ pub(crate) async fn run(
         started = throttle.measure(started);
     }
     let response = response_of(started).await?;
-    // A viewer has no connection that the broker could mute.
+    delay(throttle).await;
+    Ok(response)
+}
+
+/// Waits for the throttle time, because a viewer has no connection that the broker could mute.
+pub(super) async fn delay(throttle: Option<Arc<Throttle>>) {
     if let Some(until) = throttle.and_then(|throttle| throttle.muted_until()) {
         sleep_until(until.min(Instant::now() + THROTTLE_MAX)).await;
     }
-    Ok(response)
 }
 
 async fn response_of(started: Started) -> Result<Bytes, CloseReason> {

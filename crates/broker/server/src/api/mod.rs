@@ -75,7 +75,7 @@ use protocol::messages::{
 };
 use protocol::messages::{
     CallRegistryRequest, CommitTierRequest, ConfirmErasureRequest, DescribeErasuresRequest, EraseRecordsRequest,
-    RestoreTierRequest,
+    GetValueRequest, RestoreTierRequest,
 };
 use protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
@@ -94,6 +94,7 @@ use cluster_view::ClusterView;
 use finished::{RequestInfo, Ticket};
 use guards::Guard;
 use lists::{Estimator, Listing, OFFSET_WEIGHTS, SETTINGS_BYTES, WEIGHTS};
+pub(crate) use records::get_value;
 use records::produce;
 use security::sasl;
 use telemetry::client_metrics::{Client, ClientMetrics};
@@ -246,6 +247,7 @@ static ROWS: &[Row] = &[
     // An entry has no result, but the metadata copies it several times.
     row::<RestoreTierRequest>().weighing(Weights { outer: 1024, inner: 256 }).on_controllers(),
     row::<CallRegistryRequest>(),
+    row::<GetValueRequest>(),
     row::<EraseRecordsRequest>().weighing(Weights { outer: 256, inner: 256 }).on_controllers(),
     row::<ConfirmErasureRequest>().on_controllers(),
     row::<DescribeErasuresRequest>(),

@@ -51,7 +51,9 @@ impl Throttle {
         let request_time = quota(Kind::Request).filter(|_| !is_between_nodes(broker, call));
         let (bytes, mutations) = match call.key {
             ApiKey::PRODUCE => (quota(Kind::Produce), None),
-            ApiKey::FETCH | ApiKey::SHARE_FETCH if call.listener == Listener::Broker => (quota(Kind::Fetch), None),
+            ApiKey::FETCH | ApiKey::SHARE_FETCH | ApiKey::GET_VALUE if call.listener == Listener::Broker => {
+                (quota(Kind::Fetch), None)
+            }
             ApiKey::CREATE_TOPICS | ApiKey::CREATE_PARTITIONS | ApiKey::DELETE_TOPICS => {
                 (None, quota(Kind::ControllerMutation))
             }
@@ -81,8 +83,8 @@ impl Throttle {
         })
     }
 
-    /// Charges the bytes of a Produce request or a ShareFetch response, and mutes the connection at once, so that no
-    /// further batch slips through.
+    /// Charges the bytes of a Produce request, a ShareFetch response or a lookup, and mutes the connection at once, so
+    /// that no further batch slips through.
     pub(super) fn charge_bytes(&self, bytes: usize) {
         if let Some(quota) = &self.bytes {
             self.impose(self.quotas.with_usage(|usage, now| usage.charge(quota, bytes as f64, now)), Some(quota));

@@ -24,6 +24,7 @@ use crate::lifecycle::publisher::{Publisher, Queue, Update};
 use crate::log_dirs::LogDirs;
 use crate::log_dirs::directories::Directories;
 use crate::log_dirs::producer_memory::ProducerMemory;
+use crate::lookups::Lookups;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
 use crate::meters::traces::Tracer;
@@ -171,6 +172,7 @@ impl Assembly<'_> {
             partitions: Partitions::new(&node, &security.client_state),
             coordinators: Coordinators::new(&node, &security.client_state),
             schemas: Schemas::new(options.schema_parser.clone()),
+            lookups: Lookups::new(options.key_decoder.clone()),
             monitoring: Monitoring::new(&node.host, options.console.is_some()),
             meters: Meters::new(node.listeners.len(), Tracer::start(&node)),
             api: ApiState::default(),

@@ -66,6 +66,8 @@ pub struct ServerOptions {
     pub tier_store: Option<Arc<dyn store::Store>>,
     /// Parses the schemas of the registry, outside of this process. Without it, the registry accepts no schema.
     pub schema_parser: Option<Arc<dyn registry::Parser>>,
+    /// Decodes the keys of topics with `yeoul.get.enable`. Without it, a key with a schema id counts as bytes.
+    pub key_decoder: Option<Arc<dyn crate::KeyDecoder>>,
 }
 
 /// A running node.

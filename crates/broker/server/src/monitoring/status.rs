@@ -95,6 +95,7 @@ impl BrokerStatus {
         let mut reasons = serving.problems(LogDir::essential_refusal);
         if !self.has_caught_up.load(Ordering::Relaxed) {
             reasons.extend(serving.backlog());
+            reasons.extend(serving.loading_indexes());
             self.has_caught_up.fetch_or(reasons.is_empty(), Ordering::Relaxed);
         }
         reasons
@@ -117,6 +118,11 @@ impl Serving {
         let replicas = published.image.topics.indexed(Index::Broker(node.id));
         let count = replicas.filter(|(_, _, partition)| must_catch_up(partition, node.id)).count();
         (count > 0).then(|| format!("replicas that are not in sync yet: {count}"))
+    }
+
+    fn loading_indexes(&self) -> Option<String> {
+        let count = crate::lookups::loading_count(&self.broker);
+        (count > 0).then(|| format!("topics whose indexes for lookups are loading: {count}"))
     }
 
     fn problems(&self, refusal: fn(&LogDir) -> Option<StorageError>) -> Vec<String> {

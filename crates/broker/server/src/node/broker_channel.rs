@@ -41,8 +41,9 @@ impl BrokerChannel {
     }
 
     fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
-        let new =
-            || Arc::new(ConnectionPool::new(Route::InterBroker, INSPECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
+        // Each topic has its own rounds of lookups, and slow topics must leave connections for the others.
+        let count_max = if kind == Kind::Values { CONNECTIONS_MAX } else { INSPECTIONS_MAX };
+        let new = || Arc::new(ConnectionPool::new(Route::InterBroker, count_max).with_client_id(BROKER_CLIENT_ID));
         Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
     }
 }

@@ -38,13 +38,26 @@ pub(crate) enum Kind {
     /// An offset of a partition, and a producer snapshot for a replica that starts there
     /// (`partitions::scrub::peer_reads`).
     BaseSnapshot = 9,
+    /// A `RoundQuestion` with keys of a topic, and a `RoundReply` with their records (`lookups::rounds`).
+    Values = 10,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
         use Kind::{BaseSnapshot, Changes, HotKeys, Lookups, Ping, Reading, Repair, SchemaFeed, SchemaWrite};
-        let all =
-            [Kind::Request, Changes, Reading, Lookups, HotKeys, Repair, SchemaFeed, SchemaWrite, Ping, BaseSnapshot];
+        let all = [
+            Kind::Request,
+            Changes,
+            Reading,
+            Lookups,
+            HotKeys,
+            Repair,
+            SchemaFeed,
+            SchemaWrite,
+            Ping,
+            BaseSnapshot,
+            Kind::Values,
+        ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }
 }

@@ -132,6 +132,18 @@ pub(crate) async fn answer(broker: Arc<Broker>, client: Arc<Peer>, request: Requ
     Job::new(broker, client, request, false).run().await
 }
 
+/// Answers a read for the broker itself, which needs no permission.
+pub(crate) async fn read_as_broker(broker: &Arc<Broker>, request: &Request) -> Response {
+    let snapshot = match catch_up(broker).await {
+        Ok(snapshot) => snapshot,
+        Err(error) => return Response::error(STORE_ERROR, error),
+    };
+    let is_read = |permission: Permission<'_>| matches!(permission, Permission::Describe(_));
+    let caller = Caller { allowed: &is_read, has_authorizer: false, owner: None, room_bytes: 0 };
+    let outcome = registry::answer(&snapshot.state, request, caller, &*broker.schemas.parsers.parser);
+    long_work::in_turns(outcome, &broker.schemas.turns).await.response
+}
+
 /// Answers a write that another broker has forwarded. The request and the response are JSON.
 pub(crate) async fn answer_forwarded(broker: &Arc<Broker>, client: Arc<Peer>, request: &[u8]) -> Option<Bytes> {
     let response = Job::new(Arc::clone(broker), client, serde_json::from_slice(request).ok()?, true).run().await;

@@ -99,6 +99,7 @@ fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &O
         ResourceType::TOPIC if resource.name.is_empty() => default_refused("topic"),
         ResourceType::TOPIC => {
             validate_topic_name(&resource.name)?;
+            crate::coordinator_topics::check_lookups(&resource.name, settings).map_err(invalid)?;
             validate_topic_configs(context.config, settings).map_err(invalid)
         }
         ResourceType::GROUP if resource.name.is_empty() => default_refused("group"),

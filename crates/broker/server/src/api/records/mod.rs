@@ -2,6 +2,7 @@
 
 pub(super) mod erasures;
 pub(super) mod fetch;
+pub(crate) mod get_value;
 pub(super) mod produce;
 
 mod delete_records;

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::messages::{CallRegistryRequest, FindCoordinatorRequest, ProduceRequest, ProduceResponse};
+use protocol::messages::{
+    CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, ProduceRequest, ProduceResponse,
+};
 use protocol::{ApiKey, ErrorCode, Request};
 use thiserror::Error;
 use tokio::time::sleep;
 
 use super::{Inspector, Viewer};
 use crate::Broker;
-use crate::api::inspect;
+use crate::api::{get_value, inspect};
 use crate::coordinators::shell::partition_in;
 use crate::network::CloseReason;
 use crate::node::controller_channel::has_error;
@@ -138,6 +140,15 @@ impl Inspector {
                 Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
                 None => return Ok(response),
             }
+        }
+    }
+
+    /// Returns the current value of a key, with the viewer's permissions and fetch quota.
+    /// `LEADER_NOT_AVAILABLE` means that no answer was proven within 5 s. Each error has an English message.
+    pub async fn get_value(&self, viewer: &Viewer, request: GetValueRequest) -> GetValueResponse {
+        match self.broker() {
+            Some(broker) => get_value::of_viewer(&broker, viewer.peer(&broker), &request).await,
+            None => crate::lookups::refusal(ErrorCode::LeaderNotAvailable, SendError::NotServing.to_string()),
         }
     }
 

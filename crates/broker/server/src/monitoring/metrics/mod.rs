@@ -12,6 +12,7 @@ mod family;
 mod faults;
 mod groups;
 mod jobs;
+mod lookups;
 mod partitions;
 mod quotas;
 mod remote_ends;
@@ -92,6 +93,7 @@ fn of_serving(
     families.extend(broker.security.audit.iter().flat_map(|trail| audit::of_trail(trail)));
     families.extend(quotas::of_quotas(broker));
     families.extend(client_state::of_tables(broker));
+    families.extend(lookups::of_lookups(broker));
     families.extend(requests::of_logins(broker));
     families.extend(certificates::of_listeners(&broker.security.certificates));
     families.extend(partitions::of_partitions(broker));

@@ -1,0 +1,52 @@
+//! GetValue: Yeoul's own API for the current value of a key.
+
+use std::sync::Arc;
+
+use authorizer::checks;
+use protocol::messages::{GetValueRequest, GetValueResponse, RequestHeader};
+use protocol::{ApiKey, Listener};
+
+use crate::api::guards::Guard;
+use crate::api::{Call, Handle, Throttle, inspect};
+use crate::monitoring::inspection::CLIENT_ID;
+use crate::network::{Peer, Started};
+use crate::security::access::Access;
+use crate::{Broker, lookups};
+
+impl Guard for GetValueRequest {
+    fn denial(&self, access: &Access, _: &Call) -> Option<GetValueResponse> {
+        let error = access.check(checks::get_value::TOPIC, &self.topic).err()?;
+        let message = format!("A lookup needs Read on the topic {:.249}. `yeoul acls --add` grants it", self.topic);
+        Some(lookups::refusal(error, message))
+    }
+}
+
+impl Handle for GetValueRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let broker = Arc::clone(broker);
+        let throttle = call.throttle.clone();
+        call.awaiting_broker(async move { charged(&broker, &self, throttle.as_deref()).await })
+    }
+}
+
+/// Answers a request that has arrived over HTTP, with the same permission and fetch quota.
+pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: &GetValueRequest) -> GetValueResponse {
+    let client_id = Some(CLIENT_ID.to_owned());
+    let header = RequestHeader { request_api_key: ApiKey::GET_VALUE.0, client_id, ..RequestHeader::default() };
+    let call = Call::new(header, viewer, Listener::Broker, 0);
+    if let Some(denial) = request.denial(&call.access(broker), &call) {
+        return denial;
+    }
+    let throttle = Throttle::of(broker, &call);
+    let response = charged(broker, request, throttle.as_deref()).await;
+    inspect::delay(throttle).await;
+    response
+}
+
+async fn charged(broker: &Arc<Broker>, request: &GetValueRequest, throttle: Option<&Throttle>) -> GetValueResponse {
+    let (response, read_bytes) = lookups::get(broker, request).await;
+    if let Some(throttle) = throttle {
+        throttle.charge_bytes(read_bytes);
+    }
+    response
+}

@@ -1,0 +1,231 @@
+//! The indexes of one topic on this broker: their loads, their rebuilds and their memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lookup::Obstacle;
+use metadata::Topic;
+use protocol::Uuid;
+use protocol::messages::{RoundFinding, RoundKey};
+
+use super::keys::{self, KeyText, Keys};
+use super::replica_index::{Outcome, ReplicaIndex, Source};
+use super::{IndexedTopic, is_enabled, newest_metadata};
+use crate::Broker;
+use crate::node::Retry;
+use crate::partitions::Partition;
+
+/// The pause of a job that has caught up. It grows after failures. A round reads the newest records itself.
+const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::from_secs(1));
+const SCHEMA_RETRY: Retry = Retry::after(Duration::from_secs(10));
+/// After this many bytes of batches, the remaining keys wait for the next round.
+const ROUND_BYTES: i64 = 4 << 20;
+
+pub(super) struct Indexes {
+    topic_id: Uuid,
+    keys: Keys,
+    /// By partition.
+    replicas: BTreeMap<i32, ReplicaIndex>,
+    /// The next index of one partition. The old one answers meanwhile.
+    rebuild: Option<(i32, ReplicaIndex)>,
+    /// The bytes that the budget had left at its last check.
+    spare_bytes: usize,
+    /// Why the topic has no indexes.
+    eviction: Option<Obstacle>,
+}
+
+/// Keeps the indexes near the ends of their logs, until the topic or its setting is gone.
+pub(super) async fn follow(broker: &Arc<Broker>, topic: &IndexedTopic) {
+    let mut pause = PAUSE;
+    let mut warnings = PAUSE;
+    loop {
+        let newest = newest_metadata(&broker.node);
+        let known = newest.image.topics.by_id(topic.id).filter(|it| is_enabled(&newest.image, &it.name));
+        let Some(known) = known else { return };
+        let due = topic.indexes.lock().await.due_partitions(broker, known);
+        let mut is_loading = false;
+        let mut failure = None;
+        for partition in due {
+            let number = partition.log.id().partition;
+            match step(broker, topic, partition).await {
+                Ok(is_done) => is_loading |= !is_done,
+                Err(error) => failure = Some(format!("partition {number}: {error}")),
+            }
+        }
+        topic.is_loading.store(is_loading, Ordering::Relaxed);
+        match failure {
+            Some(reason) if warnings.should_warn() => {
+                tracing::info!(topic = &*topic.name, reason, "the index for lookups cannot advance");
+            }
+            Some(_) => pause.back_off(),
+            None => pause = PAUSE,
+        }
+        if !is_loading {
+            pause.wait().await;
+        }
+    }
+}
+
+async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partition>) -> Outcome<bool> {
+    let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
+    let broker = Arc::clone(broker);
+    tasks::spawn_blocking(move || indexes.advance(&broker, &partition)).await?
+}
+
+/// Discards the indexes when a missing key schema appears, because they have hashed its keys as bytes.
+pub(super) async fn await_schemas(broker: &Arc<Broker>, topic: &IndexedTopic) {
+    loop {
+        SCHEMA_RETRY.wait().await;
+        let undecoded = Vec::from_iter(topic.indexes.lock().await.keys.undecoded.values().cloned());
+        let texts = keys::decode(broker, &topic.name, &undecoded).await.unwrap_or_default();
+        if texts.iter().any(|text| matches!(text, KeyText::Decoded(_))) {
+            topic.indexes.lock().await.clear();
+        }
+    }
+}
+
+impl Indexes {
+    pub(super) fn new(broker: &Broker, topic: &Topic) -> Indexes {
+        let keys = Keys::new(&topic.name, &*broker.node.host.random);
+        Indexes { topic_id: topic.id, keys, replicas: BTreeMap::new(), rebuild: None, spare_bytes: 0, eviction: None }
+    }
+
+    fn clear(&mut self) {
+        self.replicas.clear();
+        self.rebuild = None;
+        self.keys.undecoded.clear();
+    }
+
+    /// Returns the partitions with work, and starts a rebuild that is due. Never waits for the disk.
+    fn due_partitions(&mut self, broker: &Broker, known: &Topic) -> Vec<Arc<Partition>> {
+        let served = &broker.partitions.served;
+        let is_assigned = |number| known.partition(number).is_some_and(|it| it.replicas.contains(&broker.node.id));
+        self.replicas.retain(|number, _| is_assigned(*number));
+        self.rebuild.take_if(|(number, _)| !is_assigned(*number) || served.in_any_role(known.id, *number).is_none());
+        self.obey_budget(broker);
+        let now_ms = broker.node.host.clock.uptime_ms();
+        let mut due = served.of_topic(known.id);
+        due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, now_ms));
+        due
+    }
+
+    /// Returns whether a partition has work.
+    fn plan(&mut self, partition: &Partition, now_ms: i64) -> bool {
+        let number = partition.log.id().partition;
+        let replica = self.replicas.entry(number).or_default();
+        let is_behind = replica.observe(&partition.log, now_ms).is_some();
+        let is_outdated = replica.precedes_erasure || replica.index.wants_rebuild(now_ms);
+        if is_outdated && replica.index.is_loaded() && self.rebuild.is_none() {
+            // A new table with the same keys can be a quarter larger.
+            if replica.index.bytes() * 5 / 4 <= self.spare_bytes {
+                self.rebuild = Some((number, ReplicaIndex::default()));
+            } else if replica.precedes_erasure {
+                *replica = ReplicaIndex::default();
+                return true;
+            }
+        }
+        is_behind || self.rebuild.as_ref().is_some_and(|(rebuilt, _)| *rebuilt == number)
+    }
+
+    /// Does a limited part of a partition's work. Returns whether none is left.
+    fn advance(&mut self, broker: &Arc<Broker>, partition: &Partition) -> Outcome<bool> {
+        let number = partition.log.id().partition;
+        let Some(replica) = self.replicas.get_mut(&number) else { return Ok(true) };
+        let mut source = Source { broker, partition, keys: &mut self.keys };
+        let mut is_done = replica.catch_up(&mut source)?;
+        if let Some((_, next)) = self.rebuild.as_mut().filter(|(rebuilt, _)| *rebuilt == number) {
+            if next.catch_up(&mut source)? {
+                *replica = std::mem::take(next);
+                self.rebuild = None;
+            }
+            // Another partition can wait for its rebuild.
+            is_done = false;
+        }
+        self.obey_budget(broker);
+        Ok(is_done)
+    }
+
+    fn obey_budget(&mut self, broker: &Broker) {
+        let bytes_max = broker.lookups.bytes_max(&broker.node);
+        let mut bytes: usize = self.replicas.values().map(|replica| replica.index.bytes()).sum();
+        let room = broker.lookups.budget.lock().room(self.topic_id, bytes_max);
+        self.spare_bytes = room.saturating_sub(bytes);
+        self.rebuild.take_if(|(_, next)| next.index.bytes() > self.spare_bytes);
+        bytes += self.rebuild.as_ref().map_or(0, |(_, next)| next.index.bytes());
+        let now_ms = broker.node.host.clock.uptime_ms();
+        if broker.lookups.budget.lock().admit(self.topic_id, bytes, bytes_max, now_ms) {
+            self.eviction = None;
+            return;
+        }
+        let reason = format!(
+            "the indexes exceed yeoul.get.bytes.max ({bytes_max} bytes), and this topic had the largest. Writes \
+             continue. Allow 25 bytes for each key: `yeoul configs --alter --entity-type brokers --entity-default \
+             --add-config yeoul.get.bytes.max=BYTES`"
+        );
+        if self.eviction.is_none() {
+            tracing::warn!(topic = &*self.keys.topic, reason, "a topic has lost its index for lookups");
+        }
+        self.eviction = Some(Obstacle { reason, is_lasting: true });
+        self.clear();
+    }
+
+    /// Returns what the partitions have of the first keys. Blocks on the disk.
+    pub(super) fn find(
+        &mut self,
+        broker: &Arc<Broker>,
+        led: &[Arc<Partition>],
+        keys: &[RoundKey],
+    ) -> Result<Vec<RoundFinding>, Obstacle> {
+        self.eviction.clone().map_or(Ok(()), Err)?;
+        self.with_each(broker, led, ReplicaIndex::make_current)?;
+        let mut findings = Vec::new();
+        let mut read_bytes = 0;
+        for key in keys {
+            let mut found = RoundFinding::default();
+            found.obstacle = self.find_key(broker, led, key, &mut found).err().unwrap_or_default();
+            read_bytes += found.read_bytes;
+            // A catch-up that has failed halfway can have passed a gap, so the other keys need a new round.
+            let is_last = read_bytes >= ROUND_BYTES || !found.obstacle.is_empty();
+            findings.push(found);
+            if is_last {
+                break;
+            }
+        }
+        // The next leader's truncation can overtake the reads.
+        self.with_each(broker, led, |replica, source| {
+            let is_intact = source.partition.check_still_leads().is_ok() && replica.describes(&source.partition.log);
+            if is_intact { Ok(()) } else { Err("its leader is changing".into()) }
+        })?;
+        Ok(findings)
+    }
+
+    fn find_key(
+        &mut self,
+        broker: &Arc<Broker>,
+        led: &[Arc<Partition>],
+        key: &RoundKey,
+        found: &mut RoundFinding,
+    ) -> Result<(), String> {
+        if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
+            return Err("its keys have their schema ids in headers. Give the key as text, not as bytes".to_owned());
+        }
+        let forms = self.keys.hash_forms(key);
+        self.with_each(broker, led, |replica, source| replica.find(&forms, source, found))
+    }
+
+    fn with_each(
+        &mut self,
+        broker: &Arc<Broker>,
+        partitions: &[Arc<Partition>],
+        mut work: impl FnMut(&mut ReplicaIndex, &mut Source<'_>) -> Outcome<()>,
+    ) -> Result<(), String> {
+        for partition in partitions {
+            let number = partition.log.id().partition;
+            work(self.replicas.entry(number).or_default(), &mut Source { broker, partition, keys: &mut self.keys })
+                .map_err(|error| format!("partition {number} is unavailable: {error}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Turns the keys of records and of requests into the normal forms of `columns::key`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
+
+use columns::Reader;
+use columns::key::Selector;
+use config::BrokerConfig;
+use futures::future::BoxFuture;
+use lookup::KeyHash;
+use protocol::messages::{GetValueRequest, KeyForm, RoundKey};
+use protocol::records::RecordRef;
+use registry::wire::{KEY_HEADER, SchemaId};
+use tokio::runtime::Handle;
+
+use crate::{Broker, schemas};
+
+/// The limit for the key of a request.
+pub(super) const KEY_BYTES_MAX: usize = 4096;
+/// Binary keys can resemble millions of schema ids.
+const MISSING_SCHEMAS_MAX: usize = 64;
+
+/// Decodes keys with a schema id, outside of the broker's process.
+pub trait KeyDecoder: Debug + Send + Sync {
+    /// Returns one result for each key, within seconds, and without blocking its thread.
+    /// The error is an English reason, such as an unreachable registry. The broker then tries again.
+    fn decode<'a>(
+        &'a self,
+        registry: &'a OwnRegistry,
+        topic: &'a str,
+        keys: &'a [EncodedKey],
+    ) -> BoxFuture<'a, Result<Vec<KeyText>, String>>;
+}
+
+/// A key that seems to name a schema.
+#[derive(Clone, Debug)]
+pub struct EncodedKey {
+    /// The whole key.
+    pub bytes: Vec<u8>,
+    /// The value of the record's last header `__key_schema_id`.
+    pub header: Option<Vec<u8>>,
+}
+
+/// The meaning of an [`EncodedKey`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyText {
+    /// The result of [`Reader::typed_key`].
+    Decoded(String),
+    /// No schema has written the key, so it counts as bytes.
+    Plain,
+    /// The key counts as bytes until the registry has its schema.
+    MissingSchema,
+}
+
+/// The cluster's schema registry, without a check of permissions.
+#[derive(Clone)]
+pub struct OwnRegistry {
+    broker: Weak<Broker>,
+    config: Arc<BrokerConfig>,
+}
+
+impl OwnRegistry {
+    /// Returns the broker's settings, which can name another registry.
+    pub fn config(&self) -> Arc<BrokerConfig> {
+        Arc::clone(&self.config)
+    }
+
+    /// Whether this broker has `yeoul.registry.listener`, or the cluster has the topic `_schemas`.
+    pub fn exists(&self) -> bool {
+        let has_topic = |it: Arc<Broker>| it.node.quorum.image().image.topics.by_name(registry::TOPIC).is_some();
+        self.config.monitoring.registry_listener.is_some() || self.broker.upgrade().is_some_and(has_topic)
+    }
+
+    /// Answers a request that changes nothing. A status from 500 on means that the state is unknown.
+    pub async fn read(&self, request: registry::Request) -> registry::Response {
+        match self.broker.upgrade() {
+            Some(broker) => schemas::read_as_broker(&broker, &request).await,
+            None => registry::Response::error(503, "The broker has stopped"),
+        }
+    }
+}
+
+impl EncodedKey {
+    pub(super) fn of_record(record: &RecordRef<'_>) -> Option<EncodedKey> {
+        let header = record.headers().flatten().filter(|(name, _)| *name == KEY_HEADER.as_bytes()).last();
+        EncodedKey::of(record.key?, header.and_then(|(_, value)| value))
+    }
+
+    fn of(bytes: &[u8], header: Option<&[u8]>) -> Option<EncodedKey> {
+        schema_id(bytes, header).map(|_| EncodedKey { bytes: bytes.to_vec(), header: header.map(<[u8]>::to_vec) })
+    }
+}
+
+fn schema_id(bytes: &[u8], header: Option<&[u8]>) -> Option<SchemaId> {
+    SchemaId::split(header.unwrap_or(bytes)).map(|(id, _)| id).filter(|id| *id > SchemaId::Number(0))
+}
+
+/// Hashes the keys of one topic.
+#[derive(Default)]
+pub(super) struct Keys {
+    pub(super) topic: Arc<str>,
+    secret: [u8; 16],
+    reader: Reader,
+    /// A key for each of the lowest schema ids that the registry has lacked.
+    pub(super) undecoded: BTreeMap<Option<SchemaId>, EncodedKey>,
+    /// Whether a key had its schema id in a header. Its bytes alone then do not identify it.
+    pub(super) has_header_ids: bool,
+}
+
+impl Keys {
+    pub(super) fn new(topic: &Arc<str>, random: &dyn host::Random) -> Keys {
+        let mut keys = Keys { topic: Arc::clone(topic), ..Keys::default() };
+        random.fill(&mut keys.secret);
+        keys
+    }
+
+    pub(super) fn hash_forms(&self, key: &RoundKey) -> Vec<KeyHash> {
+        key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect()
+    }
+
+    pub(super) fn hash(&mut self, key: &[u8]) -> KeyHash {
+        KeyHash::new(&self.secret, &self.reader.normal_key(key))
+    }
+
+    /// Blocks until the decoder has answered.
+    pub(super) fn hash_encoded(&mut self, broker: &Arc<Broker>, keys: Vec<EncodedKey>) -> Result<Vec<KeyHash>, String> {
+        // A simulation has no decoder, and its threads cannot wait for a future.
+        if keys.is_empty() || broker.lookups.decoder.is_none() {
+            return Ok(keys.iter().map(|key| self.hash(&key.bytes)).collect());
+        }
+        let texts = Handle::current().block_on(decode(broker, &self.topic, &keys))?;
+        Ok(keys.into_iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect())
+    }
+
+    fn hash_text(&mut self, key: EncodedKey, text: KeyText) -> KeyHash {
+        if let KeyText::Decoded(text) = &text {
+            self.has_header_ids |= key.header.is_some();
+            return self.hash(text.as_bytes());
+        }
+        let hash = self.hash(&key.bytes);
+        let is_short = key.bytes.len() + key.header.as_ref().map_or(0, Vec::len) <= KEY_BYTES_MAX;
+        if text == KeyText::MissingSchema && is_short {
+            self.undecoded.insert(schema_id(&key.bytes, key.header.as_deref()), key);
+        }
+        if self.undecoded.len() > MISSING_SCHEMAS_MAX {
+            self.undecoded.pop_last();
+        }
+        hash
+    }
+}
+
+pub(super) async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
+    let (Some(decoder), [_, ..]) = (&broker.lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
+    let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
+    let mut stopping = broker.node.stopping.clone();
+    tokio::select! {
+        biased;
+        _ = stopping.wait_for(|stopping| *stopping) => Err("the broker is stopping".to_owned()),
+        texts = decoder.decode(&registry, topic, keys) => match texts {
+            Ok(texts) if texts.len() == keys.len() => Ok(texts),
+            Ok(_) => Err("the decoder has skipped a key".to_owned()),
+            Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
+        },
+    }
+}
+
+/// Returns the normal forms that the key of a request selects.
+pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Result<RoundKey, String> {
+    let text = if request.is_text { str::from_utf8(&request.key).ok() } else { None };
+    let mut spellings = text.map_or_else(|| BTreeSet::from([request.key.to_vec()]), |it| Selector::new(it).literals);
+    // The bytes of a large number can also be a schema id and another number.
+    if text.is_none_or(|text| text.parse::<f64>().is_err()) {
+        let encoded = Vec::from_iter(spellings.iter().filter_map(|bytes| EncodedKey::of(bytes, None)));
+        for decoded in decode(broker, &request.topic, &encoded).await? {
+            if let KeyText::Decoded(decoded) = decoded {
+                spellings.insert(decoded.into_bytes());
+            }
+        }
+    }
+    let mut reader = Reader::default();
+    let normal_forms = spellings.iter().map(|it| reader.normal_key(it).into_owned());
+    Ok(RoundKey { forms: normal_forms.map(|it| KeyForm { is_exact: !request.is_text, text: it.into() }).collect() })
+}

@@ -1,0 +1,149 @@
+//! The current value of a key, for topics with `yeoul.get.enable`. The crate `lookup` has the rules.
+//!
+//! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`).
+//! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
+//! 3. The round asks each broker. Each leader indexes up to its high watermark, and reads the record.
+//! 4. The request repeats this after an obstacle, and while it waits for a transaction (`request`).
+
+mod indexes;
+mod keys;
+mod replica_index;
+mod request;
+mod rounds;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use config::keys::broker::YEOUL_GET_BYTES_MAX;
+use config::keys::topic::YEOUL_GET_ENABLE;
+use host::threads::Mutex;
+use lookup::Budget;
+use metadata::{Image, ResourceType, Topic};
+use protocol::Uuid;
+use quorum::CommittedImage;
+use tokio::sync::mpsc;
+
+pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
+pub(crate) use request::{get, refusal};
+pub(crate) use rounds::answer;
+
+use crate::Broker;
+use crate::node::{Node, Phase};
+
+/// The shortest time between two searches for enabled topics. A lookup does not wait for them.
+const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The lookups of a broker.
+pub(crate) struct Lookups {
+    topics: Mutex<BTreeMap<Uuid, Arc<IndexedTopic>>>,
+    budget: Mutex<Budget>,
+    default_bytes_max: usize,
+    decoder: Option<Arc<dyn KeyDecoder>>,
+    /// The requests with an answer.
+    pub(crate) answered: AtomicU64,
+    /// The valid requests without a proven answer.
+    pub(crate) unavailable: AtomicU64,
+}
+
+/// A topic with a running job.
+struct IndexedTopic {
+    id: Uuid,
+    name: Arc<str>,
+    waiting: mpsc::UnboundedSender<rounds::Waiter>,
+    /// The job and the rounds take turns.
+    indexes: Arc<tokio::sync::Mutex<indexes::Indexes>>,
+    is_loading: AtomicBool,
+}
+
+impl Lookups {
+    pub(crate) fn new(decoder: Option<Arc<dyn KeyDecoder>>) -> Lookups {
+        Lookups {
+            topics: Mutex::default(),
+            budget: Mutex::default(),
+            default_bytes_max: usize::try_from(host::memory_bytes() / 16).unwrap_or(usize::MAX),
+            decoder,
+            answered: AtomicU64::new(0),
+            unavailable: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the effective `yeoul.get.bytes.max`.
+    pub(crate) fn bytes_max(&self, node: &Node) -> usize {
+        usize::try_from(node.config().get(YEOUL_GET_BYTES_MAX)).unwrap_or(self.default_bytes_max)
+    }
+
+    /// Returns the name of each topic, and the bytes of its indexes.
+    pub(crate) fn sizes(&self) -> BTreeMap<Arc<str>, usize> {
+        self.topics.lock().values().map(|it| (Arc::clone(&it.name), self.budget.lock().bytes_of(it.id))).collect()
+    }
+}
+
+/// Starts the job that finds the enabled topics.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    let owned = Arc::clone(broker);
+    broker.node.scheduler.spawn("lookup-discovery", Phase::Broker, async move {
+        let served = &owned.partitions.served;
+        let mut published = owned.node.published.clone();
+        loop {
+            // A change of a topic's settings also replaces its served partitions.
+            let generation = served.generation();
+            discover(&owned);
+            tokio::time::sleep(DISCOVERY_PAUSE).await;
+            if published.wait_for(|_| served.generation() != generation).await.is_err() {
+                return;
+            }
+        }
+    });
+}
+
+/// Returns the number of topics whose indexes are loading. A load that fails does not count.
+pub(crate) fn loading_count(broker: &Arc<Broker>) -> usize {
+    discover(broker);
+    broker.lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
+}
+
+fn discover(broker: &Arc<Broker>) {
+    let newest = newest_metadata(&broker.node);
+    let image = &newest.image;
+    let enabled = image.configs.of_type(ResourceType::TOPIC).filter(|it| is_enabled(image, &it.name));
+    for topic in enabled.filter_map(|it| image.topics.by_name(&it.name)) {
+        indexed(broker, topic);
+    }
+}
+
+/// Starts the job of a topic unless it runs. The job ends with the topic or its setting.
+fn indexed(broker: &Arc<Broker>, known: &Topic) -> Arc<IndexedTopic> {
+    let mut topics = broker.lookups.topics.lock();
+    if let Some(topic) = topics.get(&known.id) {
+        return Arc::clone(topic);
+    }
+    let (waiting, waiters) = mpsc::unbounded_channel();
+    let indexes = Arc::new(tokio::sync::Mutex::new(indexes::Indexes::new(broker, known)));
+    let name = Arc::clone(&known.name);
+    let topic = Arc::new(IndexedTopic { id: known.id, name, waiting, indexes, is_loading: true.into() });
+    topics.insert(known.id, Arc::clone(&topic));
+    broker.node.scheduler.spawn("lookups", Phase::Broker, run(Arc::clone(broker), Arc::clone(&topic), waiters));
+    topic
+}
+
+async fn run(broker: Arc<Broker>, topic: Arc<IndexedTopic>, waiters: mpsc::UnboundedReceiver<rounds::Waiter>) {
+    tokio::select! {
+        biased;
+        () = indexes::follow(&broker, &topic) => {}
+        () = rounds::run(&broker, topic.id, waiters) => {}
+        () = indexes::await_schemas(&broker, &topic) => {}
+    }
+    broker.lookups.budget.lock().remove(topic.id);
+    broker.lookups.topics.lock().remove(&topic.id);
+}
+
+fn is_enabled(image: &Image, topic: &str) -> bool {
+    image.configs.of_topic(topic).get(YEOUL_GET_ENABLE) == Some(true)
+}
+
+/// Returns metadata that is at least as new as each role of this broker. The published image can be older.
+fn newest_metadata(node: &Node) -> Arc<CommittedImage> {
+    node.quorum.image()
+}

@@ -1,0 +1,190 @@
+//! Fills the index of one replica from its log, and reads the records that it names. Both block on the disk.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lookup::{Ends, Index, KeyHash, OFFSET_END, Span};
+use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord};
+use protocol::records::{BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
+use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest};
+
+use super::keys::{EncodedKey, Keys};
+use crate::Broker;
+use crate::partitions::Partition;
+
+const READ_BYTES: usize = 256 << 10;
+/// The reads of one catch-up, during which the topic's lookups wait.
+const READS_MAX: usize = 4;
+/// More than the forms of a key, each of which can name a removed record.
+const GONE_MAX: usize = 8;
+
+/// The error is an English clause about the partition.
+pub(super) type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// What an index reads from.
+pub(super) struct Source<'a> {
+    pub(super) broker: &'a Arc<Broker>,
+    pub(super) partition: &'a Partition,
+    pub(super) keys: &'a mut Keys,
+}
+
+/// An index, and the evidence that it describes a log.
+#[derive(Default)]
+pub(super) struct ReplicaIndex {
+    pub(super) index: Index,
+    /// The index has read nothing beyond them.
+    ends: Ends,
+    /// The leader epoch of the last record below `ends`. An offset and an epoch never name two records.
+    last_epoch: Option<i32>,
+    erased: Option<Arc<ErasedTopic>>,
+    /// Whether an entry can name an erased record, and so hide an older record of its key.
+    pub(super) precedes_erasure: bool,
+    /// Why the last read has failed.
+    failure: Option<String>,
+}
+
+impl ReplicaIndex {
+    /// Whether the log still has the history that the index has read. A move to another directory keeps it.
+    pub(super) fn describes(&self, log: &Log) -> bool {
+        log.high_watermark() >= self.ends.high_watermark
+            && log.local_log_start_offset() >= self.ends.start
+            && log.listed_epoch(self.ends.high_watermark - 1) == self.last_epoch
+    }
+
+    /// Looks at the log again, and returns the records that the index lacks. Never waits for the disk.
+    pub(super) fn observe(&mut self, log: &Log, now_ms: i64) -> Option<Span> {
+        let start = log.local_log_start_offset();
+        let ends = Ends { start, stable: log.last_stable_offset(), high_watermark: log.high_watermark() };
+        let last_epoch = log.listed_epoch(ends.high_watermark - 1);
+        if ends.high_watermark < self.ends.high_watermark || !self.describes(log) {
+            *self = ReplicaIndex::default();
+        }
+        self.ends = ends;
+        self.last_epoch = last_epoch;
+        let erased = log.erased();
+        let has_same_erasures = erased.as_ref().map(Arc::as_ptr) == self.erased.as_ref().map(Arc::as_ptr);
+        self.precedes_erasure |= !has_same_erasures && self.index.bytes() > 0;
+        self.erased = erased;
+        self.index.next_span(ends, now_ms)
+    }
+
+    /// Reads a limited part of the log. Returns whether the index has all records that were committed before the call.
+    pub(super) fn catch_up(&mut self, source: &mut Source<'_>) -> Outcome<bool> {
+        let now_ms = source.broker.node.host.clock.uptime_ms();
+        let mut next = self.observe(&source.partition.log, now_ms);
+        for _ in 0..READS_MAX {
+            let Some(span) = &next else { break };
+            let has_gap = self.read(span, source);
+            self.failure = has_gap.as_ref().err().map(ToString::to_string);
+            next = match has_gap? {
+                true => self.observe(&source.partition.log, now_ms),
+                false => self.index.next_span(self.ends, now_ms),
+            };
+        }
+        Ok(next.is_none())
+    }
+
+    /// Fails unless a short catch-up suffices. It leaves a load to the job, which obeys the budget after each step.
+    pub(super) fn make_current(&mut self, source: &mut Source<'_>) -> Outcome<()> {
+        if self.index.is_loaded() && self.catch_up(source)? {
+            return Ok(());
+        }
+        let loading = format!("its index is loading, at offset {} of {}", self.index.stable_end(), self.ends.stable);
+        Err(self.failure.clone().unwrap_or(loading).into())
+    }
+
+    /// Indexes the first batches of a span. Returns whether they have a gap.
+    fn read(&mut self, span: &Span, source: &mut Source<'_>) -> Outcome<bool> {
+        if span.offsets.end > OFFSET_END {
+            return Err("its offsets exceed the 48 bits of an index".into());
+        }
+        let log = &source.partition.log;
+        let up_to = if span.is_stable { ReadLimit::LastStable } else { ReadLimit::HighWatermark };
+        let request = ReadRequest { offset: span.offsets.start, max_bytes: READ_BYTES, min_one_batch: true, up_to };
+        let (slice, aborted) =
+            if span.is_stable { log.read_with_aborted(request)? } else { (log.read(request)?, Vec::new()) };
+        let batches = log.load(slice.data)?.unwrap_or_default();
+        if batches.is_empty() {
+            // A missing marker and a follower's truncation also give no batches.
+            let plain = log.read(request)?;
+            let is_gap = plain.data.is_empty() && plain.readable_end >= span.offsets.end;
+            if !is_gap || source.partition.check_still_leads().is_err() {
+                return Err(format!("offset {} is not readable yet", request.offset).into());
+            }
+        }
+        let is_aborted = |batch: &BatchHeader| {
+            let mut own = aborted.iter().filter(|it| it.producer_id == batch.producer_id);
+            own.any(|it| (it.first_offset..=it.last_offset).contains(&batch.last_offset()))
+        };
+        let mut writes = Vec::new();
+        let mut encoded = Vec::new();
+        let scanned = span.scan(&batches, *DECOMPRESSED_BYTES_MAX, is_aborted, |record, write| {
+            match EncodedKey::of_record(record) {
+                Some(key) => encoded.push((key, write)),
+                None => writes.push((source.keys.hash(record.key.unwrap_or_default()), write)),
+            }
+        })?;
+        let (keys, their_writes): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
+        writes.extend(source.keys.hash_encoded(source.broker, keys)?.into_iter().zip(their_writes));
+        self.index.apply(scanned, &writes);
+        Ok(scanned.has_gap)
+    }
+
+    /// Adds what this partition has of a key. The index must be [current](Self::make_current).
+    pub(super) fn find(&mut self, forms: &[KeyHash], source: &mut Source<'_>, found: &mut RoundFinding) -> Outcome<()> {
+        let mut gone = Vec::new();
+        while let Some(offset) = self.index.newest(forms, &gone) {
+            if let Some(record) = read_record(&source.partition.log, offset, &mut found.read_bytes)? {
+                lookup::add_record(found, record);
+                break;
+            }
+            // Compaction can have removed the record in favor of a newer one.
+            self.make_current(source)?;
+            if self.precedes_erasure || gone.len() == GONE_MAX {
+                return Err("its index is loading again, because records were erased or removed".into());
+            }
+            gone.push(offset);
+        }
+        if let Some(offset) = self.index.undecided(forms) {
+            let partition = source.partition.log.id().partition;
+            found.undecided.push(UndecidedWrite { partition, offset, stable_offset: self.index.stable_end() });
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if the record has left the log. Adds the inflated size of its batch to `read_bytes`.
+fn read_record(log: &Log, offset: i64, read_bytes: &mut i64) -> Outcome<Option<ValueRecord>> {
+    let slice = match log.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::LogEnd }) {
+        Err(ReadError::OffsetOutOfRange { log_start_offset, .. }) if offset < log_start_offset => return Ok(None),
+        slice => slice?,
+    };
+    let batches = log.load(slice.data)?.unwrap_or_default();
+    let Some((header, bytes)) = Batches::new(&batches).next().transpose()? else { return Ok(None) };
+    let (header, payload) = open_batch(&header, bytes, *DECOMPRESSED_BYTES_MAX)?;
+    *read_bytes += payload.len() as i64;
+    for record in RecordRefs::new(header.records_count, &payload) {
+        let record = record?;
+        if i64::from(record.offset_delta) == offset - header.base_offset {
+            return Ok(Some(copy_of(&record, &header, log.id().partition, offset)));
+        }
+    }
+    Ok(None)
+}
+
+fn copy_of(record: &RecordRef<'_>, batch: &BatchHeader, partition: i32, offset: i64) -> ValueRecord {
+    let copy = Bytes::copy_from_slice;
+    let headers = record.headers().flatten().map(|(key, value)| ValueHeader { key: copy(key), value: value.map(copy) });
+    ValueRecord {
+        partition,
+        offset,
+        timestamp: batch.timestamp_of(record),
+        key: record.key.map(copy).unwrap_or_default(),
+        value: record.value.map(copy),
+        headers: headers.collect(),
+        batch_attributes: batch.attributes,
+        producer_id: batch.producer_id,
+        producer_epoch: batch.producer_epoch,
+    }
+}

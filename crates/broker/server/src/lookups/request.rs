@@ -1,0 +1,146 @@
+//! Repeats rounds for one request, until it has a proven answer or its time is up.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use lookup::Obstacle;
+use metadata::Topic;
+use protocol::ErrorCode;
+use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::keys::{self, KEY_BYTES_MAX};
+use super::rounds::{CHANGING, Waiter};
+use super::{indexed, is_enabled, newest_metadata};
+use crate::Broker;
+use crate::membership::health;
+use crate::node::Retry;
+use crate::node::internal_topics::is_internal;
+
+const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_MS_MAX: i32 = 5000;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY: Retry = Retry::exponential(Duration::from_millis(1), Duration::from_millis(32));
+
+/// An error code with its message.
+type Refusal = (ErrorCode, String);
+
+/// Returns a response with an error.
+pub(crate) fn refusal(error: ErrorCode, message: String) -> GetValueResponse {
+    GetValueResponse { error_code: error.code(), error_message: Some(message), ..GetValueResponse::default() }
+}
+
+/// Answers a request whose sender may read the topic. Also returns the bytes of the batches that it has read.
+pub(crate) async fn get(broker: &Arc<Broker>, request: &GetValueRequest) -> (GetValueResponse, usize) {
+    let mut lookup = Lookup { broker, request, read_bytes: 0 };
+    let response = lookup.run().await.unwrap_or_else(|(error, message)| refusal(error, message));
+    (response, lookup.read_bytes)
+}
+
+struct Lookup<'a> {
+    broker: &'a Arc<Broker>,
+    request: &'a GetValueRequest,
+    read_bytes: usize,
+}
+
+impl Lookup<'_> {
+    async fn run(&mut self) -> Result<GetValueResponse, Refusal> {
+        validate(self.request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+        let (topic, mut finding) = self.first_finding().await?;
+        let awaited = finding.undecided.clone();
+        let deadline = Instant::now() + Duration::from_millis(self.request.wait_ms.unsigned_abs().into());
+        let mut retry = RETRY;
+        while lookup::is_pending(&awaited, &finding) && Instant::now() < deadline && !self.broker.node.stopping.get() {
+            let _ = timeout_at(deadline, retry.wait()).await;
+            retry.back_off();
+            if let Ok(Ok(later)) = timeout_at(deadline, self.round(&topic)).await {
+                finding = later;
+            }
+        }
+        self.broker.lookups.answered.fetch_add(1, Ordering::Relaxed);
+        let pending = lookup::is_pending(&awaited, &finding);
+        Ok(lookup::response(finding, pending))
+    }
+
+    async fn first_finding(&mut self) -> Result<(Arc<Topic>, RoundFinding), Refusal> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut retry = RETRY;
+        let mut obstacle = Obstacle::from("a broker or the schema registry does not answer");
+        while let Ok(attempt) = timeout_at(deadline, self.attempt()).await {
+            match attempt {
+                Ok(outcome) => return outcome,
+                Err(newer) => obstacle = newer,
+            }
+            if self.broker.node.stopping.get() {
+                obstacle = Obstacle { reason: "this broker is stopping. Ask another one".to_owned(), is_lasting: true };
+            }
+            if obstacle.is_lasting || Instant::now() + retry.pause() >= deadline {
+                break;
+            }
+            retry.wait().await;
+            retry.back_off();
+        }
+        self.broker.lookups.unavailable.fetch_add(1, Ordering::Relaxed);
+        let advice = if obstacle.is_lasting { "" } else { ". Try again, or run `yeoul status`" };
+        let message = format!("The value in the topic {} is unknown: {}{advice}", self.request.topic, obstacle.reason);
+        Err((ErrorCode::LeaderNotAvailable, message))
+    }
+
+    async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), Refusal>, Obstacle> {
+        let node = &self.broker.node;
+        let mut topic = self.topic();
+        // Another broker can have created or changed the topic a moment ago.
+        if topic.is_err() {
+            if !node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(node) {
+                return Err("this broker knows no such topic with yeoul.get.enable, and no controller answers".into());
+            }
+            topic = self.topic();
+        }
+        match topic {
+            Ok(topic) => Ok(Ok((Arc::clone(&topic), self.round(&topic).await?))),
+            Err(refusal) => Ok(Err(refusal)),
+        }
+    }
+
+    async fn round(&mut self, topic: &Topic) -> Result<RoundFinding, Obstacle> {
+        let key = keys::forms(self.broker, self.request).await?;
+        let (result, received) = oneshot::channel();
+        indexed(self.broker, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
+        let finding = received.await.or(Err(CHANGING))??;
+        self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
+        if finding.obstacle.is_empty() { Ok(finding) } else { Err(finding.obstacle.into()) }
+    }
+
+    fn topic(&self) -> Result<Arc<Topic>, Refusal> {
+        let name = &self.request.topic;
+        let newest = newest_metadata(&self.broker.node);
+        let Some(topic) = newest.image.topics.by_name(name) else {
+            let message = format!("The topic {name:.249} does not exist. `yeoul topics --list` shows the topics");
+            return Err((ErrorCode::UnknownTopicOrPartition, message));
+        };
+        let message = match is_enabled(&newest.image, name) {
+            true => return Ok(Arc::clone(topic)),
+            false if is_internal(name) || name == registry::TOPIC => {
+                format!("The internal topic {name} cannot have yeoul.get.enable")
+            }
+            false => format!(
+                "The topic {name} lacks yeoul.get.enable=true. It needs compaction, which deletes the history of each \
+                 key. To set both, run `yeoul configs --alter --topic {name} --add-config \
+                 cleanup.policy=compact,yeoul.get.enable=true`"
+            ),
+        };
+        Err((ErrorCode::InvalidConfig, message))
+    }
+}
+
+fn validate(request: &GetValueRequest) -> Result<(), &'static str> {
+    if request.key.len() > KEY_BYTES_MAX {
+        return Err("The key exceeds 4 KiB");
+    }
+    if request.is_text && str::from_utf8(&request.key).is_err() {
+        return Err("The key is not UTF-8. Give a binary key as hexadecimal digits");
+    }
+    if (0..=WAIT_MS_MAX).contains(&request.wait_ms) { Ok(()) } else { Err("wait_ms must be between 0 and 5000") }
+}

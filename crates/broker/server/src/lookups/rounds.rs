@@ -1,0 +1,130 @@
+//! Asks all brokers for the waiting keys of a topic, and answers such questions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lookup::{Obstacle, View};
+use protocol::messages::{RoundFinding, RoundKey, RoundQuestion, RoundReply};
+use protocol::{ErrorCode, Message, Reader, Uuid, Writer};
+use replica::Replica;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::{indexed, is_enabled, newest_metadata};
+use crate::Broker;
+use crate::membership::health;
+use crate::node::inspect::Kind;
+use crate::partitions::Partition;
+
+const KEYS_MAX: usize = 128;
+/// The time for a broker's own work. It ends before [`REPLY_TIMEOUT`], so that the reason arrives.
+const WORK_TIMEOUT: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const CHANGING: &str = "the topic or its setting yeoul.get.enable is changing";
+
+/// A request that waits for a round.
+pub(super) struct Waiter {
+    pub(super) key: RoundKey,
+    pub(super) result: oneshot::Sender<Result<RoundFinding, Obstacle>>,
+}
+
+/// Runs one round at a time. So each round starts after its requests have arrived.
+pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc::UnboundedReceiver<Waiter>) {
+    let mut waiters: Vec<Waiter> = Vec::new();
+    while !waiters.is_empty() || arrivals.recv_many(&mut waiters, KEYS_MAX).await > 0 {
+        waiters.retain(|waiter| !waiter.result.is_closed());
+        if waiters.is_empty() {
+            continue;
+        }
+        let keys = waiters.iter().map(|waiter| waiter.key.clone()).collect();
+        let results: Vec<_> = match round(broker, Arc::new(RoundQuestion { topic_id, keys })).await {
+            Ok(findings) => findings.into_iter().take(waiters.len()).map(Ok).collect(),
+            Err(obstacle) => vec![Err(obstacle); waiters.len()],
+        };
+        for (waiter, result) in waiters.drain(..results.len()).zip(results) {
+            let _ = waiter.result.send(result);
+        }
+    }
+}
+
+async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
+    let newest = newest_metadata(&broker.node);
+    let view = View::of(&newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
+    let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, Arc::clone(&question))));
+    view.verdict(join_all(asks).await)
+}
+
+async fn ask(broker: &Arc<Broker>, node_id: i32, question: Arc<RoundQuestion>) -> Option<RoundReply> {
+    if node_id == broker.node.id {
+        return Some(reply(broker, question).await);
+    }
+    let payload = encode(&*question)?;
+    let response = Box::pin(broker.node.inspect(node_id, Kind::Values, payload, REPLY_TIMEOUT)).await.ok()?;
+    RoundReply::decode(&mut Reader::new(response), 0).ok()
+}
+
+/// Answers the question of another broker.
+pub(crate) async fn answer(broker: &Arc<Broker>, payload: Bytes) -> Result<Bytes, ErrorCode> {
+    let question = RoundQuestion::decode(&mut Reader::new(payload), 0).ok().filter(|it| it.keys.len() <= KEYS_MAX);
+    let question = Arc::new(question.ok_or(ErrorCode::InvalidRequest)?);
+    encode(&reply(broker, question).await).ok_or(ErrorCode::InvalidRequest)
+}
+
+fn encode(message: &impl Message) -> Option<Bytes> {
+    let mut writer = Writer::new();
+    message.encode(&mut writer, 0).ok()?;
+    Some(writer.into_bytes())
+}
+
+async fn reply(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> RoundReply {
+    let outcome = timeout(WORK_TIMEOUT, look_up(broker, question)).await;
+    match outcome.unwrap_or_else(|_| Err("the disk or the schema registry does not answer in time".into())) {
+        Ok(reply) => reply,
+        Err(Obstacle { reason, is_lasting }) => RoundReply { obstacle: reason, is_lasting, ..RoundReply::default() },
+    }
+}
+
+async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<RoundReply, Obstacle> {
+    // The topic can have grown onto brokers that this one believes to be fenced.
+    if health::refuses_reads(&broker.node) {
+        return Err("the metadata may be outdated, because the controller was out of reach".into());
+    }
+    let newest = newest_metadata(&broker.node);
+    let image = &newest.image;
+    let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
+    let view = Bytes::copy_from_slice(&View::of(&image.cluster, known)?.digest);
+    let led = led_partitions(broker, known)?;
+    let findings = if led.is_empty() {
+        vec![RoundFinding::default(); question.keys.len()]
+    } else {
+        let mut indexes = Arc::clone(&indexed(broker, known).indexes).lock_owned().await;
+        let broker = Arc::clone(broker);
+        let found = tasks::spawn_blocking(move || indexes.find(&broker, &led, &question.keys)).await;
+        found.map_err(|error| error.to_string())??
+    };
+    Ok(RoundReply { view, findings, ..RoundReply::default() })
+}
+
+fn led_partitions(broker: &Broker, topic: &metadata::Topic) -> Result<Vec<Arc<Partition>>, String> {
+    let own = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(broker.node.id));
+    own.map(|(number, known)| {
+        let served = broker.partitions.served.get(topic.id, number).filter(|it| it.leader_epoch == known.leader_epoch);
+        let served = served.ok_or("has no open log yet, or still loads its backup");
+        served.and_then(checked).map_err(|why| format!("partition {number} {why}"))
+    })
+    .collect()
+}
+
+/// Fails unless the local log has all acknowledged records below its high watermark.
+fn checked(partition: Arc<Partition>) -> Result<Arc<Partition>, &'static str> {
+    if !partition.has_enough_in_sync() {
+        return Err("has fewer in-sync replicas than min.insync.replicas");
+    }
+    if partition.log.local_log_start_offset() > partition.log_start_offset() {
+        return Err("has records that are only in the tier");
+    }
+    partition.check(Replica::check_latest_offset).or(Err("has a new leader, which waits for its followers"))?;
+    Ok(partition)
+}

@@ -1,0 +1,171 @@
+//! The newest offset of each key in one partition.
+
+use std::ops::Range;
+
+use protocol::records::{BatchError, BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
+
+use crate::table::{KeyHash, Table};
+
+/// A scan ends after the batch with which it has inflated this much.
+const SCAN_BYTES: usize = 512 << 10;
+const REBUILD_AGE_MS: i64 = 24 * 3_600_000;
+/// A smaller index is not worth an early rebuild.
+const REBUILD_BYTES_MIN: usize = 64 << 10;
+
+/// The offsets of a log. Read them in this order.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Ends {
+    /// The log start offset.
+    pub start: i64,
+    /// The last stable offset.
+    pub stable: i64,
+    /// The high watermark. At most [`OFFSET_END`](crate::OFFSET_END).
+    pub high_watermark: i64,
+}
+
+/// Records that an index lacks.
+#[derive(Clone, Debug)]
+pub struct Span {
+    /// Never empty.
+    pub offsets: Range<i64>,
+    /// Whether they are below the last stable offset.
+    pub is_stable: bool,
+}
+
+/// A record with a key that is not known to be aborted.
+#[derive(Clone, Copy, Debug)]
+pub struct Write {
+    offset: i64,
+    is_decided: bool,
+    is_tombstone: bool,
+}
+
+/// The part of a span that a scan has passed.
+#[derive(Clone, Copy, Debug)]
+pub struct Scanned {
+    end: i64,
+    is_stable: bool,
+    /// Whether records are missing. Compaction can have removed them in favor of records after the span, so the index
+    /// must reach newer [`Ends`] before it answers.
+    pub has_gap: bool,
+}
+
+impl Span {
+    /// Visits the writes in the first `batches`, which a read at the start of the span has returned.
+    /// No batches mean that the span has no records. Fails if a batch is invalid, or inflates beyond the limit.
+    pub fn scan(
+        &self,
+        batches: &[u8],
+        decompressed_bytes_max: usize,
+        is_aborted: impl Fn(&BatchHeader) -> bool,
+        mut visit: impl FnMut(&RecordRef<'_>, Write),
+    ) -> Result<Scanned, BatchError> {
+        let end = if batches.is_empty() { self.offsets.end } else { self.offsets.start };
+        let mut scanned = Scanned { end, is_stable: self.is_stable, has_gap: batches.is_empty() };
+        let mut inflated_bytes = 0;
+        for batch in Batches::new(batches) {
+            if scanned.end == self.offsets.end || inflated_bytes >= SCAN_BYTES {
+                break;
+            }
+            let (header, bytes) = batch?;
+            let (header, payload) = open_batch(&header, bytes, decompressed_bytes_max)?;
+            inflated_bytes += payload.len();
+            scanned.has_gap |= header.base_offset > scanned.end || header.records_count <= header.last_offset_delta;
+            scanned.end = header.next_offset().min(self.offsets.end);
+            if header.is_control() || (header.is_transactional() && is_aborted(&header)) {
+                continue;
+            }
+            let is_decided = self.is_stable || !header.is_transactional();
+            for record in RecordRefs::new(header.records_count, &payload) {
+                let record = record?;
+                let offset = header.base_offset.saturating_add(record.offset_delta.into());
+                if record.key.is_some() && self.offsets.contains(&offset) {
+                    visit(&record, Write { offset, is_decided, is_tombstone: record.value.is_none() });
+                }
+            }
+        }
+        Ok(scanned)
+    }
+}
+
+/// Maps the hashes of keys to offsets. It reads the records above the last stable offset again when they are decided.
+#[derive(Default)]
+pub struct Index {
+    committed: Table,
+    /// Transactional records. Only those from `stable_end` on count.
+    undecided: Table,
+    start: i64,
+    stable_end: i64,
+    end: i64,
+    may_have_dead_keys: bool,
+    /// The time and the size at which the index first lacked nothing.
+    loaded: Option<(i64, usize)>,
+}
+
+impl Index {
+    /// Returns the next records to read, or `None` if the index has reached `ends`.
+    pub fn next_span(&mut self, ends: Ends, now_ms: i64) -> Option<Span> {
+        self.may_have_dead_keys |= ends.start > self.start && self.end > 0;
+        self.start = ends.start;
+        self.stable_end = self.stable_end.max(ends.start);
+        self.end = self.end.max(ends.start);
+        let stable = Span { offsets: self.stable_end..ends.stable.min(ends.high_watermark), is_stable: true };
+        let unstable = Span { offsets: self.end..ends.high_watermark, is_stable: false };
+        let next = [stable, unstable].into_iter().find(|span| !span.offsets.is_empty());
+        if next.is_none() && self.loaded.is_none() {
+            self.loaded = Some((now_ms, self.bytes()));
+        }
+        next
+    }
+
+    /// Adds all writes of a scan, in any order.
+    pub fn apply(&mut self, scanned: Scanned, writes: &[(KeyHash, Write)]) {
+        for (hash, write) in writes {
+            self.may_have_dead_keys |= write.is_tombstone;
+            match write.is_decided {
+                true => self.committed.raise(*hash, write.offset, 0),
+                false => self.undecided.raise(*hash, write.offset, self.stable_end),
+            }
+        }
+        self.end = self.end.max(scanned.end);
+        if scanned.is_stable {
+            self.stable_end = scanned.end;
+        }
+        if self.stable_end == self.end {
+            self.undecided = Table::default();
+        }
+    }
+
+    /// Returns the highest committed offset of a key's forms, without those whose records are `gone`.
+    pub fn newest(&self, forms: &[KeyHash], gone: &[i64]) -> Option<i64> {
+        forms.iter().filter_map(|hash| self.committed.get(*hash)).filter(|offset| !gone.contains(offset)).max()
+    }
+
+    /// Returns the offset of a key's last record, if the index does not know the outcome of its transaction.
+    pub fn undecided(&self, forms: &[KeyHash]) -> Option<i64> {
+        let offset = forms.iter().filter_map(|hash| self.undecided.get(*hash)).max()?;
+        (offset >= self.stable_end && Some(offset) > self.newest(forms, &[])).then_some(offset)
+    }
+
+    /// Returns the offset below which the index knows the outcome of each record.
+    pub fn stable_end(&self) -> i64 {
+        self.stable_end
+    }
+
+    /// Whether the index has ever lacked nothing.
+    pub fn is_loaded(&self) -> bool {
+        self.loaded.is_some()
+    }
+
+    /// Whether a new index is due, to drop the keys that have left the log: daily, and when the size has doubled.
+    pub fn wants_rebuild(&self, now_ms: i64) -> bool {
+        let Some((loaded_ms, loaded_bytes)) = self.loaded else { return false };
+        let has_doubled = self.committed.bytes() >= REBUILD_BYTES_MIN.max(2 * loaded_bytes);
+        self.may_have_dead_keys && (has_doubled || now_ms - loaded_ms >= REBUILD_AGE_MS)
+    }
+
+    /// Returns the memory of the index.
+    pub fn bytes(&self) -> usize {
+        self.committed.bytes() + self.undecided.bytes()
+    }
+}

@@ -1,0 +1,15 @@
+//! The rules for the current value of a key. `server::lookups` executes them, and `docs/decisions/get.md` has the
+//! reasons.
+//!
+//! Each replica has an [`Index`] within the broker's [`Budget`]. A round asks all brokers of a [`View`], whose
+//! [verdict](View::verdict) says whether their replies prove an answer.
+
+mod budget;
+mod index;
+mod round;
+mod table;
+
+pub use budget::Budget;
+pub use index::{Ends, Index, Scanned, Span, Write};
+pub use round::{Obstacle, View, add_record, is_pending, response};
+pub use table::{KeyHash, OFFSET_END};

@@ -1,0 +1,123 @@
+//! Whom a round asks, and what the replies prove.
+
+use std::hash::Hasher;
+
+use metadata::{Cluster, Topic};
+use protocol::messages::{GetValueResponse, RoundFinding, RoundReply, UndecidedWrite, ValueRecord};
+use siphasher::sip128::{Hasher128, SipHasher13};
+
+/// Why a lookup has no proven answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// An English clause.
+    pub reason: String,
+    /// Whether a further attempt is useless for now.
+    pub is_lasting: bool,
+}
+
+impl<T: Into<String>> From<T> for Obstacle {
+    fn from(reason: T) -> Obstacle {
+        Obstacle { reason: reason.into(), is_lasting: false }
+    }
+}
+
+/// What a broker's metadata says about the leaders of a topic, and about their possible successors.
+#[derive(Debug)]
+pub struct View {
+    /// The ids of the nodes that a round asks.
+    pub nodes: Vec<i32>,
+    /// Covers the topic id, the partition epochs, and the nodes with their epochs.
+    pub digest: [u8; 16],
+}
+
+impl View {
+    /// Fails if a partition has no leader, or if a fenced broker could succeed it.
+    pub fn of(cluster: &Cluster, topic: &Topic) -> Result<View, Obstacle> {
+        let mut hasher = SipHasher13::new_with_key(&topic.id.0);
+        hasher.write(&(topic.partition_count() as u64).to_be_bytes());
+        let mut needs_witness = false;
+        for (number, partition) in topic.partitions() {
+            if partition.leading_broker().and_then(|id| cluster.broker(id)).is_none_or(|leader| leader.fenced) {
+                return Err(format!("partition {number} has no leader").into());
+            }
+            if !partition.elr.is_empty() {
+                return Err(format!("partition {number} has fewer in-sync replicas than min.insync.replicas").into());
+            }
+            needs_witness |= partition.replicas.len() > 1 && partition.brokers_in_sync().count() < 2;
+            hasher.write(&partition.partition_epoch.to_be_bytes());
+        }
+        let mut nodes = Vec::new();
+        let witness = cluster.witness();
+        for node in cluster.brokers_and_witness() {
+            if !node.fenced && (needs_witness || witness != Some(node.broker_id)) {
+                nodes.push(node.broker_id);
+                hasher.write(&node.broker_id.to_be_bytes());
+                hasher.write(&node.broker_epoch.to_be_bytes());
+            }
+        }
+        Ok(View { nodes, digest: hasher.finish128().as_bytes() })
+    }
+
+    /// Merges the replies, which are in the order of `nodes`. Returns the findings for the first keys, as far as each
+    /// node has answered. Fails unless all nodes have this view, and no obstacle.
+    pub fn verdict(&self, replies: Vec<Option<RoundReply>>) -> Result<Vec<RoundFinding>, Obstacle> {
+        let count = replies.iter().flatten().map(|reply| reply.findings.len()).min().unwrap_or(0);
+        let mut merged = vec![RoundFinding::default(); count];
+        let mut replies = replies.into_iter();
+        for node in &self.nodes {
+            let reply = replies.next().flatten().ok_or_else(|| format!("broker {node} does not answer"))?;
+            if !reply.obstacle.is_empty() {
+                let reason = format!("on broker {node}, {}", reply.obstacle);
+                return Err(Obstacle { reason, is_lasting: reply.is_lasting });
+            }
+            if reply.view[..] != self.digest {
+                return Err(format!("broker {node} has other metadata, so a leader may have changed").into());
+            }
+            for (sum, part) in merged.iter_mut().zip(reply.findings) {
+                merge(sum, part);
+            }
+        }
+        if merged.is_empty() { Err("a broker has answered no key".into()) } else { Ok(merged) }
+    }
+}
+
+fn merge(sum: &mut RoundFinding, part: RoundFinding) {
+    if sum.obstacle.is_empty() {
+        sum.obstacle = part.obstacle;
+    }
+    sum.read_bytes = sum.read_bytes.saturating_add(part.read_bytes);
+    sum.undecided.extend(part.undecided);
+    for record in part.records {
+        add_record(sum, record);
+    }
+}
+
+/// Adds the newest record of a further partition. As in upsert tables, the later timestamp wins, and then the higher
+/// partition. The winner comes first, and only it keeps its contents.
+pub fn add_record(finding: &mut RoundFinding, mut record: ValueRecord) {
+    let Some(winner) = finding.records.first_mut() else { return finding.records.push(record) };
+    if (record.timestamp, record.partition) > (winner.timestamp, winner.partition) {
+        std::mem::swap(winner, &mut record);
+    }
+    let value = record.value.map(|_| Default::default());
+    finding.records.push(ValueRecord { key: Default::default(), value, headers: Vec::new(), ..record });
+}
+
+/// Whether one of the writes that a lookup's first round has found undecided can still change the answer.
+/// Later writes do not count, because a busy key always has one.
+pub fn is_pending(awaited: &[UndecidedWrite], finding: &RoundFinding) -> bool {
+    awaited.iter().any(|write| {
+        let is_open = |it: &UndecidedWrite| it.partition == write.partition && it.stable_offset <= write.offset;
+        let replaces = |it: &ValueRecord| it.partition == write.partition && it.offset > write.offset;
+        finding.undecided.iter().any(is_open) && !finding.records.iter().any(replaces)
+    })
+}
+
+/// Returns the winner of a finding, and the other partitions with a value.
+pub fn response(finding: RoundFinding, pending: bool) -> GetValueResponse {
+    let mut records = finding.records.into_iter();
+    let record = records.next();
+    let mut conflicts: Vec<i32> = records.filter(|it| it.value.is_some()).map(|it| it.partition).collect();
+    conflicts.sort_unstable();
+    GetValueResponse { record, pending, conflicts, ..GetValueResponse::default() }
+}
