@@ -1,7 +1,7 @@
 //! Signs users in with the name and password of a Kafka user: browsers with a form, scripts with HTTP Basic.
 
 use axum::http::header;
-use server::monitoring::inspection::{Credential, LoginError, Viewer, basic_login};
+use server::monitoring::inspection::{AcceptedLogin, Credential, LoginError, Viewer, basic_login};
 
 use crate::locale::SECOND_MS;
 use crate::prelude::*;
@@ -25,13 +25,23 @@ pub(crate) async fn identify(cx: &mut Context) -> Result<()> {
     if !cx.has_login() {
         cx.admit(Viewer::anonymous(address), cx.console().anonymous_token.clone());
     } else if let Some(value) = header_text(&cx.head().headers, "authorization").filter(|_| cx.is_api()) {
-        let (user, password) = basic_login(value).ok_or_else(|| login_needed(cx))?;
-        let credential = check_password(cx, &user, password).await?;
-        cx.admit(credential.viewer(address), String::new());
+        let viewer = basic_viewer(cx, value).await?;
+        cx.admit(viewer, String::new());
     } else if let Some(session) = session(cx) {
         cx.admit(session.credential.viewer(address), session.token);
     }
     Ok(())
+}
+
+async fn basic_viewer(cx: &Context, header: &str) -> Result<Viewer> {
+    let accepted = cx.head().extensions.get::<AcceptedLogin>().cloned().unwrap_or_default();
+    if let Some(viewer) = accepted.viewer(cx.inspector(), header, cx.peer().address) {
+        return Ok(viewer);
+    }
+    let (user, password) = basic_login(header).ok_or_else(|| login_needed(cx))?;
+    let credential = check_password(cx, &user, password).await?;
+    accepted.remember(header, credential.clone());
+    Ok(credential.viewer(cx.peer().address))
 }
 
 /// Answers a request that needs a login and has none.

@@ -63,6 +63,10 @@ pub(crate) struct Route {
 impl Route {
     /// Returns the keys and the encoded values of the parameters, if the path matches.
     pub(crate) fn parameters<'a>(&'a self, path: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+        // Each request tries all routes, and the last byte rules out most of them.
+        if !self.path.ends_with('}') && self.path.as_bytes().last() != path.as_bytes().last() {
+            return None;
+        }
         let mut segments = path.split('/');
         let mut parameters = Vec::new();
         for expected in self.path.split('/') {

@@ -7,13 +7,16 @@ use host::threads::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// The limit for the console's listener. A new connection replaces one without a current request, or waits if there is
-/// none.
-pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The time that a client has for its next request before a new connection can replace it.
 const GRACE: Duration = Duration::from_millis(100);
 /// While this many connections have sent no request, a new connection replaces only one of them.
 const SILENT_MAX: usize = 8;
+
+/// Returns the limit for the console's listener, which leaves file descriptors for the logs.
+/// A new connection replaces one without a current request, or waits if there is none.
+pub(super) fn connections_max(open_files_max: u64) -> usize {
+    (open_files_max / 8).clamp(128, 1024) as usize
+}
 
 /// The state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,13 +19,14 @@ use hyper_util::service::TowerToHyperService;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::connections::CONNECTIONS_MAX;
 use super::serve::holding;
 use crate::monitoring::inspection::HttpPeer;
 use crate::node::long_work::in_turns;
 
-/// The limit for requests in progress, including their responses.
-const REQUESTS_MAX: usize = CONNECTIONS_MAX * 3 / 4;
+/// The connections that lookups leave to all other requests.
+const RESERVED_CONNECTIONS: usize = 64;
+/// The limit for other requests in progress, including their responses.
+const REQUESTS_MAX: usize = RESERVED_CONNECTIONS * 3 / 4;
 /// The limit for requests with a body. A client needs no login to delay a body, so pages must keep some places.
 const UPLOADS_MAX: usize = REQUESTS_MAX * 3 / 4;
 /// The share of a single address, which leaves places for the logins of other addresses.
@@ -33,8 +34,10 @@ const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
 /// The largest body of a request to the console, in bytes. A form triples a message of 1 MiB at worst.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
-const UNSENT_MIB_MAX: usize = 128;
+/// The limit for the responses that clients have not received yet, in bytes. Lookups have the same limit again.
+const UNSENT_BYTES_MAX: usize = 128 << 20;
+/// A smaller response does not count. Lookups are many more, so theirs count from [`CHUNK_BYTES`] on.
+const COUNTED_BYTES_MIN: usize = 1 << 20;
 /// The connection takes a chunk of a response only after it has sent the previous chunk.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -42,10 +45,12 @@ struct Console {
     routes: TowerToHyperService<Router>,
     requests: Arc<Semaphore>,
     uploads: Uploads,
-    /// A permit for each MiB of the responses.
+    /// A permit for each byte of the responses.
     unsent: Arc<Semaphore>,
     /// The handlers that can compute at the same time.
     turns: Semaphore,
+    lookups: Arc<Semaphore>,
+    unsent_values: Arc<Semaphore>,
 }
 
 /// The addresses of the requests with a body that are in progress.
@@ -65,22 +70,27 @@ impl Uploads {
 }
 
 /// Passes all requests that `routes` does not know to the console.
-pub(super) fn with_console(routes: Router, console: Router) -> Router {
+pub(super) fn with_console(routes: Router, console: Router, connections_max: usize) -> Router {
     let cores = tokio::runtime::Handle::current().metrics().num_workers();
     let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
     let turns = Semaphore::new((cores / 2).clamp(1, 4));
-    let unsent = Arc::new(Semaphore::new(UNSENT_MIB_MAX));
+    let unsent = Arc::new(Semaphore::new(UNSENT_BYTES_MAX));
     let console = Arc::new(Console {
         routes: TowerToHyperService::new(console),
         requests,
         uploads: Uploads::default(),
         unsent,
         turns,
+        lookups: Arc::new(Semaphore::new(connections_max - RESERVED_CONNECTIONS)),
+        unsent_values: Arc::new(Semaphore::new(UNSENT_BYTES_MAX)),
     });
     routes.fallback_service(Router::new().fallback(respond).with_state(console))
 }
 
 async fn respond(State(console): State<Arc<Console>>, request: Request) -> Response {
+    if request.method().is_safe() && is_lookup(request.uri().path()) {
+        return look_up(&console, request).await;
+    }
     let Ok(place) = Arc::clone(&console.requests).try_acquire_owned() else {
         return busy();
     };
@@ -94,13 +104,28 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
     }
     let is_read = request.method().is_safe();
     let Ok(response) = in_turns(console.routes.call(request.map(limited)), &console.turns).await;
-    holding(counted(response, &console.unsent, is_read), place)
+    holding(counted(response, &console.unsent, COUNTED_BYTES_MIN, is_read), place)
+}
+
+/// A comma marks a name that the console has to search for.
+fn is_lookup(path: &str) -> bool {
+    let topic = path.strip_prefix("/api/v1/topics/").and_then(|rest| rest.strip_suffix("/value"));
+    topic.is_some_and(|topic| !topic.contains(['/', ',']))
+}
+
+/// A lookup takes no turn, so no page delays it. Its handler moves all long work to other threads.
+async fn look_up(console: &Console, request: Request) -> Response {
+    let Ok(place) = Arc::clone(&console.lookups).try_acquire_owned() else {
+        return busy();
+    };
+    let Ok(response) = console.routes.call(request).await;
+    holding(counted(response, &console.unsent_values, CHUNK_BYTES, true), place)
 }
 
 /// Counts a large response until the client has received it, so that slow clients cannot fill the memory.
-fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Response {
-    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= 1 << 20) else { return response };
-    let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len >> 20).unwrap_or(u32::MAX));
+fn counted(mut response: Response, unsent: &Arc<Semaphore>, bytes_min: usize, is_read: bool) -> Response {
+    let Some(len) = response.body().size_hint().exact().filter(|len| *len >= bytes_min as u64) else { return response };
+    let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len).unwrap_or(u32::MAX));
     // The client must learn of a completed change.
     if permits.is_err() && (is_read || !response.status().is_success()) {
         return busy();
@@ -166,8 +191,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_response_is_rejected_until_earlier_responses_are_sent() {
-        let unsent = Arc::new(Semaphore::new(3));
-        let answer = |len: usize, is_read| counted(Response::new(vec![7; len].into()), &unsent, is_read);
+        let unsent = Arc::new(Semaphore::new(3 << 20));
+        let answer =
+            |len: usize, is_read| counted(Response::new(vec![7; len].into()), &unsent, COUNTED_BYTES_MIN, is_read);
         let first = answer((2 << 20) + 1, true);
         let statuses = [answer(2 << 20, true), answer(2 << 20, false), answer(1000, true)].map(|it| it.status());
         assert_eq!(statuses, [503, 200, 200]);

@@ -1,4 +1,4 @@
-//! An HTTP server for a few clients, with limits on its resources.
+//! An HTTP server with limits on its resources.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout};
 
 use super::connections::{Busy, Connections, Stage};
 use super::exposure::ClientCertificate;
-use crate::monitoring::inspection::HttpPeer;
+use crate::monitoring::inspection::{AcceptedLogin, HttpPeer};
 use crate::network::ListenerTls;
 use crate::node::Retry;
 
@@ -108,8 +108,10 @@ async fn accept_all(listener: TcpListener, site: Arc<Site>, connections_max: usi
 async fn serve(socket: TcpStream, address: SocketAddr, site: Arc<Site>, stage: Arc<Mutex<Stage>>) {
     let Some((stream, certificate)) = site.open(socket).await else { return };
     let peer = HttpPeer { address, uses_tls: site.tls.is_some() };
+    let login = AcceptedLogin::default();
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(login.clone());
         request.extensions_mut().insert(certificate.clone());
         Arc::clone(&site).respond(request, Busy::begin(&stage))
     });

@@ -10,7 +10,7 @@ use config::{BrokerConfig, HostPort, is_loopback};
 use host::Host;
 use tokio::net::TcpListener;
 
-use super::connections::CONNECTIONS_MAX;
+use super::connections::connections_max;
 use super::console_limits::with_console;
 use super::exposure::{Guard, with_host_check};
 use super::routes::router;
@@ -44,13 +44,14 @@ pub(crate) async fn start(
     let address = listener.local_addr().map_err(|source| BindError::http(name, port, source))?;
     let inspector = Inspector::new(host, config, status, address)?;
     let mut routes = router(Arc::clone(status), Guard::new(config, status, inspector.clone())?);
+    let connections_max = connections_max(host::raise_open_files());
     if let Some(console) = console.filter(|_| config.monitoring.has_console) {
-        routes = with_console(routes, console(inspector.clone()));
+        routes = with_console(routes, console(inspector.clone()), connections_max);
     }
     if inspector.is_loopback() {
         routes = with_host_check(routes, name);
     }
-    Ok(Some(HttpListener::start(listener, address, routes, tls, CONNECTIONS_MAX)))
+    Ok(Some(HttpListener::start(listener, address, routes, tls, connections_max)))
 }
 
 /// Returns the host and the port in `yeoul.http.listener`. `None` if the setting is empty or missing.

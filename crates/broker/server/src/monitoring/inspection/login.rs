@@ -89,6 +89,30 @@ impl Credential {
     }
 }
 
+/// The last accepted header `Authorization` of a connection. Each request has it as an extension.
+/// With it, a client does not wait behind the wrong passwords of others.
+#[derive(Clone, Default)]
+pub struct AcceptedLogin(Arc<Mutex<Option<(Secret, Credential)>>>);
+
+impl AcceptedLogin {
+    /// Remembers a header that [`Inspector::log_in`] has accepted.
+    pub fn remember(&self, header: &str, credential: Credential) {
+        *self.0.lock() = Some((header.into(), credential));
+    }
+
+    /// Returns the user, if the header is the same and its password is still valid.
+    pub fn viewer(&self, inspector: &Inspector, header: &str, address: SocketAddr) -> Option<Viewer> {
+        let mut accepted = self.0.lock();
+        let (known, credential) = accepted.as_ref()?;
+        if known.matches(header.as_bytes()) && inspector.is_current(credential) {
+            return Some(credential.viewer(address));
+        }
+        // The clients of a proxy share its connections. Otherwise they could guess the header without a limit.
+        *accepted = None;
+        None
+    }
+}
+
 /// The limits and the cache of password checks.
 pub(super) struct PasswordChecks {
     queues: [Semaphore; QUEUES],

@@ -24,7 +24,7 @@ use metadata::Image;
 use protocol::{ApiKey, Principal};
 
 pub use crate::monitoring::changes::{Change, Changes, Event, SettingOwner};
-pub use login::{BASIC_CHALLENGE, Credential, LoginError, basic_login};
+pub use login::{AcceptedLogin, BASIC_CHALLENGE, Credential, LoginError, basic_login};
 pub use login_mode::{LoginMode, NoLogin, is_secured, scram_mechanisms};
 pub(crate) use login_mode::{authenticates, has_tls};
 pub use send::{CLIENT_ID, SendError};
@@ -97,6 +97,11 @@ impl Permissions {
     /// Whether a check from [`authorizer::checks`] passes.
     pub fn passes(&self, check: Check, name: &str) -> bool {
         self.0.as_ref().is_some_and(|access| access.allows(check, name))
+    }
+
+    /// Returns a number that changes when the permissions of this viewer may have changed.
+    pub fn fingerprint(&self) -> u128 {
+        self.0.as_ref().map_or(0, Access::fingerprint)
     }
 
     /// Whether a check can fail. False without an authorizer, and for super users.

@@ -149,7 +149,8 @@ async fn incomplete_requests_do_not_block_a_scrape() {
     let data = tempfile::tempdir().unwrap();
     let server = start_with_http(data.path(), &[]).await;
     let mut half = Vec::new();
-    for _ in 0..64 {
+    let connections_max = (host::raise_open_files() / 8).clamp(128, 1024) as usize;
+    for _ in 0..connections_max {
         let mut stream = TcpStream::connect(address(&server)).await.expect("the listener accepts connections");
         stream.write_all(b"GET /metrics HTTP/1.1\r\nX-Slow: ").await.expect("the server reads the request");
         half.push(stream);
@@ -157,7 +158,7 @@ async fn incomplete_requests_do_not_block_a_scrape() {
     assert!(text(&server, "/metrics").await.is_ok());
     // The oldest connection was closed. The newest one stays open until its timeout.
     assert_eq!(half[0].read(&mut [0]).await.unwrap_or(0), 0);
-    let waits = half[63].try_read(&mut [0]).expect_err("no response was sent");
+    let waits = half[connections_max - 1].try_read(&mut [0]).expect_err("no response was sent");
     assert_eq!(waits.kind(), std::io::ErrorKind::WouldBlock);
     server.stop().await.unwrap();
 }
