@@ -198,6 +198,11 @@ impl Context {
         self.0.permissions.as_ref().is_some_and(|permissions| permissions.allows(operation, kind, name))
     }
 
+    /// See [`Permissions::fingerprint`].
+    pub(crate) fn acl_fingerprint(&self) -> Option<u128> {
+        self.0.permissions.as_ref().map(Permissions::fingerprint)
+    }
+
     /// Whether a permission check of a Kafka request passes.
     pub(crate) fn passes(&self, check: authorizer::Check, name: &str) -> bool {
         self.0.permissions.as_ref().is_some_and(|permissions| permissions.passes(check, name))

@@ -48,7 +48,7 @@ use server::monitoring::inspection::Inspector;
 
 use crate::context::Console;
 use crate::routes::Routes;
-pub use crate::schemas::{Parsers, SCHEMA_CHILD, run_schema_child};
+pub use crate::schemas::{Keys, Parsers, SCHEMA_CHILD, run_schema_child};
 pub use crate::texts::in_korean;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -42,11 +42,17 @@ pub(crate) struct Description {
     status: StatusCode,
     input: Derive,
     output: Content,
+    /// The statuses of errors that a client must tell apart, with their meanings.
+    failures: &'static [(u16, &'static str)],
 }
 
 impl Description {
     pub(crate) fn new<I: JsonSchema>(doc: Doc, status: StatusCode, output: Content) -> Description {
-        Description { doc, status, input: I::json_schema, output }
+        Description { doc, status, input: I::json_schema, output, failures: &[] }
+    }
+
+    pub(crate) fn with_failures(self, failures: &'static [(u16, &'static str)]) -> Description {
+        Description { failures, ..self }
     }
 }
 
@@ -130,6 +136,10 @@ fn operation(route: &Route, description: &Description, input: Schema, outputs: &
             "default": { "description": "The request failed.", "content": as_json(outputs.subschema_for::<ErrorBody>()) },
         },
     });
+    for (status, meaning) in description.failures {
+        let content = as_json(outputs.subschema_for::<ErrorBody>());
+        operation["responses"][status.to_string()] = json!({ "description": meaning, "content": content });
+    }
     if has_body(&route.method) {
         operation["requestBody"] = json!({ "required": true, "content": as_json(input) });
     } else {

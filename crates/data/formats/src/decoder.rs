@@ -225,6 +225,8 @@ pub struct Decoder<S = Schema> {
     has_live_subject: Option<bool>,
     /// Whether 8 bytes have turned out to have no schema.
     has_longs: bool,
+    /// Whether a plausible id gets a lookup despite [`MISSES_MAX`]. Its miss ends that.
+    may_exceed_misses: bool,
     poll: u64,
     misses: usize,
     misses_until: Instant,
@@ -251,6 +253,7 @@ impl<S> Decoder<S> {
             uses_registry: false,
             has_live_subject: None,
             has_longs: false,
+            may_exceed_misses: false,
             poll: 0,
             misses: 0,
             misses_until: Instant::now(),
@@ -277,6 +280,13 @@ impl<S> Decoder<S> {
         self.poll += 1;
     }
 
+    /// Like [`Decoder::next_poll`], for the records of another request. Earlier bytes must not make them look plain.
+    pub fn next_request(&mut self) {
+        self.next_poll();
+        self.has_longs = false;
+        self.may_exceed_misses = true;
+    }
+
     /// Whether [`Decoder::read`] needs a [`Decoder::fetch`] first.
     pub fn lacks(&self, frame: &Frame) -> bool {
         match self.entries.get(&frame.id) {
@@ -284,10 +294,16 @@ impl<S> Decoder<S> {
             Some(Entry::Missing { is_denied, poll, until, .. }) => {
                 *until < Instant::now() || ((*is_denied || *poll < self.poll) && self.expects_schema(frame))
             }
+            None if self.may_exceed_misses && frame.is_plausible() => true,
             None => {
                 self.uses_registry || frame.is_certain || self.misses < MISSES_MAX || self.misses_until < Instant::now()
             }
         }
+    }
+
+    /// Whether the cache has the schema, which can be invalid.
+    pub fn knows(&self, id: SchemaId) -> bool {
+        matches!(self.entries.get(&id), Some(Entry::Found(..)))
     }
 
     /// Whether bytes that fail to decode are [`Decoded::Invalid`]. Once true, it stays true.
@@ -341,6 +357,7 @@ impl<S> Decoder<S> {
     }
 
     async fn miss(&mut self, frame: &Frame<'_>, error: Error) -> Result<Entry<S>, Unavailable> {
+        self.may_exceed_misses &= !frame.is_plausible();
         if !self.uses_registry {
             let has_subject = self.client.has_subject(&self.part.subject(&self.topic)).await;
             self.uses_registry = has_subject.map_err(|error| Unavailable(error.to_string()))?;

@@ -152,6 +152,7 @@ async fn start(
         loggers: Some(loggers),
         console: Some(console::router),
         schema_parser: Some(console::Parsers::shared()),
+        key_decoder: Some(Arc::new(console::Keys)),
         ..Default::default()
     };
     Server::start(host, Arc::new(TcpSockets), config, options).await.map_err(|error| explain(&error))

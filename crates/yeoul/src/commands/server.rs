@@ -347,6 +347,7 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
         on_wait: Some(report_wait),
         console: Some(console::router),
         schema_parser: Some(console::Parsers::shared()),
+        key_decoder: Some(Arc::new(console::Keys)),
         ..Default::default()
     }
 }

@@ -1,11 +1,12 @@
 //! Reads the cluster's registry, or that of `yeoul.console.registry.url`, with the viewer's permissions.
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use config::CONSOLE_REGISTRY_PREFIX;
 use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
+use config::{BrokerConfig, CONSOLE_REGISTRY_PREFIX};
 use formats::remote::{self, Client, Proxy};
 use serde::de::DeserializeOwned;
 
@@ -21,6 +22,8 @@ pub(crate) struct Registry {
     deadline: Instant,
     /// After a failure, the request does not wait for the registry again.
     outage: OnceLock<remote::Error>,
+    /// Whether the viewer has lacked a permission.
+    pub(super) has_denied: Arc<AtomicBool>,
 }
 
 /// A version of a subject.
@@ -37,12 +40,17 @@ pub(crate) fn has_registry(cx: &Context) -> bool {
 }
 
 fn external(cx: &Context) -> Option<&Result<Client, String>> {
-    let url = || cx.inspector().config().get(YEOUL_CONSOLE_REGISTRY_URL).filter(|url| !url.is_empty());
+    cx.console().external_registry.get_or_init(|| external_client(&cx.inspector().config())).as_ref()
+}
+
+/// Returns the client of `yeoul.console.registry.url`, or why that address is invalid.
+pub(super) fn external_client(config: &BrokerConfig) -> Option<Result<Client, String>> {
+    let url = config.get(YEOUL_CONSOLE_REGISTRY_URL).filter(|url| !url.is_empty())?;
     let setting = |name: &str| {
         let name = format!("{CONSOLE_REGISTRY_PREFIX}{}", name.strip_prefix("schema.registry.")?);
-        cx.inspector().config().values().file.get(&name).map(str::to_owned)
+        config.values().file.get(&name).map(str::to_owned)
     };
-    cx.console().external_registry.get_or_init(|| url().map(|url| Client::at(&url, setting))).as_ref()
+    Some(Client::at(&url, setting))
 }
 
 /// The client's advice names the settings of the commands.
@@ -65,7 +73,7 @@ impl Registry {
     }
 
     pub(super) fn until(cx: &Context, deadline: Instant) -> Registry {
-        Registry { cx: cx.clone(), deadline, outage: OnceLock::new() }
+        Registry { cx: cx.clone(), deadline, outage: OnceLock::new(), has_denied: Arc::default() }
     }
 
     /// Whether the viewer may see the fields of all these schemas. If the registry cannot tell, that needs the
@@ -135,7 +143,7 @@ impl Registry {
     }
 }
 
-fn body_of(response: registry::Response) -> Result<String, remote::Error> {
+pub(super) fn body_of(response: registry::Response) -> Result<String, remote::Error> {
     let kind = match response.status {
         200 => return Ok(response.body),
         403 => remote::Error::Denied,
@@ -150,12 +158,15 @@ fn body_of(response: registry::Response) -> Result<String, remote::Error> {
 #[registry::async_trait]
 impl Proxy for Registry {
     async fn get(&self, target: &str) -> Result<String, remote::Error> {
-        let json = self.send(target).await?;
+        let answer = self.send(target).await;
         // A GUID needs no check: it is a hash of its schema, so nobody can guess it.
-        match target.strip_prefix("/schemas/ids/").filter(|id| !id.contains('/') && external(&self.cx).is_some()) {
-            Some(id) => self.check_id(id).await.map(|()| json),
-            None => Ok(json),
-        }
+        let id = target.strip_prefix("/schemas/ids/").filter(|id| !id.contains('/') && external(&self.cx).is_some());
+        let answer = match (answer, id) {
+            (Ok(json), Some(id)) => self.check_id(id).await.map(|()| json),
+            (answer, _) => answer,
+        };
+        self.has_denied.fetch_or(matches!(answer, Err(remote::Error::Denied(_))), Ordering::Relaxed);
+        answer
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decodes the messages of one request, in a separate child process. So hostile messages delay only their readers.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -26,10 +26,12 @@ use crate::context::Context;
 pub(crate) const BATCH_RECORDS: usize = 256;
 const BATCH_BYTES: usize = 256 << 10;
 const QUESTION_DURATION_MAX: Duration = Duration::from_secs(5);
-/// No request lasts as long.
+/// No request and no kept child lasts as long.
 const CPU_SECONDS_MAX: u64 = 60;
 /// A new child replaces a child with this many schemas.
 const SCHEMAS_MAX: usize = 1000;
+/// The same for the size of their texts.
+const SCHEMA_BYTES_MAX: usize = 16 << 20;
 static DECODERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(decoders_max(host::memory_bytes())));
 
 /// A key or a value that names a schema.
@@ -101,6 +103,12 @@ fn decode(
     Ok(outcomes.collect())
 }
 
+/// Returns the key and the value of a record, each if it seems to name a schema.
+pub(crate) fn frames_of<'a>(record: &RecordRef<'a>) -> [Option<Frame<'a>>; 2] {
+    [(Part::Key, record.key), (Part::Value, record.value)]
+        .map(|(part, bytes)| Frame::of(part, bytes?, record.headers().flatten()))
+}
+
 /// The decoder of a topic for a viewer. It starts no process before the first known schema.
 pub(crate) struct Decoding {
     decoders: [Decoder<(Origin, Source)>; 2],
@@ -116,7 +124,10 @@ impl Decoding {
     /// `output` applies to values. After `duration_max`, all decoding fails.
     pub fn new(cx: &Context, topic: &str, output: Output, duration_max: Duration) -> Decoding {
         let deadline = Instant::now() + duration_max;
-        let client = Client::through(Box::new(Registry::until(cx, deadline)));
+        Decoding::with(&Client::through(Box::new(Registry::until(cx, deadline))), topic, output, deadline)
+    }
+
+    pub(super) fn with(client: &Client, topic: &str, output: Output, deadline: Instant) -> Decoding {
         let decoders = [Part::Key, Part::Value]
             .map(|part| Decoder::with(client.clone(), topic, part, |source, origin| Ok((origin, source))));
         Decoding {
@@ -126,6 +137,26 @@ impl Decoding {
             worker: Worker { output, ..Worker::default() },
             deadline,
         }
+    }
+
+    /// Starts a further request with the cached schemas. The worker can come from any topic and viewer.
+    pub(super) fn resume(&mut self, worker: Worker, deadline: Instant) {
+        self.worker = worker;
+        self.deadline = deadline;
+        for decoder in &mut self.decoders {
+            decoder.next_request();
+        }
+    }
+
+    /// Returns the worker, if it has a child that others can use.
+    pub(super) fn release(&mut self) -> Option<Worker> {
+        self.worker.ready.clear();
+        Some(std::mem::take(&mut self.worker)).filter(|worker| worker.child.is_some() && !worker.has_crashed)
+    }
+
+    /// Whether the registry has sent this schema of a key.
+    pub(super) fn knows_key_schema(&self, id: SchemaId) -> bool {
+        self.decoders[Part::Key as usize].knows(id)
     }
 
     /// Whether a field that names the schema `id`, or none, lacks the topic's schema.
@@ -144,17 +175,13 @@ impl Decoding {
 
     /// Returns the fields of each record. The iterator blocks, so it needs a thread for blocking work.
     pub fn fields<'a>(&'a mut self, records: &[RecordRef<'a>]) -> impl Iterator<Item = Fields> + use<'a> {
-        let frames = |record: &RecordRef<'a>| {
-            [(Part::Key, record.key), (Part::Value, record.value)]
-                .map(|(part, bytes)| Frame::of(part, bytes?, record.headers().flatten()))
-        };
-        let frames: Vec<_> = records.iter().flat_map(frames).collect();
+        let frames: Vec<_> = records.iter().flat_map(frames_of).collect();
         self.worker.ready.clear();
         (0..records.len()).map(move |record| [2 * record, 2 * record + 1].map(|index| self.field(&frames, index)))
     }
 
     /// Keys have the even indexes.
-    fn field(&mut self, frames: &[Option<Frame>], index: usize) -> Option<Field> {
+    pub(super) fn field(&mut self, frames: &[Option<Frame>], index: usize) -> Option<Field> {
         let frame = frames[index].as_ref()?;
         let value = match self.read(frame, frames, index) {
             Ok(Decoded::Plain) => return None,
@@ -192,11 +219,13 @@ impl Decoding {
 
 /// A child, and what it has done so far.
 #[derive(Default)]
-struct Worker {
+pub(super) struct Worker {
     output: Output,
     child: Option<Arc<Child>>,
     permit: Option<SemaphorePermit<'static>>,
-    loaded: BTreeSet<SchemaId>,
+    /// The schemas that the child has received, also the invalid ones.
+    loaded: BTreeMap<SchemaId, Arc<(Origin, Source)>>,
+    loaded_bytes: usize,
     invalid: BTreeMap<SchemaId, String>,
     /// The outcomes of the last batch, by the index of their frame.
     ready: BTreeMap<usize, Result<Value, String>>,
@@ -209,10 +238,11 @@ impl Worker {
     fn value(
         &mut self,
         id: SchemaId,
-        source: &(Origin, Source),
+        source: &Arc<(Origin, Source)>,
         frames: &[Option<Frame>],
         index: usize,
     ) -> Result<Result<Value, String>, String> {
+        self.forget_other_schema(id, source);
         if let Some(outcome) = self.ready.remove(&index).or_else(|| self.invalid.get(&id).cloned().map(Err)) {
             return Ok(outcome);
         }
@@ -234,22 +264,36 @@ impl Worker {
         self.ready.remove(&index).or_else(|| self.invalid.get(&id).cloned().map(Err)).ok_or_else(crashed)
     }
 
+    /// For an earlier topic, the id can have named a schema of another context.
+    fn forget_other_schema(&mut self, id: SchemaId, source: &Arc<(Origin, Source)>) {
+        if self.loaded.get(&id).is_some_and(|loaded| !Arc::ptr_eq(loaded, source) && loaded.1 != source.1) {
+            self.loaded.remove(&id);
+            self.invalid.remove(&id);
+            self.ready.clear();
+        }
+    }
+
     fn take_child(&mut self) -> io::Result<Arc<Child>> {
         self.ready.clear();
-        if let Some(child) = self.child.take().filter(|_| self.loaded.len() + self.invalid.len() < SCHEMAS_MAX) {
+        if let Some(child) = self.child.take()
+            && self.loaded.len() < SCHEMAS_MAX
+            && self.loaded_bytes < SCHEMA_BYTES_MAX
+        {
             return Ok(child);
         }
-        (self.loaded, self.invalid) = Default::default();
+        (self.loaded, self.loaded_bytes, self.invalid) = Default::default();
         Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX).map(Arc::new)
     }
 
-    fn load(&mut self, child: &Child, id: SchemaId, (origin, source): &(Origin, Source)) -> io::Result<()> {
-        if !self.loaded.contains(&id) {
-            match child.ask(&Question::Load(*origin, source.clone()), &[], QUESTION_DURATION_MAX)?.0 {
-                Ok(()) => self.loaded.extend([id]),
-                Err(why) => self.invalid.extend([(id, format!("the schema is invalid: {why}"))]),
+    fn load(&mut self, child: &Child, id: SchemaId, schema: &Arc<(Origin, Source)>) -> io::Result<()> {
+        let (origin, source) = &**schema;
+        if !self.loaded.contains_key(&id) {
+            if let Err(why) = child.ask::<()>(&Question::Load(*origin, source.clone()), &[], QUESTION_DURATION_MAX)?.0 {
+                self.invalid.insert(id, format!("the schema is invalid: {why}"));
             }
+            self.loaded_bytes += source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
         }
+        self.loaded.insert(id, Arc::clone(schema));
         Ok(())
     }
 
@@ -259,9 +303,10 @@ impl Worker {
         let mut entries = Vec::new();
         let mut values = Vec::new();
         let mut bytes = 0;
+        let is_usable = |id: SchemaId| self.loaded.contains_key(&id) && !self.invalid.contains_key(&id);
         for (index, frame) in frames.iter().enumerate().skip(first).take(if self.has_crashed { 1 } else { usize::MAX })
         {
-            if let Some(frame) = frame.as_ref().filter(|frame| bytes < BATCH_BYTES && self.loaded.contains(&frame.id)) {
+            if let Some(frame) = frame.as_ref().filter(|frame| bytes < BATCH_BYTES && is_usable(frame.id)) {
                 indexes.push(index);
                 entries.push((frame.id, [Output::Value, self.output][index % 2]));
                 values.push(Cow::Borrowed(&*frame.payload));

@@ -4,6 +4,8 @@ mod access;
 mod child;
 mod decoding;
 mod difference;
+mod kept;
+mod keys;
 pub(crate) mod korean;
 mod parsers;
 mod subjects;
@@ -16,7 +18,9 @@ use tokio::sync::Semaphore;
 pub(crate) use self::access::{Registry, has_registry};
 pub(crate) use self::child::Output;
 pub use self::child::{SCHEMA_CHILD, run_schema_child};
-pub(crate) use self::decoding::{BATCH_RECORDS, Decoding, Field, Fields};
+pub(crate) use self::decoding::{BATCH_RECORDS, Decoding, Field, Fields, frames_of};
+pub(crate) use self::kept::decode_for;
+pub use self::keys::Keys;
 pub use self::parsers::Parsers;
 pub(crate) use self::parsers::encode;
 use crate::prelude::*;
@@ -59,7 +63,7 @@ fn format_name(format: &str) -> Markup {
 
 /// Does blocking work, which keeps its permit if the caller leaves.
 /// Returns `None` if no permit comes within [`PATIENCE`].
-async fn in_turn<T: Send + 'static>(
+pub(crate) async fn in_turn<T: Send + 'static>(
     permits: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {

@@ -3,6 +3,14 @@
 pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{local} local, {tiered} tiered", "로컬 {local}, 계층형 스토리지 {tiered}"),
     ("oldest segment waiting for its upload since {time}", "가장 오래된 세그먼트가 {time}부터 업로드 대기 중"),
+    ("Send either `key` or `key_hex`.", "`key`와 `key_hex` 중 하나만 보내세요."),
+    (
+        "The query is not UTF-8. Send a binary key as `key_hex`.",
+        "쿼리가 UTF-8이 아닙니다. 바이너리 키는 `key_hex`로 보내세요.",
+    ),
+    ("`key_hex` needs two hexadecimal digits for each byte.", "`key_hex`에는 바이트마다 16진수 두 자리가 필요합니다."),
+    ("Cannot decode the message: {reason}.", "메시지를 디코딩할 수 없습니다: {reason}."),
+    ("Too many large values are in progress. Try again.", "처리 중인 큰 값이 너무 많습니다. 다시 시도하세요."),
     ("protected from deletion", "삭제 보호됨"),
     ("Deleted topics that you can restore", "복원할 수 있는 삭제된 토픽"),
     (

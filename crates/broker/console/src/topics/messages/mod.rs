@@ -10,6 +10,7 @@ mod reading;
 mod rows;
 mod scan;
 mod searchers;
+mod value;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,6 +46,7 @@ pub(super) fn routes(routes: &mut Routes) {
     routes.json(Method::GET, "/topics/{name}/messages", doc, list);
     let doc = Doc("downloadMessage", "Returns the exact bytes of the value or the key of a message.");
     routes.download("/topics/{name}/download", doc, "application/octet-stream", download);
+    value::routes(routes);
 }
 
 /// Whether Kafka itself uses a topic.

@@ -1,0 +1,135 @@
+//! Keeps schemas and children between lookups, because a new child takes as long as hundreds of lookups.
+//!
+//! Each reader of a topic has its own cache of schemas, so it sees only what the registry has sent to it. All readers
+//! share the children. A reader uses one child at a time, so its hostile messages leave the others free.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use formats::remote::Client;
+use host::threads::Mutex;
+use tokio::sync::Semaphore;
+
+use super::access::Registry;
+use super::child::{Output, decoders_max};
+use super::decoding::{Decoding, Worker};
+use super::in_turn;
+use crate::context::Context;
+
+/// After this time, all caches and children end. So no child reaches its limit of CPU time.
+const AGE_MAX: Duration = Duration::from_secs(30);
+const DURATION_MAX: Duration = Duration::from_secs(5);
+const CACHES_MAX: usize = 128;
+static TURNS: Semaphore = Semaphore::const_new(8);
+/// Pages and queries need the other half.
+static IDLE_MAX: LazyLock<usize> = LazyLock::new(|| decoders_max(host::memory_bytes()) / 2);
+static KEPT: LazyLock<Mutex<Option<Arc<Kept>>>> = LazyLock::new(Mutex::default);
+
+/// All facts that decide which schemas somebody may see.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reader {
+    Broker,
+    Viewer { principal: String, address: IpAddr, acl_fingerprint: Option<u128> },
+}
+
+/// A reader's access to the registry.
+pub(super) struct Access {
+    pub client: Client,
+    /// If it is set, a failure leaves the field undecoded, because a retry would not help.
+    pub has_denied: Arc<AtomicBool>,
+}
+
+type Cache = Arc<tokio::sync::Mutex<Option<(Decoding, Access)>>>;
+
+#[derive(Default)]
+struct Kept {
+    /// By topic and reader.
+    caches: Mutex<BTreeMap<(String, Reader), Cache>>,
+    idle: Mutex<Vec<Worker>>,
+}
+
+impl Kept {
+    fn current() -> Arc<Kept> {
+        let mut kept = KEPT.lock();
+        if kept.is_none() {
+            tokio::spawn(async {
+                tokio::time::sleep(AGE_MAX).await;
+                *KEPT.lock() = None;
+            });
+        }
+        Arc::clone(kept.get_or_insert_default())
+    }
+
+    fn cache(&self, topic: &str, reader: Reader) -> Cache {
+        let mut caches = self.caches.lock();
+        if caches.len() > CACHES_MAX {
+            caches.retain(|_, cache| Arc::strong_count(cache) > 1);
+        }
+        Arc::clone(caches.entry((topic.to_owned(), reader)).or_default())
+    }
+
+    fn lend_child<T>(&self, decoding: &mut Decoding, work: impl FnOnce(&mut Decoding) -> T) -> T {
+        let worker = self.idle.lock().pop().unwrap_or_default();
+        decoding.resume(worker, Instant::now() + DURATION_MAX);
+        let result = work(decoding);
+        let mut idle = self.idle.lock();
+        idle.extend(decoding.release());
+        idle.truncate(*IDLE_MAX);
+        result
+    }
+}
+
+/// Runs `work` on a thread for blocking work, with the viewer's permissions.
+///
+/// # Errors
+/// The registry or a child has failed, or 5 seconds have passed. The reason is in English.
+pub(crate) async fn decode_for<T: Send + 'static>(
+    cx: &Context,
+    topic: &str,
+    work: impl FnOnce(&mut Decoding) -> T + Send + 'static,
+) -> Result<T, String> {
+    let reader = Reader::Viewer {
+        principal: cx.viewer().principal.as_str().to_owned(),
+        address: cx.viewer().address.ip(),
+        acl_fingerprint: cx.acl_fingerprint(),
+    };
+    let cx = cx.clone();
+    let connect = move || {
+        let registry = Registry::until(&cx, Instant::now() + AGE_MAX + DURATION_MAX);
+        Ok(Access { has_denied: Arc::clone(&registry.has_denied), client: Client::through(Box::new(registry)) })
+    };
+    decode(topic, reader, connect, work).await
+}
+
+/// Like [`decode_for`], for any reader. It calls `connect` only if the reader has no cache.
+pub(super) async fn decode<T: Send + 'static>(
+    topic: &str,
+    reader: Reader,
+    connect: impl FnOnce() -> Result<Access, String> + Send + 'static,
+    work: impl FnOnce(&mut Decoding) -> T + Send + 'static,
+) -> Result<T, String> {
+    let kept = Kept::current();
+    let cache = kept.cache(topic, reader);
+    let topic = topic.to_owned();
+    let decoded = async move {
+        let mut cache = cache.lock_owned().await;
+        let run = move || -> Result<T, String> {
+            let open = |access: Access| (Decoding::with(&access.client, &topic, Output::Value, Instant::now()), access);
+            let (mut decoding, access) = cache.take().map_or_else(|| connect().map(open), Ok)?;
+            let result = kept.lend_child(&mut decoding, work);
+            let was_denied = access.has_denied.swap(false, Ordering::Relaxed);
+            // A `Decoding` never retries after a failure, so the next lookup needs a new one.
+            if let Some(why) = decoding.failure() {
+                return if was_denied { Ok(result) } else { Err(why.to_owned()) };
+            }
+            *cache = Some((decoding, access));
+            Ok(result)
+        };
+        in_turn(&TURNS, run).await
+    };
+    let decoded = tokio::time::timeout(DURATION_MAX, decoded).await.ok().flatten();
+    decoded.ok_or("the schema registry or the decoder does not answer in time")?
+}

@@ -1,0 +1,82 @@
+//! Decodes keys for the index of the lookups, with the broker's own permissions. It needs no HTTP listener.
+
+use std::fmt;
+use std::sync::Arc;
+
+use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
+use formats::decoder::{Frame, Part};
+use formats::remote::{self, Client, Proxy};
+use futures::future::BoxFuture;
+use server::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
+
+use super::access::{body_of, external_client};
+use super::decoding::Decoding;
+use super::kept::{self, Access, Reader};
+
+/// The limit for the texts of one call. A key of a few bytes can have a text of megabytes.
+const TEXT_BYTES_MAX: usize = 64 << 20;
+
+/// The broker's decoder for keys. The program must implement [`SCHEMA_CHILD`](crate::SCHEMA_CHILD).
+#[derive(Debug)]
+pub struct Keys;
+
+impl KeyDecoder for Keys {
+    fn decode<'a>(
+        &'a self,
+        registry: &'a OwnRegistry,
+        topic: &'a str,
+        keys: &'a [EncodedKey],
+    ) -> BoxFuture<'a, Result<Vec<KeyText>, String>> {
+        let registry = registry.clone();
+        let keys = keys.to_vec();
+        let texts = kept::decode(topic, Reader::Broker, move || connect(registry), move |it| texts(it, &keys));
+        Box::pin(async move { texts.await? })
+    }
+}
+
+fn connect(registry: OwnRegistry) -> Result<Access, String> {
+    let external = external_client(&registry.config()).transpose();
+    let external = external.map_err(|why| format!("{YEOUL_CONSOLE_REGISTRY_URL}: {why}"))?;
+    let client = external.unwrap_or_else(|| Client::through(Box::new(Own(registry))));
+    Ok(Access { client, has_denied: Arc::default() })
+}
+
+fn frame_of(key: &EncodedKey) -> Option<Frame<'_>> {
+    Frame::of(Part::Key, &key.bytes, std::iter::once((Part::Key.header().as_bytes(), key.header.as_deref())))
+}
+
+fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
+    let frames: Vec<_> = keys.iter().flat_map(|key| [frame_of(key), None]).collect();
+    let mut reader = columns::Reader::default();
+    let mut room = TEXT_BYTES_MAX;
+    let mut texts = Vec::new();
+    for (index, frame) in frames.iter().enumerate().step_by(2) {
+        let value = decoding.field(&frames, index).and_then(|field| field.value.ok());
+        let text = value.and_then(|value| reader.typed_key(&value, &[]).ok());
+        room = room.checked_sub(text.as_ref().map_or(0, String::len)).ok_or("the keys are too large as JSON")?;
+        texts.push(match (text, frame) {
+            (Some(text), _) => KeyText::Decoded(text),
+            (None, Some(frame)) if !decoding.knows_key_schema(frame.id) => KeyText::MissingSchema,
+            (None, _) => KeyText::Plain,
+        });
+    }
+    Ok(texts)
+}
+
+struct Own(OwnRegistry);
+
+#[registry::async_trait]
+impl Proxy for Own {
+    async fn get(&self, target: &str) -> Result<String, remote::Error> {
+        if !self.0.exists() {
+            return Err(remote::Error::Unknown(String::new()));
+        }
+        body_of(self.0.read(registry::Request::new("GET", target, "")).await)
+    }
+}
+
+impl fmt::Debug for Own {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("Own")
+    }
+}
