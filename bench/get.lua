@@ -1,0 +1,35 @@
+-- wrk's script for get.py. It asks for random keys below its argument, and checks that each answer has the value of its key.
+
+local threads = {}
+local keys, before, after
+
+function setup(thread)
+  table.insert(threads, thread)
+  thread:set("seed", os.time() * 100 + #threads)
+end
+
+function init(arguments)
+  keys = tonumber(arguments[1])
+  before, after = wrk.format(nil, wrk.path .. "?key=item-@"):match("^(.-)@(.*)$")
+  wrong = 0
+  math.randomseed(seed)
+end
+
+function request()
+  return before .. math.random(0, keys - 1) .. after
+end
+
+function response(status, _, body)
+  local key = body:match('"key":{"text":"item%-(%d+)"')
+  if status ~= 200 or not key or not body:find('"value":{"text":"' .. key .. ".", 1, true) then
+    wrong = wrong + 1
+  end
+end
+
+function done(summary, latency)
+  local failures = summary.errors.connect + summary.errors.read + summary.errors.write + summary.errors.timeout
+  for _, thread in ipairs(threads) do
+    failures = failures + thread:get("wrong")
+  end
+  print(summary.requests / summary.duration * 1e6, latency:percentile(50) / 1000, failures)
+end
