@@ -14,6 +14,7 @@ AREAS = [
     "validation",
     "restores",
     "console",
+    "lookups",
     "hostile",
     "attacks",
     "upserts",
