@@ -138,6 +138,15 @@ class Person:
         same(len(self.topics()["letters"].partitions), 2)
         same([self.message("letters", 1, offset) for offset in (0, 1)], [LETTER, LETTER])
 
+    def correct_value(self):
+        stock = NewTopic("shelf", 6, 1, config={"cleanup.policy": "compact", "yeoul.get.enable": "true"})
+        self.admin.create_topics([stock])["shelf"].result(SECONDS_MAX)
+        # librdkafka's default partitioner chooses partition 4, and Java's chooses 1.
+        self.producer.produce("shelf", "11", "sku-1")
+        check(self.producer.flush(SECONDS_MAX) == 0, "the broker did not acknowledge the message")
+        self.do("correctValue")
+        same(self.message("shelf", 4, 1)[:2], (b"sku-1", b"0"))
+
     def change_setting(self):
         self.do("changeSetting")
         (described,) = self.admin.describe_configs([ConfigResource("topic", "letters")]).values()
@@ -211,6 +220,7 @@ def run(suite):
                         ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
                         ("erase a message, and delete a group, messages and a topic", person.delete),
                         ("the stock page sends a sale, and tells absent, pending and unavailable apart", person.sell),
+                        ("find the current value of a key, and correct it in its partition", person.correct_value),
                         ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in)]:
                     suite.step(f"browsers: {title}", action)
         suite.nightly_step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)

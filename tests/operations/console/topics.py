@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 import time
 import urllib.parse
+import zlib
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
@@ -256,6 +257,29 @@ def producing(topics):
     browser.submit(browser.get("/topics/scripted/produce"), "Produce message", 400, value=SECRET).says("without key")
 
 
+def corrections(topics):
+    browser, path = topics.browser, "/topics/shelf"
+    topics.create("shelf", 6, cleanup_policy="compact")
+    # Only a search finds this key, because 600 messages follow it in its partition.
+    topics.append("shelf", [(1000, b"old", b"1"), *[(2000, b"sku-1", b"11")] * 600], [4])
+    topics.produce("shelf", [{"key": f"sku-{number}", "value": "11"} for number in range(20)], partitioner="consistent_random")
+    for key, index in [("sku-1", 4), ("old", 4), ("new", zlib.crc32(b"new") % 6)]:
+        planned = browser.api(f"{path}/messages", "POST", {"key": key, "dry_run": True}, 201)
+        same((planned["partition"], planned["warning"]), (index, None))
+    form = browser.get(f"{path}/produce")
+    warned = browser.submit(form, "Produce message", 409, key="sku-1", value="0", partition="1").says("is in partition 4")
+    browser.submit(warned, "Produce anyway").says("Produced to partition 1")
+    browser.submit(form, "Produce message", 409, key="new").says("cannot tell which partition")
+    browser.submit(browser.get(link(browser.get(f"{path}?key=sku-1"), "enable yeoul.get.enable")), "Change setting")
+    browser.get(f"{path}?key=sku-1").says("Current value 0", "in other partitions: 4.")
+    browser.get(f"{path}?key=new").says("This key has no value.")
+    browser.get(f"{path}?key={'k' * 4097}").says("The current value is unknown.")
+    deleted = browser.api(f"{path}/messages", "POST", {"key": "sku-1"}, 201)
+    check(deleted["partition"] == 1 and "in other partitions: 4." in deleted["warning"], f"the tombstone has the answer {deleted}")
+    browser.get(f"{path}?key=sku-1").says("A tombstone has deleted it.", "delete.retention.ms")
+    browser.get(f"{path}/add-partitions?partitions=12&keys=move").says("tombstones to each partition", "delete.retention.ms")
+
+
 def transactions(topics):
     topics.create("ledger")
     producer = Producer({**topics.settings, "transactional.id": "till", "retry.backoff.ms": 10})
@@ -491,6 +515,7 @@ STEPS = [
     ("a search finds text, and a key in each partition", searching),
     ("binary, large and null values are shown, downloaded and produced again exactly", contents),
     ("a consumer receives the produced key, value and headers", producing),
+    ("a correction goes to the partition of its key, or warns", corrections),
     ("messages of transactions have their outcome, and internal topics are decoded", transactions),
     ("JSON of a schema registry appears with its schema id", framed_json),
     ("markers and aborted messages are neither lag nor loss", lag_behind_transactions),

@@ -100,6 +100,21 @@ const actions = {
     await shows("partition 1, offset 1")
   },
 
+  async correctValue() {
+    const current = text => page.locator("#current").getByText(text, { exact: true }).waitFor()
+    await page.goto("/topics/shelf")
+    await field("Exact key").fill("sku-1")
+    await enter()
+    await current("11")
+    await examine()
+    await click("link", "Correct value")
+    await field("Value").fill("0")
+    await click("button", "Produce message")
+    await page.goto("/topics/shelf?key=sku-1")
+    await current("0")
+    assert.deepEqual(await page.locator("#messages summary").allInnerTexts(), ["0", "11"])
+  },
+
   async search() {
     await page.keyboard.press("Control+k")
     await page.keyboard.type("lett")

@@ -1,14 +1,13 @@
 //! Adds partitions to a topic, with the rules of [`metadata::growth`].
 
-use config::{Overrides, TopicConfig};
 use diagnostics::GroupType;
+use metadata::Topic;
 use metadata::growth::{self, DELAY_DEFAULT_MS, Obstacle, PARENTS_MAX};
-use metadata::{ConfigResource, Topic};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::{CreatePartitionsRequest, DescribeGroupsRequest};
 
 use super::create::{positive, until_published};
-use super::header::{find, find_previewed};
+use super::header::{find, find_previewed, is_compacted};
 use super::leaders::{CHANGE_TIMEOUT_MS, check, only, send, unanswered};
 use super::loss::preview;
 use crate::prelude::*;
@@ -52,6 +51,8 @@ struct TopicGrowth {
     partitions: i32,
     /// The time for which groups at least wait for the new partitions. It is null if keys do not keep their order.
     delay_ms: Option<i64>,
+    /// The risk for a compacted topic, with its remedies. It is null for other topics.
+    warning: Option<String>,
     /// The same change as a command line.
     command: String,
     dry_run: bool,
@@ -91,9 +92,18 @@ async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
         old_partitions: topic.partition_count(),
         partitions: count,
         delay_ms,
+        warning: compaction_warning(&cx).as_ref().map(plain),
         command: command(&cx, &topic, count, delay_ms).to_string(),
         dry_run: input.dry_run,
     })
+}
+
+fn compaction_warning(cx: &Context) -> Option<Markup> {
+    let text = t!(
+        cx,
+        "A key that moves keeps its old value in the old partition. If you delete the key, that value returns when the tombstone expires. Produce tombstones to each partition of the key, or set a long `delete.retention.ms`."
+    );
+    is_compacted(cx, cx.name()).then_some(text)
 }
 
 /// The controller checks the same rules, but answers in English.
@@ -107,10 +117,7 @@ fn check_count(cx: &Context, topic: &Topic, input: &Input) -> Result<()> {
         )));
     }
     let image = cx.inspector().image();
-    let resource = ConfigResource::topic(&*topic.name);
-    let overrides: Overrides =
-        image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let is_compacted = TopicConfig::resolve(&cx.inspector().config(), &overrides).cleanup_policy.compact;
+    let is_compacted = is_compacted(cx, &topic.name);
     growth::check(&image, topic, input.partitions, input.keep_key_order, is_compacted).map_err(|obstacle| match obstacle {
         Obstacle::InProgress(step) => Error::conflict(t!(
             cx,
@@ -236,6 +243,7 @@ fn confirmation(cx: &Context, growth: &TopicGrowth, keys: &str, url: &Url) -> Ma
             li.critical { (t!(cx, "Keys move to other partitions. A group can read a new message of a key before the older ones.")) }
         }
         li { (t!(cx, "The messages that exist stay in the old partitions.")) }
+        @if let Some(warning) = compaction_warning(cx) { li.critical { (warning) } }
     };
     let fields = html! {
         input type="hidden" name="topic_id" value=(growth.topic_id);

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use config::{Overrides, TopicConfig};
 use diagnostics::{Health, Retention, TierExtent, Traffic, TrafficLines};
-use metadata::Topic;
+use metadata::{ConfigResource, Topic};
 
 use crate::prelude::*;
 
@@ -126,6 +127,14 @@ pub(super) fn find_previewed(cx: &Context, previewed_id: Option<&str>) -> Result
         return Err(Error::conflict(text));
     }
     Ok(topic)
+}
+
+pub(super) fn is_compacted(cx: &Context, topic: &str) -> bool {
+    let image = cx.inspector().image();
+    let resource = ConfigResource::topic(topic);
+    let overrides: Overrides =
+        image.configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    TopicConfig::resolve(&cx.inspector().config(), &overrides).cleanup_policy.compact
 }
 
 /// Whether two names differ only in case, or in at most two neighbouring characters.

@@ -357,6 +357,49 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "원본 메시지의 이 부분은 입력란에 표시할 수 없습니다. 비워 두면 원본 그대로 보냅니다.",
     ),
     ("Headers, one per line", "헤더(한 줄에 하나씩)"),
+    ("Current value", "현재 값"),
+    ("History of the key", "키의 이력"),
+    ("The current value is unknown.", "현재 값을 알 수 없습니다."),
+    (
+        "This topic is compacted. To see the current value of a key here, [enable `yeoul.get.enable`](url).",
+        "컴팩션 토픽입니다. 여기에서 키의 현재 값을 보려면 [`yeoul.get.enable` 설정을 켜세요](url).",
+    ),
+    (
+        "An old value can return when a tombstone expires. Produce a tombstone to each of these partitions, or set a long `delete.retention.ms`.",
+        "툼스톤이 만료되면 이전 값이 되살아날 수 있습니다. 해당 파티션마다 툼스톤을 보내거나 `delete.retention.ms`를 길게 설정하세요.",
+    ),
+    (
+        "The newest message wins. So after the tombstones, produce the value again to the partition that your producer uses.",
+        "최신 메시지가 우선하므로, 툼스톤을 보낸 뒤에는 프로듀서가 쓰는 파티션에 값을 다시 보내세요.",
+    ),
+    ("This key has no value.", "이 키에는 값이 없습니다."),
+    ("This key has no value. A tombstone has deleted it.", "이 키에는 값이 없습니다. 툼스톤으로 삭제되었습니다."),
+    (
+        "A transaction has written this key, and its outcome is not known yet. This is the last committed state.",
+        "이 키를 쓴 트랜잭션의 결과를 아직 알 수 없습니다. 마지막으로 커밋된 상태를 표시합니다.",
+    ),
+    (
+        "This key also has a value in other partitions: {partitions}.",
+        "이 키는 다른 파티션({partitions})에도 값이 있습니다.",
+    ),
+    ("Correct value", "값 수정"),
+    (
+        "The newest message of this key is in partition {partition}.",
+        "이 키의 최신 메시지는 파티션 {partition}에 있습니다.",
+    ),
+    (
+        "The console cannot tell which partition your producers use for this key. If you know it, enter it.",
+        "프로듀서가 이 키를 어느 파티션에 보내는지 알 수 없습니다. 파티션을 알고 있다면 입력하세요.",
+    ),
+    (
+        "This message goes to partition {partition}, and replaces no value in another partition.",
+        "이 메시지는 파티션 {partition}에 기록되며, 다른 파티션의 값은 대체하지 않습니다.",
+    ),
+    ("Produce anyway", "그래도 보내기"),
+    (
+        "A key that moves keeps its old value in the old partition. If you delete the key, that value returns when the tombstone expires. Produce tombstones to each partition of the key, or set a long `delete.retention.ms`.",
+        "옮겨 가는 키의 이전 값은 기존 파티션에 남습니다. 키를 삭제해도 툼스톤이 만료되면 그 값이 되살아납니다. 키가 있는 파티션마다 툼스톤을 보내거나 `delete.retention.ms`를 길게 설정하세요.",
+    ),
     ("by key", "키로 결정"),
     (
         "The message was not produced, because the console cannot read its schema: {reason}. To write the text unchanged, choose the schema `none`.",

@@ -47,6 +47,11 @@ impl Excerpt {
         }
     }
 
+    pub fn cut(&self, bytes_max: usize) -> Excerpt {
+        let bytes = self.bytes.slice(..self.bytes.len().min(bytes_max));
+        Excerpt { is_cut: self.is_cut || bytes.len() < self.bytes.len(), bytes, ..self.clone() }
+    }
+
     pub fn decoded_with(&self) -> Option<SchemaId> {
         self.schema.filter(|_| self.decoding_error.is_none())
     }

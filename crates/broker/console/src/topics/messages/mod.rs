@@ -1,11 +1,13 @@
 //! The messages of a topic: lists, searches and downloads.
 
 mod content;
+mod current;
 mod cursor;
 mod filter;
 mod found;
 mod lines;
 mod page;
+mod placement;
 mod reading;
 mod rows;
 mod scan;
@@ -20,11 +22,13 @@ use registry::wire::SchemaId;
 
 pub(crate) use self::content::indented_within;
 use self::content::{Content, Format};
+pub(super) use self::current::conflict_text;
 use self::cursor::Cursor;
 use self::filter::Filter;
 pub(super) use self::found::{Excerpt, Found, Transaction};
 use self::found::{Extraction, coordinator_of};
 pub(crate) use self::lines::{MESSAGE_BYTES_MAX, read_lines};
+pub(super) use self::placement::place;
 use self::reading::{Position, Selection, Summary};
 pub(super) use self::rows::table_of_one;
 use self::scan::Direction;
@@ -138,11 +142,6 @@ impl Query {
         let extraction = Extraction { bytes_max: page_bytes / limit, coordinator, unwraps_keys: uses_schemas };
         Ok(Selection { topic, partition, position, direction, filter, extraction, uses_schemas, limit })
     }
-}
-
-/// Returns the partition that Kafka's default partitioner chooses for a key.
-pub(super) fn partition_for_key(topic: &Topic, key: &[u8]) -> i32 {
-    client::partition_for_key(key, topic.partition_count().try_into().unwrap_or(i32::MAX))
 }
 
 #[derive(Serialize, JsonSchema)]

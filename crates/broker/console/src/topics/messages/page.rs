@@ -8,7 +8,7 @@ use super::found::Found;
 use super::reading::{self, Event, Position, Selection, Summary};
 use super::rows::Rows;
 use super::scan::Direction;
-use super::{HTML_PAGE_BYTES, Query, download};
+use super::{HTML_PAGE_BYTES, Query, current, download};
 use crate::prelude::*;
 use crate::schemas::undecoded_note;
 use crate::topics::header::{Header, TopicTab, find, header, still_page};
@@ -31,12 +31,14 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     if let Err(error) = cx.require(Operation::Read, ResourceType::Topic, &header.name) {
         return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).live().respond(&cx));
     }
+    let current = current::section(&cx, &query).await;
     let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES) {
-        Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection).await,
+        Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection, &current).await,
         Ok(selection) => list(&cx, &header, &query, selection, mode.follow.is_some()).await,
         Err(error) => Err(error),
     };
-    Ok(outcome.unwrap_or_else(|error| framed(form(&cx, &query, Some(&error))).status(error.status).respond(&cx)))
+    let failed = |error: Error| framed(html! { (form(&cx, &query, Some(&error))) (current) }).status(error.status);
+    Ok(outcome.unwrap_or_else(|error| failed(error).respond(&cx)))
 }
 
 fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
@@ -65,7 +67,7 @@ fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
             (input(time, "time", &query.time).kind("datetime-local").attribute("step", 1).class("at time"))
             (input(t!(cx, "Offset"), "offset", &query.offset).attribute("inputmode", "numeric").attribute("size", 10).class("at offset"))
             button { (t!(cx, "Show messages")) }
-            details open[has_options] {
+            details open[has_options || current::has_lookups(cx)] {
                 summary { (t!(cx, "More options")) }
                 div.fields {
                     (input(t!(cx, "Exact key"), "key", &query.key))
@@ -182,7 +184,13 @@ fn next_url(cx: &Context, selection: &Selection, summary: &Summary) -> Option<Ur
 
 /// Sends the rows as the search finds them. The page does not update itself, because each update would repeat the
 /// search.
-async fn search(cx: &Context, header: &Header, query: &Query, selection: Selection) -> Result<Response> {
+async fn search(
+    cx: &Context,
+    header: &Header,
+    query: &Query,
+    selection: Selection,
+    current: &Markup,
+) -> Result<Response> {
     let events = reading::start(cx, selection.clone()).await?;
     let results =
         Results { cx: cx.clone(), query: query.clone(), rows: Rows::new(query, &selection), selection, count: 0 };
@@ -199,7 +207,9 @@ async fn search(cx: &Context, header: &Header, query: &Query, selection: Selecti
     });
     let body = html! {
         (form(cx, query, None))
+        (current)
         (PreEscaped("<section>"))
+        @if query.key.is_some() { h2 { (t!(cx, "History of the key")) } }
         p.searching role="status" { (t!(cx, "Searching for at most 10 seconds.")) }
     };
     Ok(still_page(cx, header, TopicTab::Messages, body).stream(cx, parts))

@@ -189,7 +189,7 @@ fn lacks_schema(field: &Option<Excerpt>) -> bool {
     field.as_ref().is_some_and(|field| field.lacks_schema)
 }
 
-fn notes(cx: &Context, found: &Found) -> Markup {
+pub(super) fn notes(cx: &Context, found: &Found) -> Markup {
     let [key, value] = [&found.key, &found.value].map(|field| field.as_ref()?.decoding_error.as_ref());
     html! {
         @if lacks_schema(&found.key) || lacks_schema(&found.value) {

@@ -6,6 +6,7 @@ mod encoding;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use client::Placement;
 use data_encoding::BASE64;
 use metadata::Topic;
 use protocol::ErrorCode;
@@ -18,7 +19,7 @@ use self::draft::{Draft, Fields};
 use self::encoding::encoded;
 use super::header::{check_partition, find, find_previewed, parse_partition};
 use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
-use super::messages::{Encoding, is_internal, partition_for_key, read_one};
+use super::messages::{Encoding, conflict_text, is_internal, place, read_one};
 use crate::prelude::*;
 
 /// The limit for the key, the value and the headers of a message that is produced again.
@@ -85,6 +86,8 @@ struct ProducedMessage {
     partition: i32,
     /// It is null after a dry run.
     offset: Option<i64>,
+    /// Why the key can have messages in several partitions, or null. A dry run returns it too.
+    warning: Option<String>,
     dry_run: bool,
 }
 
@@ -112,9 +115,15 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
         _ => return Err(Error::invalid(t!(cx, "Send either `copy_of`, or a message with `key` or `value`."))),
     };
     let draft = encoded(&cx, &topic, draft, [&key_schema, &value_schema]).await?;
-    let partition = choose_partition(&cx, &topic, requested, &draft)?;
+    let (partition, warning) = choose_partition(&cx, &topic, requested, None, &draft).await?;
     let offset = if dry_run { None } else { Some(produce(&cx, &topic, partition, &draft).await?) };
-    Ok(ProducedMessage { topic: topic.name.to_string(), partition, offset, dry_run })
+    Ok(ProducedMessage {
+        topic: topic.name.to_string(),
+        partition,
+        offset,
+        warning: warning.as_ref().map(plain),
+        dry_run,
+    })
 }
 
 /// Produces the text of a form as a message without a key.
@@ -152,20 +161,46 @@ async fn original(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }:
     Ok(found.into())
 }
 
-/// Chooses like Kafka's producer: by the key, and without a key any partition that has a leader.
-fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: &Draft) -> Result<i32> {
-    let any = || {
-        let cluster = cx.inspector().image().cluster;
-        let led: Vec<i32> = topic
-            .partitions()
-            .filter(|(_, found)| found.leading_broker().is_some_and(|id| cluster.is_active(id)))
-            .map(|(number, _)| number)
-            .collect();
-        let draw = cx.inspector().host().random.next_u64() as usize;
-        led.get(draw % led.len().max(1)).copied().unwrap_or(0)
+/// Returns the partition, and a warning if the key can have messages elsewhere. [`place`] explains `origin`.
+async fn choose_partition(
+    cx: &Context,
+    topic: &Arc<Topic>,
+    requested: Option<i32>,
+    origin: Option<i32>,
+    draft: &Draft,
+) -> Result<(i32, Option<Markup>)> {
+    let requested = requested.map(|partition| check_partition(cx, topic, partition)).transpose()?;
+    let Some(key) = &draft.key else { return Ok((requested.unwrap_or_else(|| any_led_partition(cx, topic)), None)) };
+    let placement = place(cx, topic, key, origin).await;
+    let chosen = requested.unwrap_or(placement.partition());
+    let warning = match placement {
+        Placement::Found { partition, .. } if partition != chosen => {
+            Some(t!(cx, "The newest message of this key is in partition {partition}.", partition = partition))
+        }
+        Placement::Found { conflicts, .. } if !conflicts.is_empty() => Some(conflict_text(cx, &conflicts)),
+        Placement::Guessed(_) if requested.is_none() => Some(t!(
+            cx,
+            "The console cannot tell which partition your producers use for this key. If you know it, enter it."
+        )),
+        _ => None,
     };
-    let by_key = || draft.key.as_ref().map(|key| partition_for_key(topic, key));
-    check_partition(cx, topic, requested.or_else(by_key).unwrap_or_else(any))
+    let effect = t!(
+        cx,
+        "This message goes to partition {partition}, and replaces no value in another partition.",
+        partition = chosen
+    );
+    Ok((chosen, warning.map(|warning| html! { (warning) " " (effect) })))
+}
+
+fn any_led_partition(cx: &Context, topic: &Topic) -> i32 {
+    let cluster = cx.inspector().image().cluster;
+    let led: Vec<i32> = topic
+        .partitions()
+        .filter(|(_, found)| found.leading_broker().is_some_and(|id| cluster.is_active(id)))
+        .map(|(number, _)| number)
+        .collect();
+    let draw = cx.inspector().host().random.next_u64() as usize;
+    led.get(draw % led.len().max(1)).copied().unwrap_or(0)
 }
 
 /// The errors that a leader can return when it has already appended the batch.
@@ -222,6 +257,8 @@ struct Form {
     topic_id: Option<String>,
     /// `partition-offset` of the message that the form started with.
     original: Option<String>,
+    /// The text of the warning that the user has accepted. Another warning stops the form again.
+    accepted: Option<String>,
 }
 
 impl Form {
@@ -245,8 +282,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     if let Some((draft, Place { partition, offset })) = draft.as_ref().zip(place) {
         form.fields = draft.fields();
         form.original = Some(format!("{partition}-{offset}"));
-        let by_key = draft.key.as_ref().map(|key| partition_for_key(&topic, key));
-        if by_key != Some(partition) && (by_key.is_some() || produced.is_none()) {
+        if draft.key.is_none() && produced.is_none() {
             form.partition = partition.to_string();
         }
     }
@@ -299,9 +335,16 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     if form.fields.headers.split(['\r', '\n']).filter(|line| !line.is_empty()).count() > HEADERS_MAX {
         return Err(invalid(HEADERS_MAX + 1));
     }
+    let original_key = started_with.key.clone();
     let draft = started_with.edited(&form.fields).map_err(invalid)?;
+    let origin = if draft.key == original_key { form.original().map(|place| place.partition) } else { None };
     let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
-    let partition = choose_partition(cx, topic, parse_partition(cx, topic, Some(&form.partition))?, &draft)?;
+    let requested = parse_partition(cx, topic, Some(&form.partition))?;
+    let (partition, warning) = choose_partition(cx, topic, requested, origin, &draft).await?;
+    let warning = warning.map(|warning| html! { b { (t!(cx, "The message was not produced.")) } " " (warning) });
+    if let Some(warning) = warning.filter(|warning| form.accepted != Some(plain(warning))) {
+        return Err(Error::conflict(warning).field("accepted"));
+    }
     Ok(Place { partition, offset: produce(cx, topic, partition, &draft).await? })
 }
 
@@ -350,6 +393,11 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, er
         (ui::input(t!(cx, "Partition"), "partition", &form.partition, error).attribute("inputmode", "numeric").attribute("size", 7)
             .attribute("placeholder", plain(&t!(cx, "by key"))))
         label.check { input type="checkbox" name="tombstone" value="yes" checked[form.fields.tombstone.is_some()]; " " (t!(cx, "Produce a tombstone, without the value")) }
-        button.main { (t!(cx, "Produce message")) }
+        @if let Some(warning) = error.filter(|error| error.field == Some("accepted")) {
+            input type="hidden" name="accepted" value=(plain(&warning.message));
+            button.main { (t!(cx, "Produce anyway")) }
+        } @else {
+            button.main { (t!(cx, "Produce message")) }
+        }
     }
 }

@@ -1,0 +1,102 @@
+//! The current value of a key, which the key search shows above the key's history.
+
+use config::keys::topic::YEOUL_GET_ENABLE;
+use protocol::messages::GetValueRequest;
+
+use super::content::{Format, indented};
+use super::found::{Excerpt, Found};
+use super::value::{Current, current};
+use super::{HTML_PAGE_BYTES, Query, is_internal, rows};
+use crate::prelude::*;
+use crate::topics::header::is_compacted;
+use crate::ui::Colored;
+
+/// Whether the topic in the address answers lookups.
+pub(super) fn has_lookups(cx: &Context) -> bool {
+    cx.inspector().image().configs.of_topic(cx.name()).get(YEOUL_GET_ENABLE) == Some(true)
+}
+
+/// Returns nothing unless the query has a key.
+pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
+    let Some(key) = query.key.clone() else { return html! {} };
+    if !has_lookups(cx) {
+        return hint(cx);
+    }
+    let request = GetValueRequest { topic: cx.name().to_owned(), key: key.into(), is_text: true, ..Default::default() };
+    let outcome = current(cx, request).await;
+    html! {
+        section #current {
+            h2 { (t!(cx, "Current value")) }
+            @match &outcome {
+                Ok(current) => (answer(cx, current, query.format.unwrap_or_default())),
+                Err(error) => p.note.warning { b { (t!(cx, "The current value is unknown.")) } " " (error.message) },
+            }
+        }
+    }
+}
+
+fn hint(cx: &Context) -> Markup {
+    let topic = cx.name();
+    let url = urls::topic(topic).join("settings").join("yeoul.get.enable").with("value", true);
+    html! {
+        @if !is_internal(topic) && cx.allows(Operation::DescribeConfigs, ResourceType::Topic, topic) && is_compacted(cx, topic) {
+            p.note { (t!(cx, "This topic is compacted. To see the current value of a key here, [enable `yeoul.get.enable`](url).", url = url)) }
+        }
+    }
+}
+
+fn answer(cx: &Context, current: &Current, format: Format) -> Markup {
+    html! {
+        @if let Some(found) = &current.message {
+            (message(cx, found, format))
+            @if !current.conflicts.is_empty() {
+                p.note.warning {
+                    (conflict_text(cx, &current.conflicts)) " "
+                    (t!(cx, "An old value can return when a tombstone expires. Produce a tombstone to each of these partitions, or set a long `delete.retention.ms`."))
+                    @if found.value.is_some() {
+                        " " (t!(cx, "The newest message wins. So after the tombstones, produce the value again to the partition that your producer uses."))
+                    }
+                }
+            }
+        } @else { p { (t!(cx, "This key has no value.")) } }
+        @if current.pending {
+            p.note.warning { (t!(cx, "A transaction has written this key, and its outcome is not known yet. This is the last committed state.")) }
+        }
+    }
+}
+
+pub(crate) fn conflict_text(cx: &Context, partitions: &[i32]) -> Markup {
+    let list = Vec::from_iter(partitions.iter().map(i32::to_string)).join(", ");
+    t!(cx, "This key also has a value in other partitions: {partitions}.", partitions = list)
+}
+
+fn message(cx: &Context, found: &Found, format: Format) -> Markup {
+    let found = Found { value: found.value.as_ref().map(|value| value.cut(HTML_PAGE_BYTES)), ..found.clone() };
+    let at = |url: Url| url.with("partition", found.partition).with("offset", found.offset);
+    let correction = html! { a.button href=(at(urls::topic(cx.name()).join("produce"))) { (t!(cx, "Correct value")) } };
+    html! {
+        @if let Some(value) = &found.value { (shown(cx, value, format)) }
+        @else { p { (t!(cx, "This key has no value. A tombstone has deleted it.")) } }
+        (rows::notes(cx, &found))
+        p.row {
+            @if let Some(ms) = found.timestamp() { span { (cx.time(ms, Precision::Millisecond)) } " " }
+            a href=(at(urls::topic(cx.name()))) {
+                (t!(cx, "Partition {partition}, offset {offset}", partition = found.partition, offset = cx.count(found.offset)))
+            }
+            " " (ui::change(cx, &[(Operation::Write, ResourceType::Topic, cx.name())], correction))
+        }
+    }
+}
+
+fn shown(cx: &Context, value: &Excerpt, format: Format) -> Markup {
+    // The digits of a decoded text would not be those of the message.
+    let is_stored = value.decoded_with().is_none() && value.bytes.len() == value.size;
+    let (text, is_hex) = value.shown(if is_stored { format } else { Format::Automatic });
+    let text = indented(&text).unwrap_or(text);
+    html! {
+        pre.code {
+            @if text.is_empty() { span.quiet { (t!(cx, "empty")) } } @else if is_hex { span.quiet { (t!(cx, "hex")) } " " }
+            code { (Colored::json(&text).part(0..text.len())) }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Reads the evidence from which [`KeySample`] chooses the partition of a key.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::{KeySample, Placement};
+use columns::key::{Selector, escape};
+use metadata::Topic;
+use protocol::messages::GetValueRequest;
+
+use super::LIMIT_MAX;
+use super::filter::Filter;
+use super::found::{Extraction, Found, Transaction};
+use super::reading::{self, Position, Selection};
+use super::scan::Direction;
+use crate::prelude::*;
+use crate::topics::header::is_compacted;
+
+/// Longer keys are no evidence.
+const KEY_BYTES_MAX: usize = 4 << 10;
+
+/// Finds the partition of an encoded key. `origin` is the partition of a known message with this key, of any age.
+pub(crate) async fn place(cx: &Context, topic: &Arc<Topic>, key: &Bytes, origin: Option<i32>) -> Placement {
+    let mut sample = KeySample::new(topic.partition_count().try_into().unwrap_or(i32::MAX));
+    if let Some(partition) = origin {
+        sample.add_own(partition, i64::MIN, false);
+    }
+    let may_read = cx.allows(Operation::Read, ResourceType::Topic, &topic.name);
+    if topic.partition_count() == 1 || !may_read || key.len() > KEY_BYTES_MAX {
+        return sample.place(key, false);
+    }
+    let request =
+        GetValueRequest { topic: topic.name.to_string(), key: key.clone(), is_text: false, ..Default::default() };
+    let answer = cx.inspector().get_value(cx.viewer(), request).await;
+    if let Some(record) = answer.record {
+        return Placement::Found { partition: record.partition, conflicts: answer.conflicts };
+    }
+    let is_absent = answer.error_code == 0 && !answer.pending;
+    let text = escape(key);
+    let mut is_complete = add_newest(cx, topic, Filter::default(), &text, &mut sample).await || is_absent;
+    // Compaction keeps an old value for ever, also in a partition that no producer chooses since the topic grew.
+    let needs_search = !is_complete && is_compacted(cx, &topic.name);
+    if needs_search {
+        is_complete = add_newest(cx, topic, Filter::new(None, Some(&text)), &text, &mut sample).await;
+    }
+    match sample.place(key, is_complete) {
+        Placement::Inferred(partition) if needs_search && !is_complete => Placement::Guessed(partition),
+        placement => placement,
+    }
+}
+
+/// Adds the newest messages that pass the filter. Returns whether the topic certainly has no others.
+async fn add_newest(cx: &Context, topic: &Arc<Topic>, filter: Filter, key: &str, sample: &mut KeySample) -> bool {
+    let selection = Selection {
+        topic: Arc::clone(topic),
+        partition: None,
+        position: Position::End,
+        direction: Direction::Backward,
+        filter,
+        extraction: Extraction { bytes_max: KEY_BYTES_MAX, coordinator: None, unwraps_keys: false },
+        uses_schemas: false,
+        limit: LIMIT_MAX,
+    };
+    let Ok((messages, summary)) = reading::read(cx, selection).await else { return false };
+    let mut selector = Selector::new(key);
+    for found in messages.iter().rev().filter(|found| found.transaction != Some(Transaction::Aborted)) {
+        let Some(key) = found.key.as_ref().filter(|key| !key.is_cut) else { continue };
+        if selector.matches(&key.bytes) {
+            sample.add_own(found.partition, found.stored_timestamp, found.value.is_some());
+        } else {
+            sample.add_other(found.partition, &key.bytes);
+        }
+    }
+    let is_readable = |found: &Found| found.unreadable.is_none();
+    summary.next.is_none() && summary.unavailable.is_empty() && messages.iter().all(is_readable)
+}
