@@ -1,0 +1,97 @@
+"""`yeoul produce --key` beside other producers. Of six partitions, librdkafka chooses 4 for `sku-1`, and Java chooses 1."""
+
+from pathlib import Path
+
+from tests.data.get.stock import KEYS, LOOKUPS, Stock, text_of
+from tests.harness.broker import Broker, yeoul_binary
+from tests.harness.checks import check, same
+from tests.operations.security.guarded import Client, acl
+
+
+def correct(stock, key, *flags):
+    """The partition of the new record, and whether the command has warned."""
+    value = f"correction {len(stock.records())}"
+    said = stock.run("produce", stock.name, "--key", key, *flags, lines=value).stderr
+    return partition_of(stock, value), "Warning" in said
+
+
+def partition_of(stock, value):
+    (partition,) = [it["partition"] for it in stock.records() if it["value"] == value]
+    return partition
+
+
+def follows_the_key(cluster):
+    """a correction follows its key, and a new key follows the other keys, also without the setting"""
+    for name, settings in {"corrected": LOOKUPS, "plain": {}}.items():
+        stock = Stock(cluster, name, settings)
+        stock.write(dict.fromkeys(KEYS[2:], "11"))
+        same(correct(stock, "sku-1"), (4, False))
+        stock.write({"sku-0": "11"}, partition=5)
+        same(correct(stock, "sku-0"), (5, False))
+
+
+def warns(cluster):
+    """an unknown partitioner and a split key get a warning; a flag and Kafka's script keep their partitions"""
+    same(correct(Stock(cluster, "empty"), "sku-1"), (1, False))
+    stock = Stock(cluster, "sarama", {})
+    stock.connect(partitioner="fnv1a")
+    stock.write(dict.fromkeys(KEYS[2:], "11"))
+    check(correct(stock, "sku-1")[1], "no warning")
+    same([correct(stock, "sku-1", "--partitioner", "2"), correct(stock, "sku-1")], [(2, False), (2, True)])
+    script = Path(cluster.home, "kafka-console-producer.sh")
+    script.symlink_to(yeoul_binary())
+    said = stock.run("--topic", stock.name, "--key", "sku-1", lines="script", program=script).stderr
+    same((partition_of(stock, "script"), said), (1, ""))
+
+
+def old_key(cluster):
+    """a key that is older than the sample follows the other keys"""
+    stock = Stock(cluster, "long", {})
+    stock.write({f"sku-{number}": "11" for number in range(30_000)})
+    same(correct(stock, "sku-1"), (4, False))
+
+
+def ordered_growth(cluster):
+    """after a growth that keeps the order, a correction goes to the key's new partition"""
+    stock = Stock(cluster, "ordered", {}, partitions=2)
+    stock.write(dict.fromkeys(KEYS, "11"))
+    stock.grow(6, "--keep-key-order")
+    same(correct(stock, "sku-1")[0], 4)
+
+
+def permissions(cluster):
+    """a lookup needs Read, and a user with only Write gets a warning with a correction"""
+    stock, node = Stock(cluster, "stock"), cluster[1]
+    stock.write({"sku-1": "11"})
+
+    def log_in(user):
+        file = Path(cluster.home, f"{user}.properties")
+        file.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+                        f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{user}" password="{user}-secret";')
+        stock.flags = ["--bootstrap-server", f"127.0.0.1:{node.login_port}", "--command-config", file]
+    with Client(node.port) as admin:
+        admin.set_acls(acl("alice", "READ", "TOPIC", "stock"), acl("bob", "WRITE", "TOPIC", "stock"))
+        same(stock.ask("sku-1")[0], 401)
+        log_in("bob")
+        stock.expect_failure("sku-1", 403, "stock", user="bob")
+        said = stock.run("produce", "stock", "--key", "sku-1", lines="0").stderr
+        check("may not read" in said and "--partitioner crc32" in said, said)
+        log_in("alice")
+        same((stock.get("sku-1").stdout, text_of(stock.answer("sku-1", user="alice"))), ("0\n", "0"))
+        admin.set_acls()
+        for name in ("stock", "missing"):
+            stock.name = name
+            stock.expect_failure("sku-1", 403, name, user="alice")
+
+
+def apache_kafka(cluster):
+    """Apache Kafka has no lookups, and the command in the error works; a correction still finds its key"""
+    stock = Stock(cluster, "foreign")
+    with Broker(Path(cluster.home, "kafka"), "apache-kafka", {"num.partitions": 6}) as kafka:
+        stock.flags = ["--bootstrap-server", kafka.bootstrap]
+        stock.connect(**{"bootstrap.servers": kafka.bootstrap})
+        stock.write(dict.fromkeys(KEYS, "11"))
+        same(correct(stock, "sku-1"), (4, False))
+        reason, command = stock.get("sku-1", code=1).stderr.splitlines()
+        stock.flags = []
+        check("Apache Kafka" in reason and "sku-1" in stock.run(*command.split()[1:]).stdout, reason)

@@ -1,0 +1,88 @@
+"""During a fault, a lookup has the newest acknowledged value, or fails."""
+
+from tests.data.get.stock import KEYS, LOOKUPS, Stock, receive, send_lookup, text_of
+from tests.harness.checks import check, same
+from tests.storage.tiering.recovery import restore, wait_for_backup
+
+
+def failover(cluster):
+    """each broker has the newest value after a kill of the leader, and the command finds a running broker"""
+    stock = Stock(cluster, "failover", assignment=[[1, 2, 3]])
+    for value in "ab":
+        stock.write({"pen": value})
+        cluster[cluster.partition(stock.name).leader].kill()
+        same([text_of(stock.first_answer("pen", node)) for node in cluster.running_brokers()], [value] * 2)
+        stock.write({"pen": value * 2})
+        same(stock.get("pen").stdout, value * 2 + "\n")
+        cluster.start()
+        same([text_of(stock.first_answer("pen", node)) for node in cluster.brokers], [value * 2] * 3)
+        cluster.wait_until_in_sync()
+
+
+def former_leader(cluster):
+    """a leader that wakes up after its successor's write never returns the old value"""
+    stock = Stock(cluster, "paused", assignment=[[1, 2, 3]])
+    stock.write({"pen": "old"})
+    for value in "abc":
+        former = cluster[cluster.wait_until_in_sync()[stock.name, 0].leader]
+        stock.first_answer("pen", former)
+        former.pause()
+        cluster.partition(stock.name, isr={1, 2, 3} - {former.id})
+        stock.connect(**{"bootstrap.servers": cluster.running_brokers()[0].bootstrap})
+        stock.write({"pen": value})
+        same(stock.get("pen").stdout, value + "\n")
+        waiting = [send_lookup(former, stock.name, key="pen") for _ in range(8)]
+        former.resume()
+        for status, answer in map(receive, waiting):
+            check(status == 503 or (status == 200 and text_of(answer) == value), f"{status} {answer}")
+        same(text_of(stock.first_answer("pen", former)), value)
+
+
+def offline_partition(cluster):
+    """an offline partition, or too few replicas in sync, make a value unknown and not absent"""
+    stock = Stock(cluster, "offline", LOOKUPS | {"min.insync.replicas": 1}, assignment=[[1], [3]])
+    thin = Stock(cluster, "thin", assignment=[[1, 3]])
+    healthy = Stock(cluster, "healthy", assignment=[[1, 2]])
+    for topic in (stock, thin, healthy):
+        topic.write({"pen": "1"}, partition=0)
+    cluster[3].stop()
+    cluster.partition(stock.name, 1, leader=-1)
+    stock.expect_failure("pen", 503, "leader")
+    thin.expect_failure("absent", 503, "min.insync.replicas")
+    healthy.expect({"pen": "1"})
+    cluster.start()
+    same([text_of(it.first_answer("pen")) for it in (stock, thin)], ["1"] * 2)
+
+
+def memory_limit(cluster):
+    """the largest index fails with the name of the setting, writes continue, and a higher limit helps"""
+    large, small = Stock(cluster, "large", partitions=1), Stock(cluster, "small", partitions=1)
+
+    def limit(size):
+        cluster.yeoul("configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", f"yeoul.get.bytes.max={size}")
+    limit(500_000)
+    small.write({"pen": "1"})
+    large.write({str(number): "1" for number in range(60_000)})
+    cluster.until(lambda: large.ask("7")[0] == 503, "the index is over the limit")
+    large.write({"7": "2"})
+    large.expect_failure("7", 503, "yeoul.get.bytes.max")
+    small.expect({"pen": "1"})
+    limit(64 << 20)
+    same(text_of(large.first_answer("7")), "2")
+
+
+def total_loss(cluster):
+    """values and tombstones return from the backup, and a new topic of the same name has none of them"""
+    stock = Stock(cluster, "restored", LOOKUPS | {"yeoul.backup.enable": "true"}, partitions=1)
+    values = dict.fromkeys(KEYS, "new") | {"sku-1": None}
+    stock.write(dict.fromkeys(KEYS, "old"))
+    stock.write(values)
+    wait_for_backup(cluster, ends={stock.name: 2 * len(KEYS)})
+    cluster.lose_all_disks()
+    stock.get("sku-2", code=1)
+    restore(cluster, cluster.store)
+    stock.expect(values)
+    stock.write({"sku-2": "newer"})
+    stock.expect({"sku-2": "newer"})
+    cluster.yeoul("topics", "--delete", "--topic", stock.name)
+    Stock(cluster, stock.name, partitions=1).expect(dict.fromkeys(KEYS))

@@ -1,0 +1,201 @@
+"""Which record of a key is the current one."""
+
+import json
+import os
+import re
+import struct
+import subprocess
+import time
+from pathlib import Path
+
+from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry.avro import AvroSerializer
+from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+
+from tests.data.get.stock import ABSENT, KEYS, LOOKUPS, SECONDS_MAX, Stock, text_of
+from tests.data.schemas.clients import message_class
+from tests.data.schemas.registries import avro, record
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import check, same
+
+
+def default_partitioner(cluster):
+    """each key of librdkafka has its value, and an absent key differs from an unknown topic"""
+    stock = Stock(cluster, "stock")
+    for values in (dict.fromkeys(KEYS, "old"), {key: key.upper() for key in KEYS} | {"sku-2": None}):
+        stock.write(values, headers={"shop": "울산", "empty": None})
+        stock.expect(values)
+    stock.compare("sku-1")
+    same([stock.compare("sku-2"), stock.answer("other")], [ABSENT] * 2)
+    same([stock.get("sku-1").stdout, stock.get("other", code=3).stdout], ["SKU-1\n", ""])
+    stock.name = "stocks"
+    said = stock.expect_failure("sku-1", 404, "stocks")
+    check("Did you mean 'stock'" in said, said)
+
+
+def missing_setting(cluster):
+    """the command in the error enables lookups, also for older records"""
+    for policy in ("compact", "delete"):
+        stock = Stock(cluster, f"policy-{policy}", {"cleanup.policy": policy})
+        stock.write({"pen": "1"})
+        command = re.search("yeoul configs [^`\n]*", stock.expect_failure("pen", 409, "yeoul.get.enable"))[0]
+        path = f"{Path(yeoul_binary()).parent}:{os.environ['PATH']}"
+        subprocess.run(command, shell=True, check=True, capture_output=True, env=os.environ | {"PATH": path})
+        cluster.until(lambda stock=stock: stock.ask("pen")[0] != 409, "the broker knows the setting")
+        stock.expect({"pen": "1"})
+
+
+def unusual_bytes(cluster):
+    """binary, empty and large keys and values arrive whole"""
+    stock = Stock(cluster, "bytes")
+    stock.connect(**{"compression.type": "zstd"})
+    texts = {"empty": "", "": "no name", "울산 &+/%": "줄\n둘", "k" * 4096: "v" * 900_000}
+    stock.write(texts | {struct.pack(">q", -7): struct.pack(">q", 42)})
+    same({key: text_of(stock.compare(key)) for key in texts}, texts)
+    same(stock.compare("-7")["value"]["base64"], "AAAAAAAAACo=")
+    same(stock.get("--key-hex", "fffffffffffffff9", "--value-format", "long").stdout, "42\n")
+    stock.expect_failure("k" * 4097, 400, "key")
+    for words in ([], ["pen", "--key-hex", "00"], ["--key-hex", "0"], ["pen", "--wait-ms", "5001"]):
+        stock.get(*words, code=2)
+
+
+def growth(cluster):
+    """after a growth, a key has its value before and after it moves"""
+    stock = Stock(cluster, "grown", partitions=2)
+    old = stock.write(dict.fromkeys(KEYS, "old"))
+    said = stock.grow(5)
+    check("tombstone in each partition" in said and "delete.retention.ms" in said and "--keep-key-order" not in said, said)
+    stock.expect(dict.fromkeys(KEYS, "old"))
+    new = stock.write(dict.fromkeys(KEYS, "new"))
+    stock.expect(dict.fromkeys(KEYS, "new"))
+    same([stock.answer(key)["conflicts"] for key in KEYS], [list({old[key]} - {new[key]}) for key in KEYS])
+
+
+def conflicts(cluster):
+    """the offset decides within a partition, and the timestamp and then the number between partitions"""
+    stock = Stock(cluster, "conflicts")
+    now = int(time.time() * 1000)
+    steps = [(3, 9, "a", "a", []), (3, 2, "b", "b", []), (5, 1, "c", "b", [5]), (4, 2, "d", "d", [3, 5]), (0, 3, None, None, [3, 4, 5])]
+    for partition, later_ms, value, *expected in steps:
+        stock.write({"pen": value}, partition=partition, timestamp=now + later_ms)
+        answer = stock.compare("pen")
+        same([text_of(answer), answer["conflicts"]], expected)
+    said = stock.get("pen", code=3).stderr
+    check("partition 3 and partition 4 and partition 5" in said and "delete.retention.ms" in said, said)
+
+
+def transactions(cluster):
+    """a commit is visible at once, an abort never, and an open transaction hides no plain write"""
+    stock = Stock(cluster, "transactions", partitions=1)
+    till = cluster.transactional_producer("till")
+
+    def state(key, wait_ms=5000):
+        answer = stock.answer(key, wait_ms=wait_ms)
+        return text_of(answer), answer["pending"]
+    for number in map(str, range(10)):
+        till.begin_transaction()
+        stock.write({"pen": number}, till)
+        till.commit_transaction(SECONDS_MAX)
+        same(state("pen"), (number, False))
+    same(stock.compare("pen")["transaction"], "committed")
+    for end, pen, cap in [(till.abort_transaction, "9", None), (till.commit_transaction, "open", "open")]:
+        till.begin_transaction()
+        stock.write(dict.fromkeys(["pen", "ink", "cap"], "open"), till)
+        stock.write({"ink": "plain"})
+        same([state(key, 0) for key in ("pen", "ink", "cap")], [("9", True), ("plain", False), (None, True)])
+        check("undecided transaction" in stock.get("pen", "--wait-ms", "0").stderr, "the command does not warn")
+        end(SECONDS_MAX)
+        same([state(key) for key in ("pen", "ink", "cap")], [(pen, False), ("plain", False), (cap, False)])
+
+
+def compaction(cluster):
+    """no key disappears while the cleaner removes its older records"""
+    settings = {"segment.ms": 50, "min.cleanable.dirty.ratio": 0, "delete.retention.ms": 0}
+    stock = Stock(cluster, "compacted", LOOKUPS | settings, partitions=1)
+    stock.write({"cold": "1", "deleted": "1"})
+    stock.write({"deleted": None})
+
+    def is_cleaned():
+        for _ in range(50):
+            values = dict.fromkeys(KEYS[:3], str(time.monotonic_ns()))
+            stock.write(values)
+            stock.expect(values | {"cold": "1", "deleted": None})
+        return all(it["key"] != "deleted" for it in stock.records())
+    cluster.until(is_cleaned, "the tombstone has expired")
+    cluster.restart()
+    same([text_of(stock.first_answer(key)) for key in ("cold", "deleted")], ["1", None])
+
+
+def erasure(cluster):
+    """an erased key is absent, also after a restart, and can get a new value"""
+    stock = Stock(cluster, "erased", partitions=1)
+    for value in ("old", "new"):
+        stock.write({"mina": value, "joon": value})
+        stock.expect({"mina": value})
+    stock.run("erase", stock.name, "--key", "mina", "--execute", "--wait")
+    stock.expect({"mina": None, "joon": "new"})
+    cluster.restart()
+    same(stock.first_answer("mina"), ABSENT)
+    stock.write({"mina": "again"})
+    stock.expect({"mina": "again", "joon": "new"})
+
+
+def erased_record(cluster):
+    """the erasure of only the newest record gives the same answer before and after a restart"""
+    stock = Stock(cluster, "erased-record", partitions=1)
+    for value in ("old", "secret"):
+        stock.write({"mina": value})
+        stock.expect({"mina": value})
+    stock.run("erase", stock.name, "--partition", "0", "--offset", "1", "--execute", "--wait")
+    before = text_of(stock.first_answer("mina"))
+    check(before != "secret", "the erased value is visible")
+    cluster.restart()
+    same(text_of(stock.first_answer("mina")), before)
+
+
+def serializers(cluster):
+    """Avro and Protobuf work as keys and values, with the schema id in a prefix or in a header"""
+    registry = SchemaRegistryClient({"url": cluster[1].registry.url})
+    order = message_class("shop")
+    for place, settings in {"prefix": {}, "header": {"schema.id.serializer": header_schema_id_serializer}}.items():
+        kinds = {"avro": (dict, lambda conf: AvroSerializer(registry, json.dumps(record("Order", item="string", units="int")), conf=conf)),
+                 "protobuf": (order, lambda conf: ProtobufSerializer(order, registry, conf))}
+        for kind, (make, serializer) in kinds.items():
+            stock = Stock(cluster, f"{kind}-{place}")
+            headers = []
+            key, value = (serializer(settings)(make(item="pen", units=units), SerializationContext(stock.name, part, headers))
+                          for part, units in [(MessageField.KEY, 1), (MessageField.VALUE, 11)])
+            stock.write({key: value}, headers=headers)
+            text = '{"units": 1, "item": "pen"}'
+            same(json.loads(text_of(stock.compare(text))), {"item": "pen", "units": 11})
+            consumed = stock.run("consume", stock.name, "--from-beginning", "--exit-at-end").stdout
+            same([stock.get(text).stdout, stock.get("--key-hex", key.hex()).stdout], [consumed] * 2)
+
+
+def encodings(cluster):
+    """a key stays the same under a new schema id, and in the envelope of Kafka Connect"""
+    stock = Stock(cluster, "encodings", partitions=1)
+    schemas = [record("Key", id="int"), record("Key", id="long")]
+    keys = [avro(cluster[1].registry.register("encodings-key", it), it, {"id": 7}) for it in schemas]
+    keys += [json.dumps({"schema": {"type": "struct", "name": name, "fields": [{"field": "id", "type": "int32"}]}, "payload": {"id": 7}})
+             for name in ("Key", "Renamed")]
+    for number, key in enumerate(keys):
+        stock.write({key: json.dumps({"schema": {"type": "int32"}, "payload": number})})
+        same(text_of(stock.compare('{"id": 7}')), str(number))
+    said = stock.run("produce", stock.name, "--key", '{"id": 7}', lines="9\n").stderr
+    check("other bytes" in said, said)
+    stock.write({keys[0]: None})
+    stock.expect({'{"id": 7}': None})
+
+
+def late_schema(cluster):
+    """a key gets its text when its schema reaches the registry later"""
+    stock = Stock(cluster, "late")
+    number = cluster[1].registry.register("late-key", record("Late", name="string")) + 1
+    schema = record("Late", name=["string", "null"])
+    key = avro(number, schema, {"name": "pencil"})
+    stock.write({key: "1"})
+    same(stock.get("--key-hex", key.hex()).stdout, "1\n")
+    same(cluster[1].registry.register("late-key", schema), number)
+    cluster.until(lambda: stock.first_answer('{"name": "pencil"}')["found"], "the index has the text")
