@@ -13,3 +13,6 @@ pub use budget::Budget;
 pub use index::{Ends, Index, Scanned, Span, Write};
 pub use round::{Obstacle, View, add_record, is_pending, response};
 pub use table::{KeyHash, OFFSET_END};
+
+#[cfg(test)]
+mod tests;

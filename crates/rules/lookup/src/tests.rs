@@ -1,0 +1,229 @@
+use metadata::{Delta, Image, WITNESS_VERSION};
+use protocol::Uuid;
+use protocol::compression::Compression;
+use protocol::messages::register_broker_record::BrokerFeature;
+use protocol::messages::{
+    MetadataRecord, PartitionRecord, RegisterBrokerRecord, RoundFinding, RoundReply, TopicRecord, UndecidedWrite,
+    ValueRecord,
+};
+use protocol::records::{BatchBuilder, BatchHeader};
+
+use super::*;
+use crate::table::Table;
+
+const PLAIN: i64 = -1;
+const COMMITTING: i64 = 1;
+const ABORTING: i64 = 2;
+const DAY_MS: i64 = 24 * 3_600_000;
+
+fn hash(key: impl ToString) -> KeyHash {
+    KeyHash::new(&[7; 16], key.to_string().as_bytes())
+}
+
+/// Reads a log of offsets, producers and keys. Returns whether it has passed a gap.
+fn catch_up(index: &mut Index, log: &[(i64, i64, &str)], ends: Ends) -> bool {
+    let mut has_gap = false;
+    while let Some(span) = index.next_span(ends, 0) {
+        let mut batches = Vec::new();
+        for (offset, producer, key) in log.iter().filter(|(offset, ..)| *offset >= span.offsets.start) {
+            let mut batch = BatchBuilder::new(*offset, Compression::None);
+            if *producer != PLAIN {
+                batch = batch.producer(*producer, 0, 0).transactional();
+            }
+            batch.push(0, Some(key.as_bytes()), Some(b"value"), &[]);
+            batches.extend(batch.build());
+        }
+        let mut writes = Vec::new();
+        let is_aborted = |batch: &BatchHeader| span.is_stable && batch.producer_id == ABORTING;
+        let scanned = span.scan(&batches, 1000, is_aborted, |record, write| {
+            writes.push((hash(String::from_utf8_lossy(record.key.unwrap_or_default())), write));
+        });
+        let scanned = scanned.expect("the batches are valid");
+        index.apply(scanned, &writes);
+        has_gap |= scanned.has_gap;
+    }
+    has_gap
+}
+
+fn ends(stable: i64, high_watermark: i64) -> Ends {
+    Ends { start: 0, stable, high_watermark }
+}
+
+/// Returns the committed and the undecided offset of the key `k`.
+fn state(index: &Index) -> (Option<i64>, Option<i64>) {
+    (index.newest(&[hash("k")], &[]), index.undecided(&[hash("k")]))
+}
+
+#[test]
+fn a_growing_table_keeps_each_offset_in_less_than_25_bytes() {
+    let mut table = Table::default();
+    for key in 0..50_000 {
+        table.raise(hash(key), key, 0);
+        assert!(table.bytes() < 8192 + 23 * key as usize, "{key}");
+    }
+    table.raise(hash("last"), OFFSET_END - 1, 0);
+    assert!((0..50_000).all(|key| table.get(hash(key)) == Some(key)));
+    assert_eq!([table.get(hash("last")), table.get(hash("absent"))], [Some(OFFSET_END - 1), None]);
+}
+
+#[test]
+fn overlapping_transactions_do_not_fill_the_memory() {
+    let mut table = Table::default();
+    for key in 100..50_000 {
+        table.raise(hash(key), key, key - 100);
+    }
+    assert!(table.bytes() < 20_000);
+    assert!((49_899..50_000).all(|key| table.get(hash(key)) == Some(key)));
+}
+
+#[test]
+fn a_transactional_write_is_undecided_until_its_marker_and_counts_only_after_a_commit() {
+    for (producer, newest) in [(COMMITTING, 1), (ABORTING, 0)] {
+        let log = [(0, PLAIN, "k"), (1, producer, "k")];
+        let mut index = Index::default();
+        catch_up(&mut index, &log, ends(1, 2));
+        assert_eq!(state(&index), (Some(0), Some(1)));
+        catch_up(&mut index, &log, ends(2, 2));
+        assert_eq!(state(&index), (Some(newest), None));
+    }
+}
+
+#[test]
+fn a_plain_write_behind_an_open_transaction_wins_before_and_after_the_commit() {
+    let mut index = Index::default();
+    for stable in 0..=2 {
+        catch_up(&mut index, &[(0, COMMITTING, "k"), (1, PLAIN, "k")], ends(stable, 2));
+        assert_eq!(state(&index), (Some(1), None));
+    }
+}
+
+#[test]
+fn records_outside_the_ends_do_not_count() {
+    let mut index = Index::default();
+    let log = [(0, PLAIN, "k"), (1, PLAIN, "other"), (2, PLAIN, "k")];
+    assert!(!catch_up(&mut index, &log, Ends { start: 1, ..ends(2, 2) }));
+    assert_eq!(state(&index), (None, None));
+}
+
+#[test]
+fn a_record_that_compaction_removes_before_the_index_reads_it_demands_newer_ends() {
+    let mut index = Index::default();
+    let log = [(1, PLAIN, "other"), (2, PLAIN, "k")];
+    assert!(catch_up(&mut index, &log, ends(2, 2)));
+    assert!(!catch_up(&mut index, &log, ends(3, 3)));
+    assert_eq!(state(&index), (Some(2), None));
+}
+
+#[test]
+fn a_key_whose_record_is_gone_is_absent_only_while_its_entry_is_unchanged() {
+    let mut index = Index::default();
+    for (end, newest) in [(1, None), (2, Some(1))] {
+        catch_up(&mut index, &[(0, PLAIN, "k"), (1, PLAIN, "k")], ends(end, end));
+        assert_eq!(index.newest(&[hash("other form"), hash("k")], &[0]), newest);
+    }
+}
+
+#[test]
+fn only_an_index_that_can_have_dead_keys_is_rebuilt_daily() {
+    let mut index = Index::default();
+    catch_up(&mut index, &[(0, PLAIN, "k")], ends(1, 1));
+    assert!(!index.wants_rebuild(DAY_MS));
+    catch_up(&mut index, &[], Ends { start: 1, ..ends(1, 1) });
+    assert_eq!([index.wants_rebuild(DAY_MS - 1), index.wants_rebuild(DAY_MS)], [false, true]);
+}
+
+#[test]
+fn the_largest_topic_loses_its_index_until_it_has_room_or_time_has_passed() {
+    let [large, small] = [1, 2].map(|byte| Uuid([byte; 16]));
+    for (bytes_max, now_ms, returns) in [(100, 1000, false), (110, 1000, true), (100, DAY_MS, true)] {
+        let mut budget = Budget::default();
+        assert!(budget.admit(large, 70, 100, 0));
+        assert!(budget.admit(small, 40, 100, 0));
+        assert!(!budget.admit(large, 70, 100, 0));
+        assert_eq!(budget.admit(large, 0, bytes_max, now_ms), returns);
+    }
+}
+
+fn partition(leader: i32, isr: &[i32]) -> PartitionRecord {
+    PartitionRecord { replicas: vec![1, 2], isr: isr.to_vec(), leader, ..PartitionRecord::default() }
+}
+
+/// Nodes 1 to 3 are brokers, and node 4 is the witness.
+fn view(topic: u8, fenced: &[i32], partitions: &[PartitionRecord]) -> Result<View, Obstacle> {
+    let topic_id = Uuid([topic; 16]);
+    let mut records: Vec<MetadataRecord> = vec![TopicRecord { name: "t".to_owned(), topic_id }.into()];
+    for broker_id in 1..=4 {
+        let level = i16::from(broker_id == 4);
+        let name = WITNESS_VERSION.to_owned();
+        let features = vec![BrokerFeature { name, min_supported_version: level, max_supported_version: 1 }];
+        let fenced = fenced.contains(&broker_id);
+        records.push(RegisterBrokerRecord { broker_id, fenced, features, ..Default::default() }.into());
+    }
+    for (partition_id, partition) in (0..).zip(partitions) {
+        records.push(PartitionRecord { topic_id, partition_id, ..partition.clone() }.into());
+    }
+    let mut image = Image::default();
+    for record in &records {
+        image.apply(record, &mut Delta::default()).expect("the record is valid");
+    }
+    View::of(&image.cluster, image.topics.by_id(topic_id).expect("the topic exists"))
+}
+
+fn reply(view: &View, keys: usize) -> Option<RoundReply> {
+    let findings = vec![RoundFinding::default(); keys];
+    Some(RoundReply { view: view.digest.to_vec().into(), findings, ..RoundReply::default() })
+}
+
+#[test]
+fn a_round_fails_if_one_broker_is_silent_or_knows_a_change() {
+    let healthy = || partition(1, &[1, 2]);
+    let own = view(1, &[], &[healthy()]).unwrap();
+    let with = |second| own.verdict(vec![reply(&own, 3), second, reply(&own, 3)]);
+    assert_eq!(with(reply(&own, 2)).unwrap().len(), 2);
+    assert_eq!(with(None).unwrap_err().reason, "broker 2 does not answer");
+    let elected = view(1, &[], &[PartitionRecord { partition_epoch: 9, ..partition(2, &[1, 2]) }]);
+    let grown = view(1, &[], &[healthy(), healthy()]);
+    let recreated = view(2, &[], &[healthy()]);
+    let with_fenced_broker = view(1, &[3], &[healthy()]);
+    for other in [elected, grown, recreated, with_fenced_broker] {
+        assert!(with(reply(&other.unwrap(), 3)).unwrap_err().reason.contains("other metadata"));
+    }
+}
+
+#[test]
+fn a_round_asks_each_possible_successor_or_does_not_start() {
+    let nodes = |fenced, partition| view(1, fenced, &[partition]).ok().map(|view| view.nodes);
+    assert_eq!(nodes(&[], partition(1, &[1, 2])), Some(vec![1, 2, 3]));
+    assert_eq!(nodes(&[2], partition(1, &[1, 4])), Some(vec![1, 3, 4]));
+    assert_eq!(nodes(&[2], PartitionRecord { eligible_leader_replicas: Some(vec![2]), ..partition(1, &[1]) }), None);
+    assert_eq!(nodes(&[1, 2], partition(4, &[4])), None);
+    assert_eq!(nodes(&[1, 2], partition(-1, &[])), None);
+}
+
+#[test]
+fn the_later_timestamp_and_then_the_higher_partition_wins_even_as_a_tombstone() {
+    let mut records = [(3, 10, true), (1, 20, true), (2, 20, false), (0, 5, false)];
+    for _ in 0..records.len() {
+        records.rotate_left(1);
+        let mut finding = RoundFinding::default();
+        for (partition, timestamp, has_value) in records {
+            let value = has_value.then(|| "value".into());
+            add_record(&mut finding, ValueRecord { partition, timestamp, value, ..ValueRecord::default() });
+        }
+        let response = response(finding, false);
+        assert_eq!(response.record.map(|it| (it.partition, it.value)), Some((2, None)));
+        assert_eq!(response.conflicts, [1, 3]);
+    }
+}
+
+#[test]
+fn a_lookup_does_not_wait_for_later_transactions() {
+    let write = |offset, stable_offset| UndecidedWrite { partition: 0, offset, stable_offset };
+    let later = |stable_offset| RoundFinding { undecided: vec![write(9, stable_offset)], ..RoundFinding::default() };
+    let awaited = [write(5, 5)];
+    assert!(is_pending(&awaited, &later(5)));
+    assert!(!is_pending(&awaited, &later(7)));
+    assert!(!is_pending(&awaited, &RoundFinding::default()));
+    let plain_write = ValueRecord { offset: 6, ..ValueRecord::default() };
+    assert!(!is_pending(&awaited, &RoundFinding { records: vec![plain_write], ..later(5) }));
+}
