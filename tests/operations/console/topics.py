@@ -274,10 +274,15 @@ def corrections(topics):
     browser.get(f"{path}?key=sku-1").says("Current value 0", "in other partitions: 4.")
     browser.get(f"{path}?key=new").says("This key has no value.")
     browser.get(f"{path}?key={'k' * 4097}").says("The current value is unknown.")
+    browser.submit(form, "Produce message", 409, key='{"schema":null,"payload":"old"}').says("with other bytes")
     deleted = browser.api(f"{path}/messages", "POST", {"key": "sku-1"}, 201)
     check(deleted["partition"] == 1 and "in other partitions: 4." in deleted["warning"], f"the tombstone has the answer {deleted}")
     browser.get(f"{path}?key=sku-1").says("A tombstone has deleted it.", "delete.retention.ms")
     browser.get(f"{path}/add-partitions?partitions=12&keys=move").says("tombstones to each partition", "delete.retention.ms")
+    topics.create("moved")
+    topics.append("moved", [(1000, b"sku-1", b"11")])
+    browser.api("/topics/moved/add-partitions", "POST", {"partitions": 6, "keep_key_order": True})
+    browser.submit(browser.get("/topics/moved/produce?partition=0&offset=0"), "Produce message", 409).says("goes to partition 1")
 
 
 def transactions(topics):

@@ -400,6 +400,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "A key that moves keeps its old value in the old partition. If you delete the key, that value returns when the tombstone expires. Produce tombstones to each partition of the key, or set a long `delete.retention.ms`.",
         "옮겨 가는 키의 이전 값은 기존 파티션에 남습니다. 키를 삭제해도 툼스톤이 만료되면 그 값이 되살아납니다. 키가 있는 파티션마다 툼스톤을 보내거나 `delete.retention.ms`를 길게 설정하세요.",
     ),
+    (
+        "The topic has this key with other bytes, such as a schema id, so compaction keeps both messages. **Correct value** in the key search keeps the bytes.",
+        "토픽에 이 키가 스키마 ID 등이 다른 바이트로 저장되어 있어 컴팩션 후에도 두 메시지가 모두 남습니다. 키 검색의 **값 수정**은 기존 바이트를 그대로 씁니다.",
+    ),
     ("by key", "키로 결정"),
     (
         "The message was not produced, because the console cannot read its schema: {reason}. To write the text unchanged, choose the schema `none`.",

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use client::{KeySample, Placement};
 use columns::key::{Selector, escape};
 use metadata::Topic;
+use metadata::growth::Growth;
 use protocol::messages::GetValueRequest;
 
 use super::LIMIT_MAX;
@@ -20,22 +21,40 @@ use crate::topics::header::is_compacted;
 const KEY_BYTES_MAX: usize = 4 << 10;
 
 /// Finds the partition of an encoded key. `origin` is the partition of a known message with this key, of any age.
-pub(crate) async fn place(cx: &Context, topic: &Arc<Topic>, key: &Bytes, origin: Option<i32>) -> Placement {
+/// Also returns whether a lookup has found the key with other bytes, such as another schema id.
+pub(crate) async fn place(cx: &Context, topic: &Arc<Topic>, key: &Bytes, origin: Option<i32>) -> (Placement, bool) {
     let mut sample = KeySample::new(topic.partition_count().try_into().unwrap_or(i32::MAX));
-    if let Some(partition) = origin {
+    if let Some(partition) = origin
+        && !has_moved_keys(cx, topic)
+    {
         sample.add_own(partition, i64::MIN, false);
     }
-    let may_read = cx.allows(Operation::Read, ResourceType::Topic, &topic.name);
-    if topic.partition_count() == 1 || !may_read || key.len() > KEY_BYTES_MAX {
-        return sample.place(key, false);
+    if !cx.allows(Operation::Read, ResourceType::Topic, &topic.name) || key.len() > KEY_BYTES_MAX {
+        return (sample.place(key, false), false);
     }
-    let request =
-        GetValueRequest { topic: topic.name.to_string(), key: key.clone(), is_text: false, ..Default::default() };
+    let request = GetValueRequest { topic: topic.name.to_string(), key: key.clone(), is_text: false, wait_ms: 0 };
     let answer = cx.inspector().get_value(cx.viewer(), request).await;
-    if let Some(record) = answer.record {
-        return Placement::Found { partition: record.partition, conflicts: answer.conflicts };
+    match answer.record {
+        Some(record) => {
+            (Placement::Found { partition: record.partition, conflicts: answer.conflicts }, record.key != *key)
+        }
+        None if topic.partition_count() == 1 => (Placement::Inferred(0), false),
+        None => (by_messages(cx, topic, key, sample, answer.error_code == 0 && !answer.pending).await, false),
     }
-    let is_absent = answer.error_code == 0 && !answer.pending;
+}
+
+/// After a growth that keeps the order of keys, a message in a key's former partition would break that order.
+fn has_moved_keys(cx: &Context, topic: &Topic) -> bool {
+    Growth::of(&cx.inspector().image(), topic).is_some()
+}
+
+async fn by_messages(
+    cx: &Context,
+    topic: &Arc<Topic>,
+    key: &[u8],
+    mut sample: KeySample,
+    is_absent: bool,
+) -> Placement {
     let text = escape(key);
     let mut is_complete = add_newest(cx, topic, Filter::default(), &text, &mut sample).await || is_absent;
     // Compaction keeps an old value for ever, also in a partition that no producer chooses since the topic grew.
@@ -62,10 +81,11 @@ async fn add_newest(cx: &Context, topic: &Arc<Topic>, filter: Filter, key: &str,
         limit: LIMIT_MAX,
     };
     let Ok((messages, summary)) = reading::read(cx, selection).await else { return false };
+    let has_moved = has_moved_keys(cx, topic);
     let mut selector = Selector::new(key);
     for found in messages.iter().rev().filter(|found| found.transaction != Some(Transaction::Aborted)) {
         let Some(key) = found.key.as_ref().filter(|key| !key.is_cut) else { continue };
-        if selector.matches(&key.bytes) {
+        if !has_moved && selector.matches(&key.bytes) {
             sample.add_own(found.partition, found.stored_timestamp, found.value.is_some());
         } else {
             sample.add_other(found.partition, &key.bytes);

@@ -171,7 +171,7 @@ async fn choose_partition(
 ) -> Result<(i32, Option<Markup>)> {
     let requested = requested.map(|partition| check_partition(cx, topic, partition)).transpose()?;
     let Some(key) = &draft.key else { return Ok((requested.unwrap_or_else(|| any_led_partition(cx, topic)), None)) };
-    let placement = place(cx, topic, key, origin).await;
+    let (placement, has_other_bytes) = place(cx, topic, key, origin).await;
     let chosen = requested.unwrap_or(placement.partition());
     let warning = match placement {
         Placement::Found { partition, .. } if partition != chosen => {
@@ -189,7 +189,15 @@ async fn choose_partition(
         "This message goes to partition {partition}, and replaces no value in another partition.",
         partition = chosen
     );
-    Ok((chosen, warning.map(|warning| html! { (warning) " " (effect) })))
+    let warning = warning.map(|warning| html! { (warning) " " (effect) });
+    if has_other_bytes {
+        let text = t!(
+            cx,
+            "The topic has this key with other bytes, such as a schema id, so compaction keeps both messages. **Correct value** in the key search keeps the bytes."
+        );
+        return Ok((chosen, Some(html! { (text) @if let Some(warning) = warning { " " (warning) } })));
+    }
+    Ok((chosen, warning))
 }
 
 fn any_led_partition(cx: &Context, topic: &Topic) -> i32 {
