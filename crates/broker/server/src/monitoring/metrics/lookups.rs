@@ -13,8 +13,8 @@ pub(super) fn of_lookups(broker: &Broker) -> [Family; 3] {
     }
     let limit = Family::gauge("yeoul_get_max_bytes", "The limit for the memory of all indexes for lookups");
     let mut counts = Family::counter("yeoul_get_lookups", "Lookups of keys that clients have sent to this broker");
-    for (outcome, count) in [("answered", &lookups.answered), ("unavailable", &lookups.unavailable)] {
-        counts.add(vec![("outcome", outcome.to_owned())], Value::Counter(count.load(Ordering::Relaxed)));
+    for (result, count) in [("answered", &lookups.answered), ("unavailable", &lookups.unavailable)] {
+        counts.add(vec![("result", result.to_owned())], Value::Counter(count.load(Ordering::Relaxed)));
     }
     [sizes, limit.with(Vec::new(), Value::whole(lookups.bytes_max(&broker.node))), counts]
 }
