@@ -1,6 +1,6 @@
 """Lookups of a key, beside PostgreSQL: python -m bench.get [rate] [large] [three] [unused]
 
-`rate` and `large` measure one node with 100,000 and 10 million keys. `three` measures three nodes, and their failover.
+`rate` and `large` measure one node with 100,000 and 10 million keys. `three` measures three nodes, and their failover with 10 million keys.
 `unused` compares a topic without the setting on two brokers: one has an index for another topic, and one has none or is OLD_YEOUL.
 It needs wrk and PostgreSQL, and installs them as root on Debian. SCALE multiplies the sizes, and BENCH_DIR selects the disk.
 Exits with 1 if a target is missed.
@@ -59,7 +59,7 @@ def require(program, package):
 def running(nodes=1, program=None):
     """Alice is no super user, so each lookup checks her ACL."""
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=os.environ.get("BENCH_DIR")) as home:
-        require_space(Path(home), 4 * SCALE, "get")
+        require_space(Path(home), 6 * SCALE, "get")
         cluster = Cluster(Path(home), [COMBINED] * nodes)
         for node in cluster.nodes:
             add_console(add_logins(node)).program = program
@@ -156,20 +156,22 @@ def large():
 def three():
     def failover(victim):
         """The probes have no key, so they need a second topic with the same replicas."""
+        cluster.until(lambda: all(Browser(it).request("GET", "/health/caught-up").status == 200 for it in cluster.nodes), "all indexes are loaded")
         victim.kill()
         with ThreadPoolExecutor() as pool:
-            answered = pool.submit(answered_at, cluster.running_brokers()[0], "few", 7)
+            answered = pool.submit(answered_at, cluster.running_brokers()[0], "many", 7)
             write_to_all(cluster, "probes")
             written_at = time.monotonic()
         cluster.start()
         cluster.wait_until_in_sync()
-        answered_at(victim, "few", 7)
+        answered_at(victim, "many", 7)
         return answered.result() - written_at
     with running(3) as cluster:
         cluster.create_topic("probes", ASSIGNMENT)
         fill(cluster, "few", FEW_KEYS)
         yield report("lookups a second, three nodes", f"{wrk(cluster[1], 'few', FEW_KEYS)[0]:,.0f}")
         yield report_limit("median with one connection, three nodes", wrk(cluster[1], "few", FEW_KEYS, 1)[1], 1, "ms")
+        fill(cluster, "many", MANY_KEYS)
         yield report_limit(f"ready after writes continue, the worst of {ROUNDS} kills", max(map(failover, cluster.nodes[:ROUNDS])), 0.2, "s")
 
 

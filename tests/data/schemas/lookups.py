@@ -99,13 +99,19 @@ def formats(broker):
 
 
 def contexts(broker):
-    """Each context counts its ids from 1."""
+    """Imported contexts can use the same id."""
+    registry = Registry(broker.registry.url, "admin:admin-secret")
     for name in ("left", "right"):
         create(broker, name)
-        same(register(broker, f":.{name}:{name}-value", record("Item", **{name: "long"})), 1)
-        write(broker, name, ("pen", framed(1, b"\x0e")))
-    for name in ("left", "right") * 2:
+        subject = f":.{name}:{name}-value"
+        registry.ok("PUT", f"/mode/{subject}", {"mode": "IMPORT"})
+        same(registry.register(subject, record("Item", **{name: "long"}), id=50, version=1), 50)
+        write(broker, name, ("pen", framed(50, b"\x0e")))
+    children = set()
+    for name in ("left", "right") * 3:
         same(json.loads(look_up(broker, name, "key=pen")["value"]["text"]), {name: 7})
+        children.add(subprocess.check_output(["pgrep", "--newest", "--parent", str(broker.pid())]))
+    check(len(children) <= 2, f"the decoders are not kept: {children}")
 
 
 def foreign_schemas(broker):
