@@ -413,7 +413,7 @@ def open_and_close(broker):
 
 def slow_scrapers(broker):
     """Many HTTP clients send incomplete headers. The broker still answers `/metrics`, before these connections time out."""
-    half = [socket.create_connection(("127.0.0.1", broker.http_port), timeout=ANSWER_SECONDS) for _ in range(200)]
+    half = [socket.create_connection(("127.0.0.1", broker.http_port), timeout=ANSWER_SECONDS) for _ in range(1200)]
     for connection in half:
         connection.sendall(b"GET /metrics HTTP/1.1\r\nX-Slow: ")
     check(get(broker, "/metrics")[0] == 200, "the broker does not answer `/metrics`")
