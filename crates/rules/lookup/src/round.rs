@@ -36,8 +36,9 @@ impl View {
         let mut hasher = SipHasher13::new_with_key(&topic.id.0);
         hasher.write(&(topic.partition_count() as u64).to_be_bytes());
         let mut needs_witness = false;
+        let is_fenced = |id: &i32| cluster.broker(*id).is_none_or(|node| node.fenced);
         for (number, partition) in topic.partitions() {
-            if partition.leading_broker().and_then(|id| cluster.broker(id)).is_none_or(|leader| leader.fenced) {
+            if partition.leading_broker().is_none() || partition.isr.iter().any(is_fenced) {
                 return Err(format!("partition {number} has no leader").into());
             }
             if !partition.elr.is_empty() {

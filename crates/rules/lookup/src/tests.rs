@@ -196,6 +196,7 @@ fn a_round_asks_each_possible_successor_or_does_not_start() {
     assert_eq!(nodes(&[], partition(1, &[1, 2])), Some(vec![1, 2, 3]));
     assert_eq!(nodes(&[2], partition(1, &[1, 4])), Some(vec![1, 3, 4]));
     assert_eq!(nodes(&[2], PartitionRecord { eligible_leader_replicas: Some(vec![2]), ..partition(1, &[1]) }), None);
+    assert_eq!(nodes(&[2], partition(1, &[1, 2])), None);
     assert_eq!(nodes(&[1, 2], partition(4, &[4])), None);
     assert_eq!(nodes(&[1, 2], partition(-1, &[])), None);
 }

@@ -34,6 +34,7 @@ use crate::node::{Node, Phase};
 
 /// The shortest time between two searches for enabled topics. A lookup does not wait for them.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lookups of a broker.
 pub(crate) struct Lookups {

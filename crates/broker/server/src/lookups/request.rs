@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::keys::{self, KEY_BYTES_MAX};
 use super::rounds::{CHANGING, Waiter};
-use super::{indexed, is_enabled, newest_metadata};
+use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
 use crate::Broker;
 use crate::membership::health;
 use crate::node::Retry;
@@ -21,7 +21,6 @@ use crate::node::internal_topics::is_internal;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const WAIT_MS_MAX: i32 = 5000;
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: Retry = Retry::exponential(Duration::from_millis(1), Duration::from_millis(32));
 
 /// An error code with its message.

@@ -12,7 +12,7 @@ use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::{indexed, is_enabled, newest_metadata};
+use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
 use crate::Broker;
 use crate::membership::health;
 use crate::node::inspect::Kind;
@@ -50,6 +50,11 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
 }
 
 async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
+    // A fenced broker can have returned, and lead a new partition that no asked broker knows.
+    let has_fenced_broker = newest_metadata(&broker.node).image.cluster.brokers().any(|it| it.fenced);
+    if has_fenced_broker && !broker.node.catches_up(CATCH_UP_TIMEOUT).await {
+        return Err("a broker is fenced, and no controller answers".into());
+    }
     let newest = newest_metadata(&broker.node);
     let view = View::of(&newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
     let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, Arc::clone(&question))));
@@ -87,12 +92,14 @@ async fn reply(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> RoundReply
 }
 
 async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<RoundReply, Obstacle> {
-    // The topic can have grown onto brokers that this one believes to be fenced.
+    // The topic can have grown onto brokers that this one does not know.
     if health::refuses_reads(&broker.node) {
         return Err("the metadata may be outdated, because the controller was out of reach".into());
     }
     let newest = newest_metadata(&broker.node);
     let image = &newest.image;
+    // A new process can have older metadata than the previous one, which may have led.
+    broker.membership.incarnation.registration(image).ok_or("the metadata is still loading")?;
     let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
     let view = Bytes::copy_from_slice(&View::of(&image.cluster, known)?.digest);
     let led = led_partitions(broker, known)?;
