@@ -90,7 +90,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// What applies if the command line names no cluster.
+/// The variables and profiles that apply if the command line names no cluster.
 pub struct Defaults {
     servers: Option<String>,
     profile: Option<String>,

@@ -78,7 +78,7 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
     }
 }
 
-/// Returns the records of an existing topic's [`switch`]. Tiering ends a backup, and begins in a folder of its own.
+/// Returns the records of an existing topic's [`switch`]. Tiering ends a backup, and uses a new folder.
 pub(crate) fn switch_records(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> Vec<MetadataRecord> {
     let record = |generation, is_tiered| TierTopicRecord { topic_id, generation, is_tiered, is_backup: false }.into();
     let mut records = Vec::from_iter(context.image.tiers.generation(topic_id).map(|old| record(old, false)));

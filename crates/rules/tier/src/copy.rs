@@ -49,7 +49,7 @@ impl Offsets {
     }
 }
 
-/// What a leader has found out about its copy.
+/// The results of a leader's checks of its copy.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Findings {
     /// The highest offset at which an upload or a tail backup has met a gap.

@@ -28,8 +28,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("restart {member} on {host}", "{host}의 {member} 재시작"),
     ("run {needed} members", "멤버 {needed}개 실행"),
     (
-        "Each application has missed the messages that the other has read. To recover all of them, stop both, and go back to the start. Both then repeat their own messages too, so check that this is safe. The preview counts the messages:",
-        "두 애플리케이션은 서로 상대가 읽은 메시지를 놓쳤습니다. 모두 되찾으려면 둘 다 멈추고 처음으로 되돌리세요. 이미 처리한 메시지도 다시 읽으므로 중복 처리해도 안전한지 먼저 확인하세요. 메시지 수는 미리 보기에 나옵니다.",
+        "Each application has missed the messages that the other has read. To recover all of them, stop both, and reset the offsets to the earliest. Both then repeat their own messages too, so check that this is safe. The preview counts the messages:",
+        "두 애플리케이션은 서로 상대가 읽은 메시지를 놓쳤습니다. 모두 되찾으려면 둘 다 멈추고 오프셋을 처음으로 재설정하세요. 이미 처리한 메시지도 다시 읽으므로 중복 처리해도 안전한지 먼저 확인하세요. 메시지 수는 미리 보기에 나옵니다.",
     ),
     ("awaits the next commit", "다음 커밋 대기 중"),
     ("It is not known yet whether {group} keeps up", "{group} 그룹이 잘 따라가고 있는지 아직 알 수 없습니다"),

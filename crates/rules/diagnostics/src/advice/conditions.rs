@@ -201,7 +201,7 @@ impl Case<'_> {
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
         let rewind = say!(
-            "Each application has missed the messages that the other has read. To recover all of them, stop both, and go back to the start. Both then repeat their own messages too, so check that this is safe. The preview counts the messages:"
+            "Each application has missed the messages that the other has read. To recover all of them, stop both, and reset the offsets to the earliest. Both then repeat their own messages too, so check that this is safe. The preview counts the messages:"
         );
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());
         let start = say!(

@@ -13,7 +13,7 @@ use super::flags::General;
 use crate::scripts::is_called_as_script;
 use crate::terminal::failure::say;
 
-const REWIND: &str = "Each has missed the records that the other has read. To recover all of them, stop both, and go back to the start.\n     \
+const REWIND: &str = "Each has missed the records that the other has read. To recover all of them, stop both, and reset the offsets to the earliest.\n     \
     Both then repeat their own records too, so check that this is safe. This counts the records; add --execute to reset:";
 
 /// Prints the findings and the reservations of some groups.

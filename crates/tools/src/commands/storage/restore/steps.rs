@@ -1,7 +1,7 @@
-//! What the operator must do after a restore (pure).
+//! The operator's steps after a restore (pure).
 //!
-//! The backup does not say which program has used a group or a topic. So these rules go by names, as Kafka's reset
-//! tool does. They hold for both group protocols of Kafka Streams.
+//! The backup does not say which program has used a group or a topic. So these rules match names, as Kafka's reset
+//! tool does. They apply to both group protocols of Kafka Streams.
 
 use std::collections::BTreeSet;
 

@@ -23,7 +23,7 @@ use crate::history::verified_batches;
 use crate::support::CLUSTER_ID;
 use crate::world::{STARTED_MS, now_ms};
 
-/// What remains if the cluster loses all its disks now.
+/// The state that remains if the cluster loses all its disks now.
 pub struct Moment {
     pub time_ms: i64,
     pub objects: BTreeMap<String, Bytes>,
