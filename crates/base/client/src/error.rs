@@ -75,7 +75,7 @@ pub enum ClientError {
     /// The cluster does not support share groups (KIP-932). The first two sentences are those of Kafka's client.
     #[error(
         "The cluster does not support the share group protocol. To use share groups, the cluster must have the share group protocol \
-         enabled. Run `yeoul features upgrade --feature share.version=1`."
+         enabled. Run `yeoul features --bootstrap-server BROKER upgrade --feature share.version=1`."
     )]
     NoShareProtocol,
     /// A consumer that is not a member of the group cannot commit. The message is that of Kafka's client.

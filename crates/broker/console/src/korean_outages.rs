@@ -259,8 +259,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Witness {id} started", "{id}번 위트니스 시작됨"),
     ("Witness {id} removed", "{id}번 위트니스 제거됨"),
     (
-        "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --min-replicas 2` adds the replicas.",
-        "보호되지 않는 토픽이 {n}개 있습니다(예: {topic}). 보호하려면 복제본 2개와 `min.insync.replicas=2` 설정이 필요합니다. 복제본은 `yeoul rebalance --min-replicas 2`로 추가합니다.",
+        "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --bootstrap-server BROKER --min-replicas 2` adds the replicas.",
+        "보호되지 않는 토픽이 {n}개 있습니다(예: {topic}). 보호하려면 복제본 2개와 `min.insync.replicas=2` 설정이 필요합니다. 복제본은 `yeoul rebalance --bootstrap-server BROKER --min-replicas 2`로 추가합니다.",
     ),
     (
         "The witness has the second copy of the new messages of {n} partitions.",

@@ -180,8 +180,7 @@ async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, R
     let peeks = request.uri.query() == Some("commit=false");
     let table = if peeks { loading::peek(name, workers) } else { loading::load(name, workers).await? };
     let Some(mut table) = table else {
-        let hint =
-            "Give a topic a table with `yeoul configs --alter --topic NAME --add-config yeoul.table.enable=true`";
+        let hint = "Give a topic a table with `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));
     };
     // Spark refuses to read a column with the name of a metadata column of Iceberg's Java library.

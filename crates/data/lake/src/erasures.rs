@@ -33,8 +33,7 @@ use crate::worker::tables::{Kind, Tables, check_cluster};
 use crate::writer::{delete_history, newest_version};
 
 const REWRITING: &str = "the lake is rewriting the table's files";
-const NEEDS_ALTER: &str =
-    "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --add --operation Alter`";
+const NEEDS_ALTER: &str = "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --bootstrap-server BROKER --add --operation Alter`";
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
 const FIRST_RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a silent broker delays a discovery in which a known erasure is missing.

@@ -94,7 +94,7 @@ impl Selection {
         match self.pattern {
             Some(_) => "no topic matches --topics yet. The pattern must match a whole name. Separate names with |",
             None => {
-                "no topic has a table yet. Run `yeoul configs --alter --topic NAME --add-config yeoul.table.enable=true`, \
+                "no topic has a table yet. Run `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`, \
                  or select topics with --topics"
             }
         }

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, Coordinator};
 use crate::error::{ClientError, check};
 
 /// Brokers send no message with this error.
-const DISABLED: &str = "streams groups are disabled: run `yeoul features upgrade --feature streams.version=1`, \
+const DISABLED: &str = "streams groups are disabled: run `yeoul features --bootstrap-server BROKER upgrade --feature streams.version=1`, \
                         and check that group.coordinator.rebalance.protocols of the brokers contains streams";
 
 impl Cluster {

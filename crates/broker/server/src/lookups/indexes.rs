@@ -161,7 +161,7 @@ impl Indexes {
         }
         let reason = format!(
             "the indexes exceed yeoul.get.bytes.max ({bytes_max} bytes), and this topic had the largest. Writes \
-             continue. Allow 25 bytes for each key: `yeoul configs --alter --entity-type brokers --entity-default \
+             continue. Allow 25 bytes for each key: `yeoul configs --bootstrap-server BROKER --alter --entity-type brokers --entity-default \
              --add-config yeoul.get.bytes.max=BYTES`"
         );
         if self.eviction.is_none() {

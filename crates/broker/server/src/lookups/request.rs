@@ -126,7 +126,7 @@ impl Lookup<'_> {
             }
             false => format!(
                 "The topic {name} lacks yeoul.get.enable=true. It needs compaction, which deletes the history of each \
-                 key. To set both, run `yeoul configs --alter --topic {name} --add-config \
+                 key. To set both, run `yeoul configs --bootstrap-server BROKER --alter --topic {name} --add-config \
                  cleanup.policy=compact,yeoul.get.enable=true`"
             ),
         };

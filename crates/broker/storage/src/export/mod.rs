@@ -25,7 +25,9 @@ pub enum ExportError {
     #[error("compaction has removed records after offset {0}, so the backup waits for a full copy")]
     Gap(i64),
     /// The rebuild is queued.
-    #[error("the upload waits for the rebuild of a transaction index. If this lasts, run `yeoul scrub`")]
+    #[error(
+        "the upload waits for the rebuild of a transaction index. If this lasts, run `yeoul scrub --bootstrap-server BROKER`"
+    )]
     Unverified,
     /// A damaged segment is a suspect now.
     #[error("cannot read the local records: {0}. The upload follows their repair, which `yeoul scrub --status` shows")]

@@ -47,7 +47,7 @@ impl IndexRebuild<'_> {
         tracing::error!(
             log = %self.log.id(), %error,
             "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
-             transactions that are open there, until the batch is repaired. Run `yeoul scrub`"
+             transactions that are open there, until the batch is repaired. Run `yeoul scrub --bootstrap-server BROKER`"
         );
         Ok(true)
     }

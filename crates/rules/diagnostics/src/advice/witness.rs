@@ -14,8 +14,8 @@ impl Sample {
     fn unprotected(&self) -> Option<Sentence> {
         Some(say_n!(
             self.unprotected_topics().count(),
-            "It does not protect topic {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --min-replicas 2` adds the replicas.",
-            "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --min-replicas 2` adds the replicas.",
+            "It does not protect topic {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --bootstrap-server BROKER --min-replicas 2` adds the replicas.",
+            "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --bootstrap-server BROKER --min-replicas 2` adds the replicas.",
             topic = name(&self.unprotected_topics().min_by_key(|topic| topic.is_internal)?.name)
         ))
     }

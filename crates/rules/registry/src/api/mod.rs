@@ -306,7 +306,7 @@ fn denied(permission: Permission<'_>) -> Response {
     };
     Code::Denied.because(format!(
         "This request needs the permission {operation} on the {resource}. An administrator can grant it with \
-         `yeoul acls --add --allow-principal User:NAME --operation {operation} --{resource}`."
+         `yeoul acls --bootstrap-server BROKER --add --allow-principal User:NAME --operation {operation} --{resource}`."
     ))
 }
 

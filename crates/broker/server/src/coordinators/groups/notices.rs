@@ -64,7 +64,7 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
 
 fn report_collision(group: &str, collision: &GroupIdCollision) {
     let GroupIdCollision { rule, evidence, first, second, .. } = collision;
-    let describe = format!("yeoul consumer-groups --describe --group={}", shell_word(group));
+    let describe = format!("yeoul consumer-groups --bootstrap-server BROKER --describe --group={}", shell_word(group));
     let hint = format!(
         "give {} its own group.id. `{describe}` shows the commands that copy the offsets (--from-group) and reserve the name (--reserve)",
         second.label()

@@ -67,7 +67,7 @@ pub(crate) fn answer_base_snapshot(served: &ServedPartitions, request: Bytes) ->
         || partition.log.base_snapshot_at(offset).map(|snapshot| producer_snapshot::encode(snapshot, None).into());
     let lacked_history = partition.log.lacks_history();
     let snapshot = long_work::run_blocking(encode).map_err(|error| {
-        tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub`");
+        tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub --bootstrap-server BROKER`");
         error.code()
     });
     if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { snapshot }

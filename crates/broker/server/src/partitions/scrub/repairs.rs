@@ -16,7 +16,7 @@ use crate::partitions::replication::PartitionId;
 const RETRY_MS: i64 = 1_000;
 /// The pause is also this many times as long as the attempt, so that hopeless attempts cost little.
 const RETRY_FACTOR: i64 = 5;
-const LAST_RESORT: &str = ". If that is impossible, run `yeoul scrub` with --topic, --partition and --accept-data-loss. The replica then \
+const LAST_RESORT: &str = ". If that is impossible, run `yeoul scrub --bootstrap-server BROKER` with --topic, --partition and --accept-data-loss. The replica then \
                            takes the batches of other replicas, and deleted keys can return";
 
 /// An attempt to repair a replica.

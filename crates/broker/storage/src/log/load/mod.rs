@@ -325,7 +325,7 @@ impl Opener<'_> {
                 path = %path.display(),
                 damaged_batches = recovery.damaged_batches,
                 "the disk damaged records that were already flushed. The broker keeps them, and consumers fail at these offsets. \
-                 `yeoul scrub` repairs them from another replica"
+                 `yeoul scrub --bootstrap-server BROKER` repairs them from another replica"
             );
         }
         for entry in aborted {
