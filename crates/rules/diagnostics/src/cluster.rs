@@ -109,7 +109,7 @@ impl Sample {
     }
 
     /// Returns the brokers and the witness.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Broker> {
+    pub fn nodes(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.iter().chain(self.witness.iter().map(|witness| &witness.node))
     }
 

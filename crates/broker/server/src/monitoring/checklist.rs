@@ -1,4 +1,4 @@
-//! The launch checklist of `yeoul status --production` (pure). Each broker checks its own settings for its reading.
+//! The launch checklist of `yeoul status --production` (pure). Brokers and the witness check their own settings.
 
 mod fixes;
 
@@ -16,10 +16,13 @@ use super::inspection::{authenticates, has_tls};
 const USED_SHARE_MAX: f64 = 0.8;
 /// The number of topics that get their own command.
 const COMMANDS_MAX: usize = 10;
+const SILENT: &str = "a node does not answer";
 
-/// A check of a broker's own settings.
+/// A check of a node's own settings.
 struct Rule {
     name: &'static str,
+    /// Whether it also applies to a witness and to separate controllers.
+    covers_all_nodes: bool,
     fails: fn(&BrokerConfig) -> bool,
     finding: &'static str,
     /// Takes the words that connect a command to the cluster.
@@ -29,18 +32,21 @@ struct Rule {
 const RULES: [Rule; 5] = [
     Rule {
         name: "logins",
+        covers_all_nodes: true,
         fails: |config| exposed(config).any(|listener| !authenticates(config, listener) || !has_tls(listener)),
         finding: "a listener lacks TLS or logins",
         fix: fixes::logins,
     },
     Rule {
         name: "permissions",
+        covers_all_nodes: true,
         fails: |config| config.authorization.as_ref().is_none_or(|it| it.allows_without_acls),
         finding: "clients need no ACL to read or delete a topic",
         fix: fixes::permissions,
     },
     Rule {
         name: "listener for brokers",
+        covers_all_nodes: false,
         fails: |config| {
             let network = &config.network;
             let mut for_clients = exposed(config).filter(|it| network.listeners.iter().any(|own| own.name == it.name));
@@ -51,12 +57,14 @@ const RULES: [Rule; 5] = [
     },
     Rule {
         name: "topic creation",
+        covers_all_nodes: false,
         fails: |config| config.topics.auto_create,
         finding: "a mistyped name creates a topic",
         fix: |_| "Restart each broker with:\n  auto.create.topics.enable=false".to_owned(),
     },
     Rule {
         name: "store",
+        covers_all_nodes: false,
         fails: |config| config.tier.url.is_none() || config.has_default_store(),
         finding: "there is no store outside the log directories",
         fix: |_| fixes::STORE.to_owned(),
@@ -70,7 +78,7 @@ fn exposed(config: &BrokerConfig) -> impl Iterator<Item = &Listener> {
     all.filter(move |listener| is_local || !listener.is_loopback())
 }
 
-/// Returns the names of the checks that the settings of a broker fail.
+/// Returns the names of the checks that the settings of a node fail.
 pub(super) fn failed_by(config: &BrokerConfig) -> Vec<String> {
     RULES.iter().filter(|rule| (rule.fails)(config)).map(|rule| rule.name.to_owned()).collect()
 }
@@ -113,7 +121,7 @@ impl Checklist<'_> {
         let mut partitions = self.sample.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.clone().any(|partition| partition.replicas < needed) {
             let command = Command::new("rebalance", self.connection).option("--min-replicas", needed).flag("--execute");
-            let finding = format!("a topic has fewer than {needed} replicas");
+            let finding = format!("a topic has too few replicas (< {needed})");
             return failed(name, &finding, &format!("Add replicas:\n  {command}"));
         }
         let is_wrong = |it: &Partition| it.in_sync_min < 2 || (it.in_sync_min >= it.replicas && it.witness.is_none());
@@ -132,6 +140,10 @@ impl Checklist<'_> {
             let fix = "Restart each broker with its own rack or zone:\n  broker.rack=ZONE";
             return failed("racks", "the brokers name too few racks, so replicas can fail together", fix);
         }
+        if self.sample.witness.as_ref().is_some_and(|witness| racks.contains(&rack(witness.id))) {
+            let fix = "Move the witness to a third rack or zone, and restart it with:\n  broker.rack=ZONE";
+            return failed("racks", "the witness shares the rack of a broker", fix);
+        }
         let mut partitions = self.image.topics.iter().flat_map(|topic| topic.partitions());
         let is_crowded =
             |ids: &[i32]| BTreeSet::from_iter(ids.iter().map(|id| rack(*id))).len() < ids.len().min(racks.len());
@@ -143,13 +155,13 @@ impl Checklist<'_> {
     }
 
     fn settings(&self, rule: &Rule) -> Check {
-        let failing =
-            self.sample.brokers.iter().filter(|it| it.condition.failed_checks.iter().any(|it| it == rule.name));
-        match &failing.map(|broker| broker.id).collect::<Vec<_>>()[..] {
+        let nodes =
+            self.sample.nodes().filter(|it| rule.covers_all_nodes || self.image.cluster.witness() != Some(it.id));
+        let failing = nodes.filter(|it| it.condition.failed_checks.iter().any(|it| it == rule.name));
+        match &failing.map(|node| node.id).collect::<Vec<_>>()[..] {
+            [] if rule.covers_all_nodes => self.passed_if_all_nodes_report(rule.name),
             [] => self.passed_if_all_answer(rule.name),
-            ids => {
-                failed(rule.name, &format!("{} (broker {})", rule.finding, node_ids(ids)), &(rule.fix)(self.connection))
-            }
+            ids => failed(rule.name, &on_nodes(rule.finding, ids), &(rule.fix)(self.connection)),
         }
     }
 
@@ -190,23 +202,37 @@ impl Checklist<'_> {
     fn disks(&self) -> Check {
         let name = "disk space";
         let fix = fixes::disks(self.connection);
-        let mut disks = self.sample.disks();
-        if let Some(disk) = disks.find(|it| it.state != DiskState::Online || it.used_share() > Some(USED_SHARE_MAX)) {
-            let finding = format!("{} has less than 20 % usable space (broker {})", printable(&disk.path), disk.broker);
+        let disks = || self.sample.nodes().flat_map(|node| &node.disks);
+        if let Some(disk) = disks().find(|it| it.state != DiskState::Online || it.used_share() > Some(USED_SHARE_MAX)) {
+            let finding =
+                format!("a disk has less than 20 % usable space ({}, node {})", printable(&disk.path), disk.broker);
             return failed(name, &finding, &fix);
         }
         if self.sample.problems.iter().any(|problem| matches!(problem, Problem::DiskFills { .. })) {
             return failed(name, "a disk will be full within 14 days", &fix);
         }
-        if self.sample.disks().any(|disk| disk.used_share().is_none()) {
+        if disks().any(|disk| disk.used_share().is_none()) {
             return unknown(name, "a disk does not report its space");
         }
-        self.passed_if_all_answer(name)
+        self.passed_if_all_nodes_report(name)
+    }
+
+    fn passed_if_all_nodes_report(&self, name: &str) -> Check {
+        if let Some(node) = self.sample.nodes().find(|node| node.process.is_none()) {
+            return unknown(name, &on_nodes(SILENT, &[node.id]));
+        }
+        let voters = self.sample.contact.quorum.controllers();
+        let separate = voters.iter().map(|voter| voter.id).filter(|id| self.sample.nodes().all(|node| node.id != *id));
+        match &Vec::from_iter(separate)[..] {
+            [] if voters.is_empty() => unknown(name, "no active controller answers"),
+            [] => passed(name),
+            ids => unknown(name, &on_nodes("separate controllers do not report this, so check them by hand", ids)),
+        }
     }
 
     fn passed_if_all_answer(&self, name: &str) -> Check {
         match self.sample.brokers.iter().find(|broker| broker.process.is_none()) {
-            Some(broker) => unknown(name, &format!("broker {} does not answer", broker.id)),
+            Some(broker) => unknown(name, &on_nodes(SILENT, &[broker.id])),
             None => passed(name),
         }
     }
@@ -240,6 +266,11 @@ fn uploads_in_time(log: Option<LogExtent>, now_ms: i64) -> bool {
     let Some(log) = log else { return false };
     let waiting_since_ms = log.tier.and_then(|tier| tier.waiting_since_ms);
     waiting_since_ms.is_none_or(|since_ms| now_ms.saturating_sub(since_ms) <= BackupStatus::LATE_MS)
+}
+
+/// The values of a finding follow in parentheses, so that the command can translate the rest.
+fn on_nodes(finding: &str, ids: &[i32]) -> String {
+    format!("{finding} (node {})", node_ids(ids))
 }
 
 fn passed(name: &str) -> Check {

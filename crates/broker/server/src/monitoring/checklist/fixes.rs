@@ -6,7 +6,7 @@ pub(super) fn nodes(connection: &[String]) -> String {
     let command = |tool| Command::new(tool, connection);
     format!(
         "\
-A new cluster is the shortest way. For two brokers, give HOST3 to --witness:
+A new cluster is the shortest way. For two brokers, give HOST3 to --witness, and omit rack C:
   yeoul security init DIR --nodes HOST1,HOST2,HOST3 --racks A,B,C --store URL --backup --no-auto-create-topics
 Or grow this cluster (docs/controllers.md). You cannot undo the first command. The second prints the ID:
   {features} upgrade --feature kraft.version=1
