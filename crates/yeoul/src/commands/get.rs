@@ -32,6 +32,7 @@ pub struct GetArgs {
     topic: String,
     /// The key, as `yeoul consume`, `yeoul sql` or the console shows it; if it has no value, the exit code is 3
     #[arg(required_unless_present = "key_hex", allow_negative_numbers = true)]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
     /// The bytes of the key in hexadecimal digits, instead of KEY
     #[arg(long, value_name = "HEX", conflicts_with = "key", value_parser = super::erase::hex)]
