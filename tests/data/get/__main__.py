@@ -23,7 +23,7 @@ AREAS = {
     "permissions": (1, add_logins, [corrections.permissions]),
     "losses": (1, add_registry, [faults.total_loss, faults.memory_limit]),
     "cluster": (3, add_registry, [values.default_partitioner, values.transactions, values.growth, values.encodings, values.erasure,
-                                  faults.failover, faults.offline_partition, faults.former_leader]),
+                                  faults.failover, faults.stopping_broker, faults.offline_partition, faults.former_leader]),
 }
 
 

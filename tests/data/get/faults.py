@@ -1,5 +1,7 @@
 """During a fault, a lookup has the newest acknowledged value, or fails."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from tests.data.get.stock import KEYS, LOOKUPS, Stock, receive, send_lookup, text_of
 from tests.harness.checks import check, same
 from tests.storage.tiering.recovery import restore, wait_for_backup
@@ -52,6 +54,18 @@ def offline_partition(cluster):
     healthy.expect({"pen": "1"})
     cluster.start()
     same([text_of(it.first_answer("pen")) for it in (stock, thin)], ["1"] * 2)
+
+
+def stopping_broker(cluster):
+    """if its broker stops during a lookup, the command asks another one"""
+    stock = Stock(cluster, "stopping", LOOKUPS | {"min.insync.replicas": 1}, assignment=[[2, 3]])
+    stock.write({"pen": "1"})
+    stock.flags = ["--bootstrap-server", f"{cluster[1].bootstrap},{cluster[2].bootstrap}"]
+    with ThreadPoolExecutor(1) as pool:
+        stopped = pool.submit(cluster[1].stop)
+        while not stopped.done():
+            same(stock.get("pen").stdout, "1\n")
+        stopped.result()
 
 
 def memory_limit(cluster):

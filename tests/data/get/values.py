@@ -56,7 +56,7 @@ def unusual_bytes(cluster):
     same(stock.compare("-7")["value"]["base64"], "AAAAAAAAACo=")
     same(stock.get("--key-hex", "fffffffffffffff9", "--value-format", "long").stdout, "42\n")
     stock.expect_failure("k" * 4097, 400, "key")
-    for words in ([], [""], ["pen", "--key-hex", "00"], ["--key-hex", "0"], ["pen", "--wait-ms", "5001"]):
+    for words in ([], [""], ["--key-hex", ""], ["pen", "--key-hex", "00"], ["--key-hex", "0"], ["pen", "--wait-ms", "5001"]):
         stock.get(*words, code=2)
 
 
@@ -170,7 +170,12 @@ def serializers(cluster):
             text = '{"units": 1, "item": "pen"}'
             same(json.loads(text_of(stock.compare(text))), {"item": "pen", "units": 11})
             consumed = stock.run("consume", stock.name, "--from-beginning", "--exit-at-end").stdout
-            same([stock.get(text).stdout, stock.get("--key-hex", key.hex()).stdout], [consumed] * 2)
+            same(stock.get(text).stdout, consumed)
+            if place == "prefix":
+                same(stock.get("--key-hex", key.hex()).stdout, consumed)
+            else:
+                said = stock.get("--key-hex", key.hex(), code=1).stderr
+                check("as text" in said and "Try again" not in said, said)
 
 
 def encodings(cluster):

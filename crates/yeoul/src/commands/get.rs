@@ -32,7 +32,6 @@ pub struct GetArgs {
     topic: String,
     /// The key, as `yeoul consume`, `yeoul sql` or the console shows it; if it has no value, the exit code is 3
     #[arg(required_unless_present = "key_hex", allow_negative_numbers = true)]
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
     /// The bytes of the key in hexadecimal digits, instead of KEY
     #[arg(long, value_name = "HEX", conflicts_with = "key", value_parser = super::erase::hex)]
@@ -56,16 +55,15 @@ type Decoding = Option<(SchemaId, Result<String, String>)>;
 
 /// Prints the value on standard output, and doubts about it on standard error.
 pub fn run(args: &GetArgs) -> Result<(), Failure> {
+    let key = args.key.clone().map(Bytes::from).or_else(|| args.key_hex.clone());
+    // An unset variable in a script must not look like an absent key.
+    let key = key.filter(|it| !it.is_empty()).ok_or_else(|| Failure::Usage("The key is empty.".to_owned()))?;
     block_on(async {
         let settings = Settings::read(args.brokers.command_config.as_deref(), &[])?;
         let mut cluster = args.brokers.connect().await?;
         let registry = args.registry.client(&settings, &cluster)?;
-        let request = GetValueRequest {
-            topic: args.topic.clone(),
-            key: args.key.clone().map(Bytes::from).or_else(|| args.key_hex.clone()).unwrap_or_default(),
-            is_text: args.key.is_some(),
-            wait_ms: args.wait_ms,
-        };
+        let request =
+            GetValueRequest { topic: args.topic.clone(), key, is_text: args.key.is_some(), wait_ms: args.wait_ms };
         let answer = match cluster.get_value(&request).await {
             Ok(answer) => answer,
             Err(error) => return Err(Failure::Failed(explain(error, args, &mut cluster).await)),

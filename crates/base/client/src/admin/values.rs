@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse};
 
 use crate::error::check;
@@ -11,7 +12,7 @@ use crate::{ClientError, Cluster, REPORT_CLIENT_ID};
 const HOLD_MAX: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// Asks any broker for the newest record of a key. If the connection fails, it asks another broker.
+    /// Asks any broker for the newest record of a key. If that broker stops or fails, it asks another one.
     ///
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka. UNKNOWN_TOPIC_OR_PARTITION, INVALID_CONFIG for a topic
@@ -21,6 +22,7 @@ impl Cluster {
         let response = loop {
             match self.get_value_once(request).await {
                 Err(error) if error.is_retriable() && self.pause(deadline).await => {}
+                Ok(it) if it.error_code == ErrorCode::BrokerNotAvailable.code() && self.pause(deadline).await => {}
                 response => break response?,
             }
         };

@@ -17,6 +17,9 @@ use crate::Broker;
 use crate::node::Retry;
 use crate::partitions::Partition;
 
+/// The only obstacle of a single key that no retry removes.
+pub(super) const NEEDS_TEXT: &str = "its keys have their schema ids in headers. Give the key as text, not as bytes";
+
 /// The pause of a job that has caught up. It grows after failures. A round reads the newest records itself.
 const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::from_secs(1));
 const SCHEMA_RETRY: Retry = Retry::after(Duration::from_secs(10));
@@ -209,7 +212,7 @@ impl Indexes {
         found: &mut RoundFinding,
     ) -> Result<(), String> {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
-            return Err("its keys have their schema ids in headers. Give the key as text, not as bytes".to_owned());
+            return Err(NEEDS_TEXT.to_owned());
         }
         let forms = self.keys.hash_forms(key);
         self.with_each(broker, led, |replica, source| replica.find(&forms, source, found))

@@ -11,6 +11,7 @@ use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::indexes::NEEDS_TEXT;
 use super::keys::{self, KEY_BYTES_MAX};
 use super::rounds::{CHANGING, Waiter};
 use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
@@ -84,7 +85,8 @@ impl Lookup<'_> {
         self.broker.lookups.unavailable.fetch_add(1, Ordering::Relaxed);
         let advice = if obstacle.is_lasting { "" } else { ". Try again, or run `yeoul status`" };
         let message = format!("The value in the topic {} is unknown: {}{advice}", self.request.topic, obstacle.reason);
-        Err((ErrorCode::LeaderNotAvailable, message))
+        let is_stopping = self.broker.node.stopping.get();
+        Err((if is_stopping { ErrorCode::BrokerNotAvailable } else { ErrorCode::LeaderNotAvailable }, message))
     }
 
     async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), Refusal>, Obstacle> {
@@ -109,7 +111,8 @@ impl Lookup<'_> {
         indexed(self.broker, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
         let finding = received.await.or(Err(CHANGING))??;
         self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
-        if finding.obstacle.is_empty() { Ok(finding) } else { Err(finding.obstacle.into()) }
+        let is_lasting = finding.obstacle == NEEDS_TEXT;
+        if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
     }
 
     fn topic(&self) -> Result<Arc<Topic>, Refusal> {
