@@ -2,6 +2,7 @@
 
 use diagnostics::advice::Phrase;
 
+use crate::commands::status::korean;
 use crate::profiles::variable;
 
 /// The sentences that the console lacks.
@@ -30,7 +31,8 @@ impl Language {
         if self == Language::English {
             return text.to_owned();
         }
-        let own = KOREAN.iter().find(|(english, _)| *english == text).map(|(_, korean)| *korean);
+        let own =
+            KOREAN.iter().chain(korean::TEXTS).find(|(english, _)| *english == text).map(|(_, translated)| *translated);
         console::in_korean(text, phrases).unwrap_or_else(|| own.unwrap_or(text).to_owned())
     }
 }

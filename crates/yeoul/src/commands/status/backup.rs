@@ -8,6 +8,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::table::Form;
 
 use super::{ask, text, without_checklist};
+use crate::commands::lag::Language;
 
 const EXAMPLES: &str = "\
   yeoul backup
@@ -36,7 +37,11 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
             .map_err(|failure| Failure::failed(format!("{}\n\n{related}", failure.into_reason())))?;
         let passes = report.checks.iter().all(|check| check.passes == Some(true));
         let age = report.backup.as_ref().map(|backup| backup.summary().to_string());
-        let text = format!("{}\n{}\n{related}", verdict(&report.checks, age), text::checklist(&report.checks));
+        let text = format!(
+            "{}\n{}\n{related}",
+            verdict(&report.checks, age),
+            text::checklist(&report.checks, Language::English)
+        );
         args.form.output.print(text, &json!({ "backup": report.backup, "checks": report.checks }))?;
         if passes { Ok(()) } else { Err(Failure::Reported) }
     })

@@ -33,7 +33,7 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
         text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
     }
     if has_checklist && !report.checks.is_empty() {
-        text += &checklist(&report.checks);
+        text += &checklist(&report.checks, language);
     } else {
         text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
     }
@@ -78,18 +78,26 @@ pub fn obstacle(report: &StatusReport) -> String {
 }
 
 /// Formats the results, and then the fixes.
-pub fn checklist(checks: &[Check]) -> String {
+pub fn checklist(checks: &[Check], language: Language) -> String {
+    let say = |text: &str| language.say(text, &[]);
+    let finding = |text: &str| {
+        let (sentence, values) = text.split_at(text.find(" (").unwrap_or(text.len()));
+        say(sentence) + values
+    };
     let row = |check: &Check| {
         let result = check.passes.map_or("unknown", |passes| if passes { "ok" } else { "FAILED" });
-        vec![check.name.clone(), result.to_owned(), or_missing(check.finding.as_ref())]
+        vec![check.name.clone(), result.to_owned(), or_missing(check.finding.as_deref().map(finding))]
     };
     let mut text = format!("\n{}", aligned(["CHECK", "RESULT", "FINDING"], checks.iter().map(row)));
     for check in checks.iter().filter(|check| !check.fix.is_empty()) {
-        text += &format!("\nFix: {}\n  {}\n", check.name, check.fix.join("\n  "));
+        text += &format!("\n{} {}\n", say("Fix:"), check.name);
+        text.extend(check.fix.iter().map(|line| format!("  {}\n", say(line))));
     }
     let is_setting = |line: &String| line.starts_with("  ") && !line.starts_with("  yeoul ");
     if checks.iter().flat_map(|check| &check.fix).any(is_setting) {
-        text += "\nEach KEY=VALUE is a line for the node's file. Without a file, give `yeoul server` --override 'KEY=VALUE'.\n";
+        let hint =
+            "Each KEY=VALUE is a line for the node's file. Without a file, give `yeoul server` --override 'KEY=VALUE'.";
+        text += &format!("\n{}\n", say(hint));
     }
     text
 }
