@@ -106,10 +106,9 @@ pub enum Diagnosis {
     },
     /// A member holds partitions with unread messages, and none of its committed offsets advances.
     StalledMember {
-        /// The client id of the member with the largest lag.
-        client_id: String,
-        /// Its address.
-        host: String,
+        /// The member with the largest lag.
+        #[serde(flatten)]
+        member: Client,
         /// Its member id.
         member_id: String,
         /// Its `group.instance.id`. A static member that was closed keeps its partitions until its session ends.

@@ -42,18 +42,8 @@ impl Case<'_> {
             }
             Diagnosis::LastMessage { topic, partition, offset } => self.last_message(topic, *partition, *offset),
             Diagnosis::DeletedOffset { topic, partition } => self.deleted_offset(topic, *partition),
-            Diagnosis::StalledMember {
-                client_id,
-                host,
-                topic,
-                partition,
-                offset,
-                committed_ms,
-                stalled_partitions,
-                ..
-            } => {
-                let member = Client { client_id: client_id.clone(), host: host.clone() };
-                self.stalled_member(&member, (topic, *partition, *offset), *stalled_partitions, *committed_ms)
+            Diagnosis::StalledMember { member, topic, partition, offset, committed_ms, stalled_partitions, .. } => {
+                self.stalled_member(member, (topic, *partition, *offset), *stalled_partitions, *committed_ms)
             }
             Diagnosis::Throttled { member, broker, time_share, quota } => {
                 self.throttled(member, *broker, *time_share, quota.as_ref())

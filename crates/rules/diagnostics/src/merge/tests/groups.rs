@@ -81,11 +81,10 @@ fn a_warning_of_the_coordinator_is_a_problem_and_its_note_is_not() {
 #[test]
 fn a_member_without_progress_is_named() {
     let (_, diagnosis, _) = group_after_minutes(&[("app-1", 0, 20), ("app-2", 0, 0), ("app-2", 0, 0)], 2);
-    let Some(Diagnosis::StalledMember { client_id, committed_ms, stalled_partitions, partitions, .. }) = diagnosis
-    else {
+    let Some(Diagnosis::StalledMember { member, committed_ms, stalled_partitions, partitions, .. }) = diagnosis else {
         panic!("{diagnosis:?}")
     };
-    assert_eq!((&*client_id, committed_ms, stalled_partitions, partitions), ("app-2", Some(START_MS), 2, 3));
+    assert_eq!((&*member.client_id, committed_ms, stalled_partitions, partitions), ("app-2", Some(START_MS), 2, 3));
 }
 
 #[test]
