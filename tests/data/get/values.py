@@ -194,6 +194,16 @@ def encodings(cluster):
     stock.expect({'{"id": 7}': None})
 
 
+def hostile_keys(cluster):
+    """short keys with huge texts do not stop the lookups of other keys"""
+    stock = Stock(cluster, "hostile", partitions=1)
+    stock.connect(**{"linger.ms": 1000})
+    schema = {"type": "array", "items": {"type": "enum", "name": "Long", "symbols": ["a" * 900]}}
+    number = cluster[1].registry.register("hostile-key", schema)
+    stock.write({avro(number, schema, ["a" * 900] * count): "1" for count in range(400, 600)} | {"pen": "11"})
+    same(text_of(stock.first_answer("pen")), "11")
+
+
 def late_schema(cluster):
     """a key gets its text when its schema reaches the registry later"""
     stock = Stock(cluster, "late")

@@ -8,6 +8,8 @@ use crate::table::{KeyHash, Table};
 
 /// A scan ends after the batch with which it has inflated this much.
 const SCAN_BYTES: usize = 512 << 10;
+/// No request can name a longer key, not even without its envelope.
+const KEY_BYTES_MAX: usize = 1 << 20;
 const REBUILD_AGE_MS: i64 = 24 * 3_600_000;
 /// A smaller index is not worth an early rebuild.
 const REBUILD_BYTES_MIN: usize = 64 << 10;
@@ -35,7 +37,8 @@ pub struct Span {
 /// A record with a key that is not known to be aborted.
 #[derive(Clone, Copy, Debug)]
 pub struct Write {
-    offset: i64,
+    /// The offset of the record.
+    pub offset: i64,
     is_decided: bool,
     is_tombstone: bool,
 }
@@ -79,7 +82,7 @@ impl Span {
             for record in RecordRefs::new(header.records_count, &payload) {
                 let record = record?;
                 let offset = header.base_offset.saturating_add(record.offset_delta.into());
-                if record.key.is_some() && self.offsets.contains(&offset) {
+                if record.key.is_some_and(|key| key.len() <= KEY_BYTES_MAX) && self.offsets.contains(&offset) {
                     visit(&record, Write { offset, is_decided, is_tombstone: record.value.is_none() });
                 }
             }

@@ -13,8 +13,8 @@ use super::access::{body_of, external_client};
 use super::decoding::Decoding;
 use super::kept::{self, Access, Reader};
 
-/// The limit for the texts of one call. A key of a few bytes can have a text of megabytes.
-const TEXT_BYTES_MAX: usize = 64 << 20;
+/// A key of a few bytes can have a text of megabytes. No request can name that text, so the key counts as bytes.
+const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// The broker's decoder for keys. The program must implement [`SCHEMA_CHILD`](crate::SCHEMA_CHILD).
 #[derive(Debug)]
@@ -29,8 +29,7 @@ impl KeyDecoder for Keys {
     ) -> BoxFuture<'a, Result<Vec<KeyText>, String>> {
         let registry = registry.clone();
         let keys = keys.to_vec();
-        let texts = kept::decode(topic, Reader::Broker, move || connect(registry), move |it| texts(it, &keys));
-        Box::pin(async move { texts.await? })
+        Box::pin(kept::decode(topic, Reader::Broker, move || connect(registry), move |it| texts(it, &keys)))
     }
 }
 
@@ -45,22 +44,20 @@ fn frame_of(key: &EncodedKey) -> Option<Frame<'_>> {
     Frame::of(Part::Key, &key.bytes, std::iter::once((Part::Key.header().as_bytes(), key.header.as_deref())))
 }
 
-fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
+fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Vec<KeyText> {
     let frames: Vec<_> = keys.iter().flat_map(|key| [frame_of(key), None]).collect();
     let mut reader = columns::Reader::default();
-    let mut room = TEXT_BYTES_MAX;
     let mut texts = Vec::new();
     for (index, frame) in frames.iter().enumerate().step_by(2) {
         let value = decoding.field(&frames, index).and_then(|field| field.value.ok());
         let text = value.and_then(|value| reader.typed_key(&value, &[]).ok());
-        room = room.checked_sub(text.as_ref().map_or(0, String::len)).ok_or("the keys are too large as JSON")?;
-        texts.push(match (text, frame) {
+        texts.push(match (text.filter(|it| it.len() <= TEXT_BYTES_MAX), frame) {
             (Some(text), _) => KeyText::Decoded(text),
             (None, Some(frame)) if !decoding.knows_key_schema(frame.id) => KeyText::MissingSchema,
             (None, _) => KeyText::Plain,
         });
     }
-    Ok(texts)
+    texts
 }
 
 struct Own(OwnRegistry);

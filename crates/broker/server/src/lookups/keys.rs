@@ -124,16 +124,16 @@ impl Keys {
     }
 
     /// Blocks until the decoder has answered.
-    pub(super) fn hash_encoded(&mut self, broker: &Arc<Broker>, keys: Vec<EncodedKey>) -> Result<Vec<KeyHash>, String> {
+    pub(super) fn hash_encoded(&mut self, broker: &Arc<Broker>, keys: &[EncodedKey]) -> Result<Vec<KeyHash>, String> {
         // A simulation has no decoder, and its threads cannot wait for a future.
-        if keys.is_empty() || broker.lookups.decoder.is_none() {
+        if broker.lookups.decoder.is_none() {
             return Ok(keys.iter().map(|key| self.hash(&key.bytes)).collect());
         }
-        let texts = Handle::current().block_on(decode(broker, &self.topic, &keys))?;
-        Ok(keys.into_iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect())
+        let texts = Handle::current().block_on(decode(broker, &self.topic, keys))?;
+        Ok(keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect())
     }
 
-    fn hash_text(&mut self, key: EncodedKey, text: KeyText) -> KeyHash {
+    fn hash_text(&mut self, key: &EncodedKey, text: KeyText) -> KeyHash {
         if let KeyText::Decoded(text) = &text {
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
@@ -141,7 +141,7 @@ impl Keys {
         let hash = self.hash(&key.bytes);
         let is_short = key.bytes.len() + key.header.as_ref().map_or(0, Vec::len) <= KEY_BYTES_MAX;
         if text == KeyText::MissingSchema && is_short {
-            self.undecoded.insert(schema_id(&key.bytes, key.header.as_deref()), key);
+            self.undecoded.insert(schema_id(&key.bytes, key.header.as_deref()), key.clone());
         }
         if self.undecoded.len() > MISSING_SCHEMAS_MAX {
             self.undecoded.pop_last();

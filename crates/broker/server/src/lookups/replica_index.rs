@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lookup::{Ends, Index, KeyHash, OFFSET_END, Span};
+use lookup::{Ends, Index, KeyHash, OFFSET_END, Span, Write};
 use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord};
 use protocol::records::{BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
 use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest};
@@ -16,6 +16,8 @@ use crate::partitions::Partition;
 const READ_BYTES: usize = 256 << 10;
 /// The reads of one catch-up, during which the topic's lookups wait.
 const READS_MAX: usize = 4;
+/// The keys for one call of the decoder, whose time is limited. A batch can have a million.
+const DECODED_KEYS_MAX: usize = 1024;
 /// More than the forms of a key, each of which can name a removed record.
 const GONE_MAX: usize = 8;
 
@@ -126,7 +128,9 @@ impl ReplicaIndex {
             }
         })?;
         let (keys, their_writes): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
-        writes.extend(source.keys.hash_encoded(source.broker, keys)?.into_iter().zip(their_writes));
+        for (keys, their_writes) in keys.chunks(DECODED_KEYS_MAX).zip(their_writes.chunks(DECODED_KEYS_MAX)) {
+            writes.extend(hash_encoded(source, keys, their_writes)?.into_iter().zip(their_writes.iter().copied()));
+        }
         self.index.apply(scanned, &writes);
         Ok(scanned.has_gap)
     }
@@ -152,6 +156,19 @@ impl ReplicaIndex {
         }
         Ok(())
     }
+}
+
+/// After a failure, each key gets its own time. So slow keys only delay the index, and an error names its record.
+fn hash_encoded(source: &mut Source<'_>, keys: &[EncodedKey], writes: &[Write]) -> Outcome<Vec<KeyHash>> {
+    if let Ok(hashes) = source.keys.hash_encoded(source.broker, keys) {
+        return Ok(hashes);
+    }
+    let mut hashes = Vec::new();
+    for (key, write) in keys.chunks(1).zip(writes) {
+        let hash = source.keys.hash_encoded(source.broker, key);
+        hashes.extend(hash.map_err(|why| format!("at offset {}, {why}", write.offset))?);
+    }
+    Ok(hashes)
 }
 
 /// Returns `None` if the record has left the log. Adds the inflated size of its batch to `read_bytes`.
