@@ -204,6 +204,26 @@ def hostile_keys(cluster):
     same(text_of(stock.first_answer("pen")), "11")
 
 
+def deleted_schema(cluster):
+    """after the deletion of its schema, a key has neither an old value nor none"""
+    stock = Stock(cluster, "deleted", partitions=1)
+    registry = cluster[1].registry
+    schema = record("Deleted", name="string")
+    key = avro(registry.register("deleted-key", schema), schema, {"name": "pencil"})
+
+    def is_refused():
+        value = str(time.monotonic_ns())
+        stock.write({key: value})
+        same(stock.get("--key-hex", key.hex()).stdout.strip(), value)
+        status, answer = stock.ask('{"name": "pencil"}')
+        check("lacks the schemas" in answer if status == 503 else text_of(answer) == value, f"{value}: {answer}")
+        return status == 503
+    check(not is_refused(), "the schema is unknown")
+    for query in ("", "?permanent=true"):
+        registry.ok("DELETE", f"/subjects/deleted-key{query}")
+    cluster.until(is_refused, "the cached schema has expired")
+
+
 def late_schema(cluster):
     """a key gets its text when its schema reaches the registry later"""
     stock = Stock(cluster, "late")

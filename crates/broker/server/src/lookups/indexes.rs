@@ -98,11 +98,14 @@ impl Indexes {
     fn clear(&mut self) {
         self.replicas.clear();
         self.rebuild = None;
-        self.keys.undecoded.clear();
+        self.keys.clear();
     }
 
     /// Returns the partitions with work, and starts a rebuild that is due. Never waits for the disk.
     fn due_partitions(&mut self, broker: &Broker, known: &Topic) -> Vec<Arc<Partition>> {
+        if self.keys.has_lost_schema {
+            self.clear();
+        }
         let served = &broker.partitions.served;
         let is_assigned = |number| known.partition(number).is_some_and(|it| it.replicas.contains(&broker.node.id));
         self.replicas.retain(|number, _| is_assigned(*number));
@@ -214,7 +217,7 @@ impl Indexes {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
             return Err(NEEDS_TEXT.to_owned());
         }
-        let forms = self.keys.hash_forms(key);
+        let forms = self.keys.hash_forms(broker, key)?;
         self.with_each(broker, led, |replica, source| replica.find(&forms, source, found))
     }
 

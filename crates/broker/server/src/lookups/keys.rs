@@ -18,6 +18,8 @@ use crate::{Broker, schemas};
 
 /// The limit for the key of a request.
 pub(super) const KEY_BYTES_MAX: usize = 4096;
+const NEEDS_SCHEMAS: &str = "the registry lacks the schemas of most keys. Name their registry in \
+                             yeoul.console.registry.url, or give the key as hexadecimal bytes";
 /// Binary keys can resemble millions of schema ids.
 const MISSING_SCHEMAS_MAX: usize = 64;
 
@@ -106,6 +108,13 @@ pub(super) struct Keys {
     pub(super) undecoded: BTreeMap<Option<SchemaId>, EncodedKey>,
     /// Whether a key had its schema id in a header. Its bytes alone then do not identify it.
     pub(super) has_header_ids: bool,
+    /// The schemas with which a key has become a text.
+    used_schemas: BTreeSet<Option<SchemaId>>,
+    /// Whether the registry has lost one of them. The old and the new records of a key then have different hashes.
+    pub(super) has_lost_schema: bool,
+    hashed_count: u64,
+    /// The hashed keys that probably lack their schema.
+    unreadable_count: u64,
 }
 
 impl Keys {
@@ -115,11 +124,29 @@ impl Keys {
         keys
     }
 
-    pub(super) fn hash_forms(&self, key: &RoundKey) -> Vec<KeyHash> {
-        key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect()
+    /// Forgets the keys of discarded indexes.
+    pub(super) fn clear(&mut self) {
+        *self = Keys { topic: Arc::clone(&self.topic), secret: self.secret, ..Keys::default() };
+    }
+
+    /// Fails if the hashes would miss the key's records. Can block on the decoder.
+    pub(super) fn hash_forms(&mut self, broker: &Arc<Broker>, key: &RoundKey) -> Result<Vec<KeyHash>, String> {
+        let is_text = key.forms.iter().all(|form| !form.is_exact && schema_id(&form.text, None).is_none());
+        // A few stray keys must not stop the lookups of all others.
+        if is_text && self.unreadable_count > self.hashed_count / 2 {
+            return Err(NEEDS_SCHEMAS.to_owned());
+        }
+        // The asking broker has found no text for these bytes, so their schema may be gone.
+        if let [form] = &key.forms[..]
+            && self.used_schemas.contains(&schema_id(&form.text, None))
+        {
+            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice());
+        }
+        Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
     }
 
     pub(super) fn hash(&mut self, key: &[u8]) -> KeyHash {
+        self.hashed_count += 1;
         KeyHash::new(&self.secret, &self.reader.normal_key(key))
     }
 
@@ -130,18 +157,25 @@ impl Keys {
             return Ok(keys.iter().map(|key| self.hash(&key.bytes)).collect());
         }
         let texts = Handle::current().block_on(decode(broker, &self.topic, keys))?;
-        Ok(keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect())
+        let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect();
+        if self.has_lost_schema { Err("a key schema was deleted, so the index loads again".into()) } else { Ok(hashes) }
     }
 
     fn hash_text(&mut self, key: &EncodedKey, text: KeyText) -> KeyHash {
+        let id = schema_id(&key.bytes, key.header.as_deref());
         if let KeyText::Decoded(text) = &text {
+            self.used_schemas.insert(id);
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
         }
         let hash = self.hash(&key.bytes);
         let is_short = key.bytes.len() + key.header.as_ref().map_or(0, Vec::len) <= KEY_BYTES_MAX;
         if text == KeyText::MissingSchema && is_short {
-            self.undecoded.insert(schema_id(&key.bytes, key.header.as_deref()), key.clone());
+            // Registries count from 1 or from 100,001, and 8 bytes are rather a number.
+            let is_plausible = id < Some(SchemaId::Number(1 << 24)) && key.bytes.len() != 8;
+            self.unreadable_count += u64::from(is_plausible || key.header.is_some());
+            self.has_lost_schema |= self.used_schemas.contains(&id);
+            self.undecoded.insert(id, key.clone());
         }
         if self.undecoded.len() > MISSING_SCHEMAS_MAX {
             self.undecoded.pop_last();
