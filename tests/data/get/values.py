@@ -60,6 +60,16 @@ def unusual_bytes(cluster):
         stock.get(*words, code=2)
 
 
+def many_headers(cluster):
+    """a record with too many headers for the memory has no answer, and other keys have one"""
+    stock = Stock(cluster, "headers", partitions=1)
+    stock.write({"ink": "1"}, headers=[("h", None)] * 140_000)
+    stock.write({"pen": "11"})
+    status, answer = stock.ask("ink")
+    check(status == 503 and "exceeds 32 MiB" in answer, f"{status} {str(answer)[:200]}")
+    stock.expect({"pen": "11"})
+
+
 def growth(cluster):
     """after a growth, a key has its value before and after it moves"""
     stock = Stock(cluster, "grown", partitions=2)

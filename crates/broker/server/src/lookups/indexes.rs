@@ -1,6 +1,7 @@
 //! The indexes of one topic on this broker: their loads, their rebuilds and their memory.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub(super) const NEEDS_TEXT: &str = "its keys have their schema ids in headers. 
 /// The pause of a job that has caught up. It grows after failures. A round reads the newest records itself.
 const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::from_secs(1));
 const SCHEMA_RETRY: Retry = Retry::after(Duration::from_secs(10));
+/// A longer step continues without its turn, so that a hanging disk or registry stops no other topic.
+const TURN_DURATION_MAX: Duration = Duration::from_millis(250);
 /// After this many bytes of batches, the remaining keys wait for the next round.
 const ROUND_BYTES: i64 = 4 << 20;
 
@@ -72,9 +75,17 @@ pub(super) async fn follow(broker: &Arc<Broker>, topic: &IndexedTopic) {
 }
 
 async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partition>) -> Outcome<bool> {
-    let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
-    let broker = Arc::clone(broker);
-    tasks::spawn_blocking(move || indexes.advance(&broker, &partition)).await?
+    let turn = broker.lookups.turns.acquire().await?;
+    let mut work = pin!(async {
+        let mut indexes = Arc::clone(&topic.indexes).lock_owned().await;
+        let broker = Arc::clone(broker);
+        tasks::spawn_blocking(move || indexes.advance(&broker, &partition)).await
+    });
+    if let Ok(outcome) = tokio::time::timeout(TURN_DURATION_MAX, &mut work).await {
+        return outcome?;
+    }
+    drop(turn);
+    work.await?
 }
 
 /// Discards the indexes when a missing key schema appears, because they have hashed its keys as bytes.

@@ -23,7 +23,7 @@ use lookup::Budget;
 use metadata::{Image, ResourceType, Topic};
 use protocol::Uuid;
 use quorum::CommittedImage;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 pub(crate) use request::{get, refusal};
@@ -34,6 +34,8 @@ use crate::node::{Node, Phase};
 
 /// The shortest time between two searches for enabled topics. A lookup does not wait for them.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
+const ANSWER_BYTES_MAX: usize = 128 << 20;
+const TURNS: usize = 8;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lookups of a broker.
@@ -42,6 +44,10 @@ pub(crate) struct Lookups {
     budget: Mutex<Budget>,
     default_bytes_max: usize,
     decoder: Option<Arc<dyn KeyDecoder>>,
+    /// A permit for each byte of the large records that requests hold.
+    answer_bytes: Arc<Semaphore>,
+    /// The jobs take turns, so that thousands of topics leave threads for other reads.
+    turns: Semaphore,
     /// The requests with an answer.
     pub(crate) answered: AtomicU64,
     /// The valid requests without a proven answer.
@@ -65,6 +71,8 @@ impl Lookups {
             budget: Mutex::default(),
             default_bytes_max: usize::try_from(host::memory_bytes() / 16).unwrap_or(usize::MAX),
             decoder,
+            answer_bytes: Arc::new(Semaphore::new(ANSWER_BYTES_MAX)),
+            turns: Semaphore::new(TURNS),
             answered: AtomicU64::new(0),
             unavailable: AtomicU64::new(0),
         }

@@ -18,6 +18,9 @@ const READ_BYTES: usize = 256 << 10;
 const READS_MAX: usize = 4;
 /// The keys for one call of the decoder, whose time is limited. A batch can have a million.
 const DECODED_KEYS_MAX: usize = 1024;
+const RECORD_BYTES_MAX: usize = 32 << 20;
+/// The memory that a header needs in an answer, without its contents.
+pub(super) const HEADER_BYTES: usize = 256;
 /// More than the forms of a key, each of which can name a removed record.
 const GONE_MAX: usize = 8;
 
@@ -184,10 +187,23 @@ fn read_record(log: &Log, offset: i64, read_bytes: &mut i64) -> Outcome<Option<V
     for record in RecordRefs::new(header.records_count, &payload) {
         let record = record?;
         if i64::from(record.offset_delta) == offset - header.base_offset {
+            check_size(&record, offset)?;
             return Ok(Some(copy_of(&record, &header, log.id().partition, offset)));
         }
     }
     Ok(None)
+}
+
+/// A small batch can inflate to millions of headers, and a copy of each needs 32 times its size.
+fn check_size(record: &RecordRef<'_>, offset: i64) -> Outcome<()> {
+    let mut bytes = record.value.map_or(0, <[u8]>::len);
+    for (key, value) in record.headers().flatten().take(RECORD_BYTES_MAX / HEADER_BYTES + 1) {
+        bytes += HEADER_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+    }
+    if bytes > RECORD_BYTES_MAX {
+        return Err(format!("the record at offset {offset} exceeds 32 MiB. Read it with `yeoul consume`").into());
+    }
+    Ok(())
 }
 
 fn copy_of(record: &RecordRef<'_>, batch: &BatchHeader, partition: i32, offset: i64) -> ValueRecord {

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use lookup::Obstacle;
 use metadata::Topic;
 use protocol::ErrorCode;
-use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding};
-use tokio::sync::oneshot;
+use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::indexes::NEEDS_TEXT;
 use super::keys::{self, KEY_BYTES_MAX};
+use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
 use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
 use crate::Broker;
@@ -22,6 +24,8 @@ use crate::node::internal_topics::is_internal;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const WAIT_MS_MAX: i32 = 5000;
+/// Smaller records need no share of the memory for answers, so large ones cannot displace them.
+const COUNTED_BYTES_MIN: usize = 32 << 10;
 const RETRY: Retry = Retry::exponential(Duration::from_millis(1), Duration::from_millis(32));
 
 /// An error code with its message.
@@ -109,8 +113,11 @@ impl Lookup<'_> {
         let key = keys::forms(self.broker, self.request).await?;
         let (result, received) = oneshot::channel();
         indexed(self.broker, topic).waiting.send(Waiter { key, result }).or(Err(CHANGING))?;
-        let finding = received.await.or(Err(CHANGING))??;
+        let mut finding = received.await.or(Err(CHANGING))??;
         self.read_bytes = self.read_bytes.saturating_add(usize::try_from(finding.read_bytes).unwrap_or(0));
+        if let Some(record) = finding.records.first_mut() {
+            reserve(&self.broker.lookups.answer_bytes, record)?;
+        }
         let is_lasting = finding.obstacle == NEEDS_TEXT;
         if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
     }
@@ -137,6 +144,31 @@ impl Lookup<'_> {
     }
 }
 
+/// The key of a record, with the record's share of the memory for answers.
+struct Reserved {
+    key: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.key
+    }
+}
+
+/// Counts a large record as long as it exists. It can wait for a transaction, and then for a quota.
+fn reserve(answer_bytes: &Arc<Semaphore>, record: &mut ValueRecord) -> Result<(), Obstacle> {
+    let size = |key: &Bytes, value: &Option<Bytes>| key.len() + value.as_ref().map_or(0, Bytes::len);
+    let headers: usize = record.headers.iter().map(|it| HEADER_BYTES + size(&it.key, &it.value)).sum();
+    let bytes = size(&record.key, &record.value) + headers;
+    if bytes >= COUNTED_BYTES_MIN {
+        let permit = Arc::clone(answer_bytes).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let permit = permit.or(Err("too many large values are in progress"))?;
+        record.key = Bytes::from_owner(Reserved { key: record.key.clone(), _permit: permit });
+    }
+    Ok(())
+}
+
 fn validate(request: &GetValueRequest) -> Result<(), &'static str> {
     if request.key.len() > KEY_BYTES_MAX {
         return Err("The key exceeds 4 KiB");
@@ -145,4 +177,21 @@ fn validate(request: &GetValueRequest) -> Result<(), &'static str> {
         return Err("The key is not UTF-8. Give a binary key as hexadecimal digits");
     }
     if (0..=WAIT_MS_MAX).contains(&request.wait_ms) { Ok(()) } else { Err("wait_ms must be between 0 and 5000") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_record_keeps_its_memory_until_it_is_dropped_and_displaces_no_small_one() {
+        let memory = Arc::new(Semaphore::new(COUNTED_BYTES_MIN));
+        let record = |bytes: usize| ValueRecord { value: Some(vec![0_u8; bytes].into()), ..ValueRecord::default() };
+        let fits = |bytes| reserve(&memory, &mut record(bytes)).is_ok();
+        let mut first = record(COUNTED_BYTES_MIN);
+        reserve(&memory, &mut first).unwrap();
+        assert_eq!([fits(COUNTED_BYTES_MIN), fits(100)], [false, true]);
+        drop(first);
+        assert!(fits(COUNTED_BYTES_MIN));
+    }
 }
