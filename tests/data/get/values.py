@@ -208,9 +208,9 @@ def hostile_keys(cluster):
     """short keys with huge texts do not stop the lookups of other keys"""
     stock = Stock(cluster, "hostile", partitions=1)
     stock.connect(**{"linger.ms": 1000})
-    schema = {"type": "array", "items": {"type": "enum", "name": "Long", "symbols": ["a" * 900]}}
+    schema = {"type": "array", "items": {"type": "enum", "name": "Long", "symbols": ["a" * 400]}}
     number = cluster[1].registry.register("hostile-key", schema)
-    stock.write({avro(number, schema, ["a" * 900] * count): "1" for count in range(400, 600)} | {"pen": "11"})
+    stock.write({avro(number, schema, ["a" * 400] * count): "1" for count in [*range(900, 1100), 400_000]} | {"pen": "11"})
     same(text_of(stock.first_answer("pen")), "11")
 
 

@@ -16,6 +16,8 @@ use tokio::runtime::Handle;
 
 use crate::{Broker, schemas};
 
+/// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
+const DECODED_BYTES_MAX: usize = 16 << 10;
 /// The limit for the key of a request.
 pub(super) const KEY_BYTES_MAX: usize = 4096;
 const NEEDS_SCHEMAS: &str = "the registry lacks the schemas of most keys. Name their registry in \
@@ -90,6 +92,9 @@ impl EncodedKey {
     }
 
     fn of(bytes: &[u8], header: Option<&[u8]>) -> Option<EncodedKey> {
+        if bytes.len() + header.map_or(0, <[u8]>::len) > DECODED_BYTES_MAX {
+            return None;
+        }
         schema_id(bytes, header).map(|_| EncodedKey { bytes: bytes.to_vec(), header: header.map(<[u8]>::to_vec) })
     }
 }
