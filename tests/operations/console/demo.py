@@ -118,7 +118,7 @@ def taken_port(demo, home):
 
 def growth(demo):
     """The demo's controller has no valid address, but the broker must still release the new partition."""
-    flags = f"--bootstrap-server {demo.bootstrap} --topic stock"
+    flags = f"--bootstrap-server {demo.bootstrap} --topic payments"
     same(shell(f"yeoul topics {flags} --alter --partitions 12 --keep-key-order --key-order-delay 0s").returncode, 0)
     wait_until(lambda: "TOPIC_CONFIG:yeoul.growth.ends" in shell(f"yeoul configs {flags} --describe --all").stdout, SECONDS_MAX, "the ends are stored", 0.2)
 
