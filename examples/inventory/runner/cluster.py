@@ -1,4 +1,4 @@
-"""The broker, and the commands that use it. On an existing cluster, names have a random prefix, so other topics and groups stay untouched."""
+"""The broker, and the commands that use it. The names of a run have a random prefix, so other topics and groups stay untouched."""
 
 import json
 import secrets
@@ -15,11 +15,11 @@ PROMPT_TIERING = ["log.initial.task.delay.ms=0", "log.retention.check.interval.m
 class Cluster:
     partitions = 3
 
-    def __init__(self, supervisor, yeoul, address, command_config, is_tiered, with_http=False):
+    def __init__(self, supervisor, yeoul, address, command_config, is_tiered, serves=False):
         self.supervisor, self.yeoul, self.is_tiered = supervisor, yeoul, is_tiered
         self.has_topics, self.broker = False, None
-        self.prefix = f"inventory-{secrets.token_hex(4)}-" if address else ""
-        self.http_listener = f"127.0.0.1:{free_port()}" if with_http else ""
+        self.prefix = "" if serves else f"inventory-{secrets.token_hex(4)}-"  # users type the names of `serve`, whose broker is private
+        self.http_listener = f"127.0.0.1:{free_port()}" if serves else ""
         self.http_url = f"http://{self.http_listener}"
         self.address = address or self.start_broker()
         self.flags = ["--bootstrap-server", self.address, *(["--command-config", command_config] if command_config else [])]

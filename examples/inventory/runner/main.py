@@ -91,7 +91,7 @@ def run(arguments, cleanup):
     supervisor = Supervisor(Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-"))))
     cleanup.callback(supervisor.stop_all)
     try:
-        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered, with_http=serves)
+        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered, serves)
         cleanup.callback(cluster.delete_own)
         tools = Tools(supervisor)
         with locked_cache():
