@@ -51,7 +51,8 @@ def statuses(broker):
     same([look_up(broker, "stock", f"key={key}") for key in ("ink", "cap")], [absent] * 2)
     same(look_up(broker, "stock", "key_hex=fF")["value"]["base64"], "/g==")
     same(len(look_up(broker, "stock", "key=" + quote("울" * 1365))["value"]["text"]), 900_000)
-    for query in ["", "key=", "key=a&key=b", "key=a&key_hex=61", "key=%FF", "key_hex=6", "key=a&wait_ms=-1", "key=a&wait_ms=5001", "key=" + "x" * 4097]:
+    for query in ["", "key=", "key=a&key=b", "key=AT&T", "key=a&key_hex=61", "key=%FF", "key_hex=6", "key=a&wait_ms=-1", "key=a&wait_ms=5001",
+                  "key=" + "x" * 4097]:
         look_up(broker, "stock", query, 400)
     look_up(broker, "stok", "key=pen", 404)
     look_up(broker, "stok", "key=pen", 403, "bob")

@@ -5,6 +5,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("oldest segment waiting for its upload since {time}", "가장 오래된 세그먼트가 {time}부터 업로드 대기 중"),
     ("Send either `key` or `key_hex`.", "`key`와 `key_hex` 중 하나만 보내세요."),
     (
+        "A parameter has no value. In a key, write `&` as `%26`.",
+        "값이 없는 매개변수가 있습니다. 키 안의 `&`는 `%26`으로 쓰세요.",
+    ),
+    (
         "The query is not UTF-8. Send a binary key as `key_hex`.",
         "쿼리가 UTF-8이 아닙니다. 바이너리 키는 `key_hex`로 보내세요.",
     ),

@@ -20,6 +20,12 @@ pub fn found(answer: &GetValueResponse, record: &ValueRecord, key: Decoding, val
     let plain = |bytes: &[u8]| content(bytes, None);
     let headers =
         record.headers.iter().map(|it| json!({"key": plain(&it.key), "value": it.value.as_deref().map(plain)}));
+    let bytes = record.value.as_deref().unwrap_or_default();
+    let mut value = unwrapped(bytes, value);
+    // A `long` or a `double` can resemble a schema id or a text.
+    if bytes.len() == 8 {
+        value["base64"] = BASE64.encode(bytes).into();
+    }
     json!({
         "found": true,
         "pending": answer.pending,
@@ -28,7 +34,7 @@ pub fn found(answer: &GetValueResponse, record: &ValueRecord, key: Decoding, val
         "offset": record.offset,
         "timestamp_ms": (record.timestamp >= 0).then_some(record.timestamp),
         "key": unwrapped(&record.key, key),
-        "value": unwrapped(record.value.as_deref().unwrap_or_default(), value),
+        "value": value,
         "headers": Vec::from_iter(headers),
         "header_count": record.headers.len(),
         "compression": compression.filter(|it| *it != Compression::None).map(Compression::name),

@@ -28,13 +28,13 @@ pub(crate) enum Format {
     Number,
 }
 
-/// A key, a value, or a part of a header. It has either `text` or `base64`.
+/// A key, a value, or a part of a header. It has `text` or `base64`.
 #[derive(Clone, Serialize, JsonSchema)]
 pub(crate) struct Content {
     /// The bytes, if they are UTF-8 without control characters other than tabs and line breaks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// The bytes, if they are not such text.
+    /// The bytes, if they are not such text. A lookup also has them for each value of 8 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
     /// The size of the whole field in bytes.

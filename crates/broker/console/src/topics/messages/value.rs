@@ -1,7 +1,7 @@
 //! The current value of a key. This route runs outside the console's turns, so long work needs another thread.
 
 use bytes::Bytes;
-use data_encoding::HEXLOWER_PERMISSIVE;
+use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 use percent_encoding::percent_decode_str;
 use protocol::ErrorCode;
 use protocol::compression::Compression;
@@ -54,8 +54,13 @@ struct Query {
 
 impl Query {
     fn request(self, cx: &Context) -> Result<GetValueRequest> {
+        let query = cx.head().uri.query().unwrap_or_default();
+        // `key=AT&T` must not return the value of `AT`.
+        if query.split('&').any(|part| !part.is_empty() && !part.contains('=')) {
+            return Err(Error::invalid(t!(cx, "A parameter has no value. In a key, write `&` as `%26`.")).field("key"));
+        }
         // The parser of the query replaces invalid bytes, which would give another key.
-        if percent_decode_str(cx.head().uri.query().unwrap_or_default()).decode_utf8().is_err() {
+        if percent_decode_str(query).decode_utf8().is_err() {
             return Err(Error::invalid(t!(cx, "The query is not UTF-8. Send a binary key as `key_hex`.")).field("key"));
         }
         let is_text = self.key.is_some();
@@ -84,11 +89,16 @@ struct CurrentValue {
 }
 
 async fn answer(cx: Context, query: Query) -> Result<Response> {
-    let Current { message, pending, conflicts } = current(&cx, query.request(&cx)?).await?;
+    let Current { message, pending, conflicts, long } = current(&cx, query.request(&cx)?).await?;
     let message = message.filter(|message| message.value.is_some());
     let bytes = message.as_ref().map_or(0, Found::memory_bytes);
     let respond = move || {
-        let message = message.map(Message::from);
+        let mut message = message.map(Message::from);
+        if let Some(value) = message.as_mut().and_then(|it| it.value.as_mut())
+            && let Some(long) = long
+        {
+            value.base64 = Some(BASE64.encode(&long));
+        }
         json(StatusCode::OK, &CurrentValue { found: message.is_some(), pending, conflicts, message })
     };
     compute(&cx, bytes, respond).await
@@ -100,6 +110,8 @@ pub(crate) struct Current {
     pub message: Option<Found>,
     pub pending: bool,
     pub conflicts: Vec<i32>,
+    /// The value, if it has the size of a `long` or a `double`. Such a number can resemble a schema id or a text.
+    pub long: Option<[u8; 8]>,
 }
 
 /// Looks up a key as the viewer. The errors have the statuses of [`FAILURES`].
@@ -109,11 +121,12 @@ pub(crate) async fn current(cx: &Context, request: GetValueRequest) -> Result<Cu
     if let Some(code) = error_of(response.error_code) {
         return Err(failure(cx, &topic, code, response.error_message.as_deref()));
     }
+    let long = response.record.as_ref().and_then(|it| <[u8; 8]>::try_from(it.value.as_deref()?).ok());
     let message = match response.record {
         Some(record) => Some(decoded(cx, &topic, Single::new(record)).await?),
         None => None,
     };
-    Ok(Current { message, pending: response.pending, conflicts: response.conflicts })
+    Ok(Current { message, pending: response.pending, conflicts: response.conflicts, long })
 }
 
 fn failure(cx: &Context, topic: &str, code: ErrorCode, reason: Option<&str>) -> Error {
