@@ -1,5 +1,6 @@
 """Which record of a key is the current one."""
 
+import base64
 import json
 import os
 import re
@@ -68,6 +69,21 @@ def many_headers(cluster):
     status, answer = stock.ask("ink")
     check(status == 503 and "exceeds 32 MiB" in answer, f"{status} {str(answer)[:200]}")
     stock.expect({"pen": "11"})
+
+
+def lookalikes(cluster):
+    """a binary number that resembles a text or a schema id stays a number, and a text stays a text"""
+    stock = Stock(cluster, "doubles", partitions=1)
+    stock.write({struct.pack(">d", 10.1): "a"})
+    stock.expect_failure("10.1", 503, "--key-hex")
+    stock.write({struct.pack(">d", 10): "b"})
+    stock.expect({"10.1": "a", "10.0": "b"})
+    stock = Stock(cluster, "lookalikes", partitions=1)
+    texts = {r"dir\x64": "a", "dird": "b", "10": "c"}
+    total = struct.pack(">q", cluster[1].registry.register("other-value", record("Other", units="long")) << 24 | 0x818101)
+    stock.write(texts | {b"\xff" * 12: "d", "": "e", "total": total})
+    stock.expect(texts | {"/" * 16: "d", '""': "e", str(int.from_bytes(b"10")): None})
+    same(base64.b64decode(stock.compare("total")["value"]["base64"]), total)
 
 
 def growth(cluster):

@@ -130,17 +130,74 @@ impl Selector {
     pub fn new(text: &str) -> Selector {
         let mut reader = Reader::default();
         // A single binary key makes SQL escape all keys of its topic.
-        let mut literals = BTreeSet::from_iter(unescape(text).into_iter().chain([Vec::from(text)]));
+        // But it escapes no letter, so the path `dir\x64` must not select the key `dird`.
+        let escapes_punctuation = [r"\x22", r"\x27", r"\x5C", r"\x5c"].iter().any(|it| text.contains(it));
+        let unescaped = unescape(text).filter(|it| escapes_punctuation || !it.is_ascii() || is_binary(it));
+        let mut literals = BTreeSet::from_iter(unescaped.into_iter().chain([Vec::from(text)]));
         let normal_forms = literals.iter().map(|it| reader.normal_key(it).into_owned()).collect();
         // The number 1633837924 must not select the key `abcd` of somebody else.
-        let is_binary = |bytes: &Vec<u8>| str::from_utf8(bytes).is_err() || bytes.iter().any(u8::is_ascii_control);
-        literals.extend(binary_forms(text).into_iter().filter(is_binary));
+        literals.extend(binary_forms(text).into_iter().filter(|it| is_binary(it)));
         Selector { literals, normal_forms, reader }
     }
 
     /// Tests the bytes of a key, or its decoded text.
     pub fn matches(&mut self, key: &[u8]) -> bool {
         self.literals.contains(key) || self.normal_forms.contains(&*self.reader.normal_key(key))
+    }
+}
+
+fn is_binary(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_err() || bytes.iter().any(u8::is_ascii_control)
+}
+
+/// The sizes of a topic's keys. They tell whether `@$333333` is a text or the double 10.1, because a serializer for
+/// numbers writes one size, and mostly binary bytes.
+#[derive(Default)]
+pub struct Widths {
+    /// One bit for each size in bytes. The highest bit also stands for all larger sizes.
+    all: u64,
+    /// The same for the keys that are no text.
+    binary: u64,
+}
+
+/// Keys that a text can mean, although a [`Selector`] omits them.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Readings {
+    /// The topic has binary keys of their size.
+    pub likely: Vec<Vec<u8>>,
+    /// All keys have their size and are printable, so they can be texts or numbers.
+    pub doubtful: Vec<Vec<u8>>,
+}
+
+impl Widths {
+    fn bit(key: &[u8]) -> u64 {
+        1 << key.len().min(63)
+    }
+
+    /// Notes a key of the topic, or its decoded text.
+    pub fn add(&mut self, key: &[u8]) {
+        self.all |= Widths::bit(key);
+        if is_binary(key) {
+            self.binary |= Widths::bit(key);
+        }
+    }
+
+    /// Reads a text as a number with printable bytes, or else as Base64, which needs no padding for some sizes.
+    pub fn readings(&self, text: &str) -> Readings {
+        let is_number = text.parse::<i64>().is_ok() || text.contains('.');
+        let keys = match is_number {
+            true => Vec::from_iter(binary_forms(text).into_iter().filter(|it| !is_binary(it))),
+            false => Vec::from_iter(BASE64.decode(text.as_bytes()).ok().filter(|it| is_binary(it))),
+        };
+        let mut readings = Readings::default();
+        for key in keys {
+            if self.binary & Widths::bit(&key) != 0 {
+                readings.likely.push(key);
+            } else if is_number && self.all == Widths::bit(&key) {
+                readings.doubtful.push(key);
+            }
+        }
+        readings
     }
 }
 
@@ -202,6 +259,26 @@ mod tests {
         for key in ["2", "\"2", "{2", &"[".repeat(100_000)] {
             assert_eq!(json_wildcard(key.as_bytes()), None);
         }
+    }
+
+    #[test]
+    fn a_path_that_resembles_an_escape_selects_no_other_path() {
+        assert!(!Selector::new(r"C:\bin\x64").matches(br"C:\bind"));
+        for text in [r"C:\bin\x64", r"C:\x5Cbin\x5Cx64"] {
+            assert!(Selector::new(text).matches(br"C:\bin\x64"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_other_keys_tell_whether_printable_bytes_are_a_number() {
+        let number = vec![b"@$333333".to_vec()];
+        let mut widths = Widths::default();
+        widths.add(b"@$333333");
+        assert_eq!(widths.readings("10.1"), Readings { likely: Vec::new(), doubtful: number.clone() });
+        widths.add(b"pen");
+        assert_eq!(widths.readings("10.1"), Readings::default());
+        widths.add(&10_f64.to_be_bytes());
+        assert_eq!(widths.readings("10.1"), Readings { likely: number, doubtful: Vec::new() });
     }
 
     #[test]

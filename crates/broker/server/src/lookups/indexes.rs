@@ -18,8 +18,11 @@ use crate::Broker;
 use crate::node::Retry;
 use crate::partitions::Partition;
 
-/// The only obstacle of a single key that no retry removes.
-pub(super) const NEEDS_TEXT: &str = "its keys have their schema ids in headers. Give the key as text, not as bytes";
+/// The obstacles of a single key that no retry removes.
+pub(super) const LASTING: [&str; 2] = [NEEDS_BYTES, NEEDS_TEXT];
+const NEEDS_BYTES: &str = "one of its keys can be a text, or this number in binary. Give the bytes of the key with \
+                           --key-hex or key_hex";
+const NEEDS_TEXT: &str = "its keys have their schema ids in headers. Give the key as text, not as bytes";
 
 /// The pause of a job that has caught up. It grows after failures. A round reads the newest records itself.
 const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::from_secs(1));
@@ -228,7 +231,13 @@ impl Indexes {
         if self.keys.has_header_ids && key.forms.iter().any(|form| form.is_exact) {
             return Err(NEEDS_TEXT.to_owned());
         }
-        let forms = self.keys.hash_forms(broker, key)?;
+        let mut forms = self.keys.hash_forms(broker, key)?;
+        let (likely, doubtful) = self.keys.hash_readings(key);
+        let mut indexes = self.replicas.values().map(|replica| &replica.index);
+        if indexes.any(|index| index.newest(&doubtful, &[]).or(index.undecided(&doubtful)).is_some()) {
+            return Err(NEEDS_BYTES.to_owned());
+        }
+        forms.extend(likely);
         self.with_each(broker, led, |replica, source| replica.find(&forms, source, found))
     }
 

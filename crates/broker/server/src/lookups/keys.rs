@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use columns::Reader;
-use columns::key::Selector;
+use columns::key::{Selector, Widths};
 use config::BrokerConfig;
 use futures::future::BoxFuture;
 use lookup::KeyHash;
@@ -109,6 +109,7 @@ pub(super) struct Keys {
     pub(super) topic: Arc<str>,
     secret: [u8; 16],
     reader: Reader,
+    widths: Widths,
     /// A key for each of the lowest schema ids that the registry has lacked.
     pub(super) undecoded: BTreeMap<Option<SchemaId>, EncodedKey>,
     /// Whether a key had its schema id in a header. Its bytes alone then do not identify it.
@@ -150,8 +151,22 @@ impl Keys {
         Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
     }
 
+    /// Returns the hashes of the likely and of the doubtful [`Widths::readings`] of a text.
+    pub(super) fn hash_readings(&mut self, key: &RoundKey) -> (Vec<KeyHash>, Vec<KeyHash>) {
+        let mut hash = |bytes: Vec<u8>| KeyHash::new(&self.secret, &self.reader.normal_key(&bytes));
+        let mut likely = Vec::new();
+        let mut doubtful = Vec::new();
+        for text in key.forms.iter().filter(|form| !form.is_exact).flat_map(|form| str::from_utf8(&form.text)) {
+            let readings = self.widths.readings(text);
+            likely.extend(readings.likely.into_iter().map(&mut hash));
+            doubtful.extend(readings.doubtful.into_iter().map(&mut hash));
+        }
+        (likely, doubtful)
+    }
+
     pub(super) fn hash(&mut self, key: &[u8]) -> KeyHash {
         self.hashed_count += 1;
+        self.widths.add(key);
         KeyHash::new(&self.secret, &self.reader.normal_key(key))
     }
 

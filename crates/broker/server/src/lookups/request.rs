@@ -12,7 +12,7 @@ use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueR
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::indexes::NEEDS_TEXT;
+use super::indexes::LASTING;
 use super::keys::{self, KEY_BYTES_MAX};
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
@@ -118,7 +118,7 @@ impl Lookup<'_> {
         if let Some(record) = finding.records.first_mut() {
             reserve(&self.broker.lookups.answer_bytes, record)?;
         }
-        let is_lasting = finding.obstacle == NEEDS_TEXT;
+        let is_lasting = LASTING.contains(&finding.obstacle.as_str());
         if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
     }
 
