@@ -84,9 +84,29 @@ fn has_absent_candidate(topic: &Topic) -> bool {
 }
 
 /// Whether a copy must stay for an absent replica that can become the leader.
-/// Only the copy tells that replica that its empty log has missed a load.
+/// The copy tells that replica exactly which of its empty logs have missed a load.
 fn is_awaited(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTopic) -> bool {
     kept.is_backup && image.topics.by_id(deletion.topic_id).is_some_and(|topic| has_absent_candidate(topic))
+}
+
+/// Whether an ended backup can have had records of a partition, so that an empty replica may have missed its load.
+/// After a purge, only the deletion of a restored folder tells that. It stays for at least an hour.
+pub fn may_have_missed_load(image: &Image, topic_id: Uuid, partition: i32) -> bool {
+    image.tiers.deletions().filter(|it| it.topic_id == topic_id).any(|deletion| match &deletion.kept {
+        Some(kept) if !kept.is_purged => {
+            kept.is_backup && kept.partitions.get(partition as usize).is_some_and(|it| it.pointer.end > 0)
+        }
+        _ => was_restored(image, deletion),
+    })
+}
+
+fn was_restored(image: &Image, deletion: &TierDeletionRecord) -> bool {
+    image.tiers.id().map(restored_generation) == Some(deletion.generation)
+}
+
+/// Whether the record of a deleted folder must stay, for a replica that left the ISR only after the purge.
+pub(crate) fn is_record_awaited(image: &Image, deletion: &TierDeletionRecord) -> bool {
+    was_restored(image, deletion) && image.topics.by_id(deletion.topic_id).is_some_and(|it| has_absent_candidate(it))
 }
 
 fn contents(image: &Image, topic: &Topic) -> KeptTopic {

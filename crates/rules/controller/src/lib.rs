@@ -127,7 +127,7 @@ pub use erasures::{
     partitions_to_rewrite, register_table, settle_erasures,
 };
 pub use failure_detector::{FailureDetector, PING_INTERVAL_MS, ping_feature, uses_pings};
-pub use kept::{expired_copies, keep_copies, kept_retention_ms};
+pub use kept::{expired_copies, keep_copies, kept_retention_ms, may_have_missed_load};
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};

@@ -175,6 +175,9 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     if let Some(obstacle) = backups::obstacle_to_lowering(image) {
         return Some(obstacle);
     }
+    if image.tiers.deletions().any(|it| crate::kept::is_record_awaited(image, it)) {
+        return Some("An eligible replica of a restored topic is out of sync. See `yeoul status`.".to_owned());
+    }
     let pending =
         "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
     (!is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0)).then(|| pending.to_owned())
@@ -185,6 +188,7 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
 pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
     let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
     let due = due.filter(|it| it.kept.as_ref().is_none_or(|kept| kept.is_purged));
+    let due = due.filter(move |it| it.swept_ms < 0 || !crate::kept::is_record_awaited(image, it));
     due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, kept: None, ..*it })
 }
 

@@ -558,7 +558,7 @@ impl Publisher {
         self.starts.abandon_load(id, log, directory, known.leader_epoch).map(|()| true)
     }
 
-    /// Whether a log never got the records of a kept backup, for example because its broker was down.
+    /// Whether a log never got the records of an ended backup, for example because its broker was down.
     ///
     /// A log with a role does not count. Otherwise the replicas of an emptied partition would keep leaving the ISR.
     fn has_missed_load(&self, assigned: &Assigned<'_>, log: &Log) -> bool {
@@ -567,10 +567,7 @@ impl Publisher {
         if !is_blank || kind == ReplicaKind::Witness || self.partitions.in_any_role(topic.id, number).is_some() {
             return false;
         }
-        committed.image.tiers.restorable().any(|(deletion, kept)| {
-            let is_own_backup = deletion.topic_id == topic.id && kept.is_backup;
-            is_own_backup && kept.partitions.get(number as usize).is_some_and(|it| it.pointer.end > 0)
-        })
+        controller::may_have_missed_load(&committed.image, topic.id, number)
     }
 
     /// Readers and followers learn a pointer before local retention uses it.

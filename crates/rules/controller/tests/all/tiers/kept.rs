@@ -129,14 +129,41 @@ fn half_a_deletion_never_deletes_the_folder_of_a_live_topic() {
     assert_eq!(sweep(cluster, 0), [0], "the deadline of the failed deletion has no effect");
 }
 
+fn set_elr(cluster: &mut TestCluster, elr: Vec<i32>) {
+    let partition = cluster.image().topics.by_id(TOPIC).and_then(|topic| topic.partition(0));
+    let old = partition.expect("the topic exists").to_record(TOPIC, 0);
+    let partition_epoch = old.partition_epoch + 1;
+    cluster.apply(&[PartitionRecord { eligible_leader_replicas: Some(elr), partition_epoch, ..old }.into()]);
+}
+
+#[test]
+fn a_replica_that_is_fenced_after_the_purge_still_learns_of_its_missed_load() {
+    let tier_id = Uuid([9; 16]);
+    let restored = restored_generation(tier_id);
+    for (generation, retention_ms) in [(restored, "0"), (restored, "1"), (0, "0")] {
+        let cluster = &mut cluster();
+        let begin = TierTopicRecord { topic_id: TOPIC, generation, is_tiered: true, is_backup: true };
+        let end = TierTopicRecord { is_tiered: false, ..begin };
+        let feature = FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 2 };
+        cluster.apply(&[feature.into(), TierIdRecord { tier_id, ..Default::default() }.into(), begin.into()]);
+        set(cluster, "yeoul.backup.deleted.retention.ms", retention_ms);
+        cluster.run(|context| Decision { records: keep_copies(context, vec![end.clone().into()], 0), reply: () });
+        expire(cluster, 1);
+        set_elr(cluster, vec![0]);
+        assert!(sweep(cluster, 1).contains(&generation), "the objects do not wait");
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        sweep(cluster, DEADLINE_MS);
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        assert!(generation != restored || !lowers(cluster, 3));
+        set_elr(cluster, Vec::new());
+        sweep(cluster, DEADLINE_MS);
+        assert!(!may_have_missed_load(cluster.image(), TOPIC, 0));
+    }
+}
+
 #[test]
 fn the_copy_of_an_ended_backup_stays_while_an_eligible_replica_is_absent() {
     let cluster = &mut cluster();
-    let set_elr = |cluster: &mut TestCluster, elr| {
-        let old = cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().to_record(TOPIC, 0);
-        let partition_epoch = old.partition_epoch + 1;
-        cluster.apply(&[PartitionRecord { eligible_leader_replicas: Some(elr), partition_epoch, ..old }.into()]);
-    };
     let begin = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true, is_backup: true };
     let end = TierTopicRecord { is_tiered: false, ..begin };
     cluster.apply(&[FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 2 }.into(), begin.into()]);
