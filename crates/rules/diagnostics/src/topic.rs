@@ -122,7 +122,7 @@ pub struct LogExtent {
     pub size_bytes: u64,
     /// `None` unless the topic is tiered.
     pub tier: Option<TierExtent>,
-    /// The backup has all messages that were committed this long ago. `None` without a backup, or if that is unknown.
+    /// The store has all messages that were committed this long ago. `None` without a copy, or if that is unknown.
     pub backup_lag_ms: Option<i64>,
     /// The time of the last append; `None` if the log is empty or the time is unknown.
     pub last_append_ms: Option<i64>,

@@ -111,6 +111,13 @@ pub fn continuation(
     end_from(history.start).or_else(|| end_from(start)).unwrap_or(start)
 }
 
+/// Returns the offset that the uploads must reach until the store has all records below `next`, the [`continuation`].
+/// It is 0 if the tail backups have skipped nothing.
+pub fn skipped_end(names: &[TailBackupName], epochs: &[TierEpoch], history: Range<i64>, next: i64) -> i64 {
+    let stored_end = chain(names, history.start, -1, epochs).last().map_or(history.start, |last| last.end_offset);
+    if stored_end < next { history.end } else { 0 }
+}
+
 /// Whether no restore needs a file below [`prefix`], because the tier ends at `tier_end`.
 /// Even a former leader may delete it.
 pub fn is_garbage(key: &str, tier_end: i64) -> bool {

@@ -188,8 +188,8 @@ impl Checklist<'_> {
             return unknown("backup", "its age is unknown");
         }
         let tiered = self.sample.topics.iter().filter(|topic| self.image.tiers.is_tiered(topic.id));
-        if !tiered.flat_map(|topic| &topic.partitions).all(|it| uploads_in_time(it.log, self.sample.at_ms)) {
-            return unknown("backup", "a tiered partition has no working leader, or its uploads are late");
+        if !tiered.flat_map(|topic| &topic.partitions).all(|it| has_current_copy(it.log)) {
+            return unknown("backup", "a tiered partition has no working leader, or its uploads are behind");
         }
         self.passed_if_all_answer("backup")
     }
@@ -261,11 +261,9 @@ fn needs_backup(topic: &Topic) -> bool {
     !topic.is_internal && &*topic.name != registry::TOPIC
 }
 
-/// A tiered partition reports no age. Its tail backups skip a large backlog, so a waiting segment can lack a copy.
-fn uploads_in_time(log: Option<LogExtent>, now_ms: i64) -> bool {
-    let Some(log) = log else { return false };
-    let waiting_since_ms = log.tier.and_then(|tier| tier.waiting_since_ms);
-    waiting_since_ms.is_none_or(|since_ms| now_ms.saturating_sub(since_ms) <= BackupStatus::LATE_MS)
+/// A leader reports no age until the store has its whole backlog.
+fn has_current_copy(log: Option<LogExtent>) -> bool {
+    log.and_then(|log| log.backup_lag_ms).is_some_and(|lag_ms| lag_ms <= BackupStatus::LATE_MS)
 }
 
 /// The values of a finding follow in parentheses, so that the command can translate the rest.
@@ -287,17 +285,12 @@ fn failed(name: &str, finding: &str, fix: &str) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use diagnostics::TierExtent;
-
     use super::*;
 
     #[test]
-    fn a_tiered_partition_needs_a_leader_without_an_old_backlog() {
-        let waiting = |waiting_since_ms| {
-            let tier = TierExtent { waiting_since_ms, ..Default::default() };
-            Some(LogExtent { tier: Some(tier), ..Default::default() })
-        };
-        let logs = [waiting(None), waiting(Some(1)), waiting(Some(0)), None];
-        assert_eq!(logs.map(|log| uploads_in_time(log, BackupStatus::LATE_MS + 1)), [true, true, false, false]);
+    fn a_tiered_partition_needs_a_leader_that_reports_a_recent_copy() {
+        let aged = |backup_lag_ms| Some(LogExtent { backup_lag_ms, ..Default::default() });
+        let logs = [aged(Some(BackupStatus::LATE_MS)), aged(Some(BackupStatus::LATE_MS + 1)), aged(None), None];
+        assert_eq!(logs.map(has_current_copy), [true, false, false, false]);
     }
 }

@@ -40,6 +40,13 @@ fn a_new_leader_continues_the_tail_backups_of_its_log_and_skips_only_a_large_his
     assert_eq!(tail_backups::continuation(&[], &epochs(), 0, 0..50, 1 << 40), 0, "this topic was always tiered");
 }
 
+#[test]
+fn a_skipped_history_needs_its_uploads_also_after_an_election() {
+    let skipped_end = |names: &[TailBackupName], next| tail_backups::skipped_end(names, &epochs(), 0..50, next);
+    assert_eq!([skipped_end(&[], 0), skipped_end(&[tail_backup(0, 10, 1, 1)], 10)], [0, 0]);
+    assert_eq!([skipped_end(&[], 50), skipped_end(&[tail_backup(50, 60, 2, 2)], 60)], [50, 50]);
+}
+
 fn defaults() -> BrokerConfig {
     BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).expect("valid defaults").0
 }

@@ -35,8 +35,8 @@ pub const TEXTS: &[(&str, &str)] = &[
     ("there are no topics yet", "아직 토픽이 없습니다"),
     ("its age is unknown", "백업 시점을 알 수 없습니다"),
     (
-        "a tiered partition has no working leader, or its uploads are late",
-        "동작하는 리더가 없거나 업로드가 늦은 계층형 파티션이 있습니다",
+        "a tiered partition has no working leader, or its uploads are behind",
+        "동작하는 리더가 없거나 업로드가 밀린 계층형 파티션이 있습니다",
     ),
     ("a disk has less than 20 % usable space", "사용 가능한 공간이 20 % 미만인 디스크가 있습니다"),
     ("a disk will be full within 14 days", "14일 안에 가득 찰 디스크가 있습니다"),

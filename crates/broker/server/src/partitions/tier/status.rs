@@ -76,7 +76,7 @@ impl Tier {
         }))
     }
 
-    /// Returns the age of a led partition's backup in milliseconds. `None` without a backup, or if it is unknown.
+    /// Returns the age of a led partition's backup or tier in milliseconds. `None` without one, or if it is unknown.
     pub(crate) fn backup_lag_ms(&self, image: &Image, led: &Partition, uptime_ms: i64) -> Option<i64> {
         let progress = Arc::clone(self.leaders.progress.lock().get(&(led.topic_id, led.log.id().partition))?);
         let (term, coverage) = progress.lock().coverage?;

@@ -36,12 +36,14 @@ struct TailBackupWriter<'a> {
     leader: &'a Leader,
     /// The offset after the last tail backup of this log. `None` until a listing has shown it.
     end: Option<i64>,
+    /// The tail backups leave the records below this offset to the uploads.
+    skipped_end: i64,
     deletions: DeletionSchedule,
 }
 
 /// Never returns. An idle partition sends no requests.
 pub(super) async fn run(leader: &Leader) {
-    let mut writer = TailBackupWriter { leader, end: None, deletions: DeletionSchedule::default() };
+    let mut writer = TailBackupWriter { leader, end: None, skipped_end: 0, deletions: DeletionSchedule::default() };
     let mut failures = 0;
     loop {
         let begin = Instant::now();
@@ -73,7 +75,8 @@ impl TailBackupWriter<'_> {
         let at_ms = self.leader.node.host.clock.uptime_ms();
         let committed = partition.log.high_watermark();
         let is_backup = self.leader.term.is_backup;
-        if !is_backup && self.leader.settings(&partition).tier.is_copy_disabled {
+        let is_paused = !is_backup && self.leader.settings(&partition).tier.is_copy_disabled;
+        if is_paused {
             self.end = None;
         } else if self.awaits_upload(log, committed) {
             self.leader.has_work.notify_one();
@@ -84,7 +87,7 @@ impl TailBackupWriter<'_> {
         if committed < self.leader.inherited_end(log) {
             return Ok(false);
         }
-        if is_backup {
+        if !is_paused && self.skipped_end <= self.tier_end() {
             self.leader.progress.lock().coverage = Some((self.leader.term, Coverage { end_offset: committed, at_ms }));
         }
         // The rounds of a shutdown follow each other too fast for the schedule of the deletions.
@@ -135,12 +138,12 @@ impl TailBackupWriter<'_> {
     }
 
     /// Continues the tail backups of former leaders.
-    async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
+    async fn find_end(&mut self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
         let keys = list(self.leader).await?;
         let log = Arc::clone(log);
         // The first copy of a backup has the history, so its tail backups skip nothing.
         let generation = if self.leader.term.is_backup { 0 } else { self.leader.term.generation };
-        on_disk(move || {
+        let (next, skipped_end) = on_disk(move || {
             let names = keys.iter().filter_map(|key| TailBackupName::parse(key));
             let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
             let mut closed = log.parts_from(from)?;
@@ -148,9 +151,13 @@ impl TailBackupWriter<'_> {
             closed.retain(|part| part.end_offset <= log.last_stable_offset());
             let history = from..closed.last().map_or(from, |last| last.end_offset);
             let bytes = closed.iter().map(|part| part.bytes).sum();
-            Ok(tail_backups::continuation(&names, &tier_epochs(&log.epochs()), generation, history, bytes))
+            let epochs = tier_epochs(&log.epochs());
+            let next = tail_backups::continuation(&names, &epochs, generation, history.clone(), bytes);
+            Ok((next, tail_backups::skipped_end(&names, &epochs, history, next)))
         })
-        .await
+        .await?;
+        self.skipped_end = skipped_end;
+        Ok(next)
     }
 
     /// Stores the first tail backup for these offsets, and returns its end.
