@@ -73,7 +73,8 @@ def permissions(cluster):
         admin.set_acls(acl("alice", "READ", "TOPIC", "stock"), acl("bob", "WRITE", "TOPIC", "stock"))
         same(stock.ask("sku-1")[0], 401)
         log_in("bob")
-        stock.expect_failure("sku-1", 403, "stock", user="bob")
+        said = stock.expect_failure("sku-1", 403, "--add --allow-principal User:bob --operation Read --topic stock", user="bob")
+        check(f":{node.login_port} --command-config ADMIN.properties --add" in said, said)
         said = stock.run("produce", "stock", "--key", "sku-1", lines="0").stderr
         check("may not read" in said and "--partitioner crc32" in said, said)
         log_in("alice")

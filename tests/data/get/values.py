@@ -37,14 +37,22 @@ def default_partitioner(cluster):
 
 def missing_setting(cluster):
     """the command in the error enables lookups, also for older records"""
-    for policy in ("compact", "delete"):
-        stock = Stock(cluster, f"policy-{policy}", {"cleanup.policy": policy})
+    for policy, result in {"compact": "compact", "compact,delete": "compact,delete", "delete": "compact"}.items():
+        stock = Stock(cluster, f"policy-{policy.replace(',', '-')}", {"cleanup.policy": policy})
         stock.write({"pen": "1"})
-        command = re.search("yeoul configs [^`\n]*", stock.expect_failure("pen", 409, "yeoul.get.enable"))[0]
+        said = stock.expect_failure("pen", 409, "yeoul.get.enable")
+        same(["history" in said, "without a key" in said], [policy != result] * 2)
+        command = re.search("yeoul configs [^`\n]*", said)[0]
         path = f"{Path(yeoul_binary()).parent}:{os.environ['PATH']}"
         subprocess.run(command, shell=True, check=True, capture_output=True, env=os.environ | {"PATH": path})
         cluster.until(lambda stock=stock: stock.ask("pen")[0] != 409, "the broker knows the setting")
         stock.expect({"pen": "1"})
+        same(re.search(r"cleanup.policy=(\S+)", stock.run("configs", "--describe", "--topic", stock.name).stdout)[1], result)
+    grown = Stock(cluster, "policy-grown", {}, partitions=1)
+    grown.grow(2, "--keep-key-order")
+    for stock in (grown, Stock(cluster, "policy-tiered", {"remote.storage.enable": "true"}, partitions=1)):
+        said = stock.expect_failure("pen", 409, "second topic")
+        check("yeoul configs" not in said, said)
 
 
 def unusual_bytes(cluster):

@@ -5,6 +5,7 @@ mod json;
 use std::io::{self, Write};
 
 use bytes::Bytes;
+use client::erasure::with_flags;
 use client::{ClientError, Cluster};
 use config::shell_word;
 use formats::decoder::{Decoded, Decoder, Frame, Part};
@@ -149,7 +150,9 @@ async fn explain(error: ClientError, args: &GetArgs, cluster: &mut Cluster) -> S
             for_missing(&args.topic, topics.iter().filter_map(|it| it.name.as_deref()), &format!("topics{flags}"));
         return format!("The topic `{}` does not exist. {hint}", args.topic);
     }
-    // The broker suggests commands, but does not know how this user connects.
-    let commands = ["yeoul configs", "yeoul status", "yeoul acls", "yeoul scrub"];
-    commands.iter().fold(error.to_string(), |text, command| text.replace(command, &format!("{command}{flags}")))
+    // The broker suggests commands, but does not know how this user connects. An administrator has another login.
+    let address = format!(" --bootstrap-server {}", shell_word(&args.brokers.bootstrap_server.join(",")));
+    let commands = ["yeoul status", "yeoul scrub --status"];
+    let text = with_flags(&error.to_string(), if error.is_denied() { &address } else { &flags });
+    commands.iter().fold(text, |text, command| text.replace(command, &format!("{command}{flags}")))
 }

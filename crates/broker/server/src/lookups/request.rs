@@ -5,10 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::keys::topic::REMOTE_STORAGE_ENABLE;
 use lookup::Obstacle;
 use metadata::Topic;
+use metadata::growth::Growth;
 use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use quorum::CommittedImage;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
@@ -19,8 +22,8 @@ use super::rounds::{CHANGING, Waiter};
 use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
 use crate::Broker;
 use crate::membership::health;
-use crate::node::Retry;
 use crate::node::internal_topics::is_internal;
+use crate::node::{Node, Retry, topic_settings};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const WAIT_MS_MAX: i32 = 5000;
@@ -135,12 +138,40 @@ impl Lookup<'_> {
                 format!("The internal topic {name} cannot have yeoul.get.enable")
             }
             false => format!(
-                "The topic {name} lacks yeoul.get.enable=true. It needs compaction, which deletes the history of each \
-                 key. To set both, run `yeoul configs --bootstrap-server BROKER --alter --topic {name} --add-config \
-                 cleanup.policy=compact,yeoul.get.enable=true`"
+                "The topic {name} lacks yeoul.get.enable=true. {}",
+                how_to_enable(&self.broker.node, &newest, topic)
             ),
         };
         Err((ErrorCode::InvalidConfig, message))
+    }
+}
+
+/// Returns the advice for a topic without lookups. It names all that its command deletes.
+fn how_to_enable(node: &Node, newest: &CommittedImage, topic: &Topic) -> String {
+    let name = &topic.name;
+    let second_topic =
+        "write the current values to a second topic with cleanup.policy=compact and yeoul.get.enable=true";
+    let command = |policy: &str| {
+        format!(
+            "run this as a user with AlterConfigs: `yeoul configs --bootstrap-server BROKER --alter --topic {name} \
+             --add-config {policy}yeoul.get.enable=true`"
+        )
+    };
+    if topic_settings(newest, &node.config(), name).cleanup_policy.compact {
+        format!("The setting deletes nothing. To add it, {}", command(""))
+    } else if newest.image.configs.of_topic(name).get(REMOTE_STORAGE_ENABLE) == Some(true) {
+        format!("Lookups need compaction, which a tiered topic cannot have. So {second_topic}")
+    } else if Growth::of(&newest.image, topic).is_some() {
+        format!(
+            "Lookups need compaction, which would keep the old values of the keys that a growth has moved. So {second_topic}"
+        )
+    } else {
+        format!(
+            "Lookups need compaction, which deletes the history of each key, and deletes and rejects records without a \
+             key. It also replaces the retention by age and size. To keep this topic as it is, {second_topic}. \
+             To compact it instead, {}",
+            command("cleanup.policy=compact,")
+        )
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use authorizer::checks;
+use config::shell_word;
 use protocol::messages::{GetValueRequest, GetValueResponse, RequestHeader};
 use protocol::{ApiKey, Listener};
 
@@ -14,9 +15,15 @@ use crate::security::access::Access;
 use crate::{Broker, lookups};
 
 impl Guard for GetValueRequest {
-    fn denial(&self, access: &Access, _: &Call) -> Option<GetValueResponse> {
+    fn denial(&self, access: &Access, call: &Call) -> Option<GetValueResponse> {
         let error = access.check(checks::get_value::TOPIC, &self.topic).err()?;
-        let message = format!("A lookup needs Read on the topic {:.249}. `yeoul acls --add` grants it", self.topic);
+        let topic = shell_word(&self.topic[..self.topic.floor_char_boundary(249)]);
+        let principal = shell_word(call.peer.identity.principal.as_str());
+        let message = format!(
+            "A lookup needs Read on the topic {topic}. Check the name, or ask an administrator to run `yeoul acls \
+             --bootstrap-server BROKER --command-config ADMIN.properties --add --allow-principal {principal} \
+             --operation Read --topic {topic}`"
+        );
         Some(lookups::refusal(error, message))
     }
 }
