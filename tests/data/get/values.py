@@ -30,6 +30,7 @@ def default_partitioner(cluster):
     stock.compare("sku-1")
     same([stock.compare("sku-2"), stock.answer("other")], [ABSENT] * 2)
     same([stock.get("sku-1").stdout, stock.get("other", code=3).stdout], ["SKU-1\n", ""])
+    same(stock.get("--key", "sku-1").stdout, "SKU-1\n")
     stock.name = "stocks"
     said = stock.expect_failure("sku-1", 404, "stocks")
     check("Did you mean 'stock'" in said, said)

@@ -32,8 +32,11 @@ pub struct GetArgs {
     /// A compacted topic with yeoul.get.enable=true
     topic: String,
     /// The key, as `yeoul consume`, `yeoul sql` or the console shows it; if it has no value, the exit code is 3
-    #[arg(required_unless_present = "key_hex", allow_negative_numbers = true)]
+    #[arg(required_unless_present_any = ["key_hex", "key_flag"], allow_negative_numbers = true)]
     key: Option<String>,
+    /// The same as KEY, with the flag of `yeoul produce`
+    #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["key", "key_hex"], allow_hyphen_values = true)]
+    key_flag: Option<String>,
     /// The bytes of the key in hexadecimal digits, instead of KEY
     #[arg(long, value_name = "HEX", conflicts_with = "key", value_parser = super::erase::hex)]
     key_hex: Option<Bytes>,
@@ -56,7 +59,7 @@ type Decoding = Option<(SchemaId, Result<String, String>)>;
 
 /// Prints the value on standard output, and doubts about it on standard error.
 pub fn run(args: &GetArgs) -> Result<(), Failure> {
-    let key = args.key.clone().map(Bytes::from).or_else(|| args.key_hex.clone());
+    let key = args.key.clone().or_else(|| args.key_flag.clone()).map(Bytes::from).or_else(|| args.key_hex.clone());
     // An unset variable in a script must not look like an absent key.
     let key = key.filter(|it| !it.is_empty()).ok_or_else(|| Failure::Usage("The key is empty.".to_owned()))?;
     block_on(async {
@@ -64,7 +67,7 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         let mut cluster = args.brokers.connect().await?;
         let registry = args.registry.client(&settings, &cluster)?;
         let request =
-            GetValueRequest { topic: args.topic.clone(), key, is_text: args.key.is_some(), wait_ms: args.wait_ms };
+            GetValueRequest { topic: args.topic.clone(), key, is_text: args.key_hex.is_none(), wait_ms: args.wait_ms };
         let answer = match cluster.get_value(&request).await {
             Ok(answer) => answer,
             Err(error) => return Err(Failure::Failed(explain(error, args, &mut cluster).await)),
