@@ -18,7 +18,7 @@ AREAS = {
     "values": (1, add_registry, [values.missing_setting, values.unusual_bytes, values.growth, values.conflicts, values.compaction,
                                  values.erasure, values.erased_record, values.lookalikes, values.many_headers]),
     "schemas": (1, add_registry, [values.serializers, values.encodings, values.hostile_keys, values.late_schema, values.deleted_schema]),
-    "corrections": (1, add_registry, [corrections.warns, corrections.old_key, corrections.ordered_growth]),
+    "corrections": (1, add_registry, [corrections.warns, corrections.old_key, corrections.ordered_growth, corrections.forgotten_schema]),
     "kafka": (1, add_registry, [corrections.apache_kafka]),
     "permissions": (1, add_logins, [corrections.permissions]),
     "losses": (1, add_registry, [faults.total_loss, faults.memory_limit]),

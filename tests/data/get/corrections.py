@@ -53,10 +53,20 @@ def old_key(cluster):
 
 def ordered_growth(cluster):
     """after a growth that keeps the order, a correction goes to the key's new partition"""
-    stock = Stock(cluster, "ordered", {}, partitions=2)
-    stock.write(dict.fromkeys(KEYS, "11"))
-    stock.grow(6, "--keep-key-order")
-    same(correct(stock, "sku-1")[0], 4)
+    for has_lookups in (False, True):
+        stock = Stock(cluster, f"ordered-{has_lookups}", {}, partitions=2)
+        stock.write(dict.fromkeys(KEYS, "11"))
+        stock.grow(6, "--keep-key-order")
+        if has_lookups:
+            stock.run("configs", "--alter", "--topic", stock.name, "--add-config", "cleanup.policy=compact,yeoul.get.enable=true")
+        same(correct(stock, "sku-1")[0], 4)
+
+
+def forgotten_schema(cluster):
+    """a plain value that replaces a value with a schema id gets a warning"""
+    stock = Stock(cluster, "forgotten", partitions=1)
+    stock.write({"pen": b"\0\0\0\0\1\2"})
+    same(["--value-schema" in stock.run("produce", stock.name, "--key", "pen", lines="1").stderr for _ in range(2)], [True, False])
 
 
 def permissions(cluster):

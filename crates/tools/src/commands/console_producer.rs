@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{ClientError, Cluster, DeliveryResult, Producer, ProducerRecord, Receipt};
 use config::shell_word;
-use formats::decoder::Part;
+use formats::decoder::{Frame, Part};
 use protocol::ErrorCode;
 use tokio::time::sleep;
 
@@ -197,7 +197,10 @@ impl<'a> Sender<'a> {
             && self.plan.follows_key
             && let Some(key) = &parts.key
         {
-            self.partition = Some(Box::pin(placing::partition_of(&mut cluster, &self.plan.topic, key)).await?);
+            let is_plain =
+                parts.value.as_ref().is_some_and(|value| Frame::of(Part::Value, value, std::iter::empty()).is_none());
+            self.partition =
+                Some(Box::pin(placing::partition_of(&mut cluster, &self.plan.topic, key, is_plain)).await?);
         }
         let size = RecordSize {
             key_bytes: parts.key.as_ref().map(Bytes::len),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{ClientError, Cluster, ConsumerOptions, KeySample, OffsetSpec, Placement, partition_for_key};
 use config::keys::topic::YEOUL_GROWTH_STEPS;
-use protocol::messages::{GetValueRequest, GetValueResponse};
+use formats::decoder::{Frame, Part};
+use protocol::messages::{GetValueRequest, GetValueResponse, ValueRecord};
 use tokio::time::timeout;
 
 use crate::range_reader::{RangeReader, Ranges};
@@ -19,9 +20,10 @@ const SAMPLE_OFFSETS_MAX: i64 = 20_000;
 const SAMPLE_BYTES_MAX: usize = 32 << 20;
 
 /// Returns the partition for an encoded key. Prints a warning unless the topic's records support the choice.
-pub async fn partition_of(cluster: &mut Cluster, topic: &str, key: &Bytes) -> Result<i32, Failure> {
+/// `is_plain` says that the new record has a value without a schema id.
+pub async fn partition_of(cluster: &mut Cluster, topic: &str, key: &Bytes, is_plain: bool) -> Result<i32, Failure> {
     let count = cluster.partitions(topic, true).await?.len() as i32;
-    let (placement, obstacle) = place(cluster, topic, key, count).await;
+    let (placement, obstacle) = place(cluster, topic, key, is_plain, count).await;
     match &placement {
         Placement::Found { partition, conflicts } if !conflicts.is_empty() => {
             say(format_args!("{}", for_conflicts(*partition, conflicts)));
@@ -43,22 +45,29 @@ pub async fn partition_of(cluster: &mut Cluster, topic: &str, key: &Bytes) -> Re
 }
 
 /// Also returns the reason if it could not read the sample.
-async fn place(cluster: &mut Cluster, topic: &str, key: &Bytes, count: i32) -> (Placement, Option<String>) {
+async fn place(
+    cluster: &mut Cluster,
+    topic: &str,
+    key: &Bytes,
+    is_plain: bool,
+    count: i32,
+) -> (Placement, Option<String>) {
     let request = GetValueRequest { topic: topic.to_owned(), key: key.clone(), is_text: false, wait_ms: 0 };
     let mut sample = KeySample::new(count);
-    let read = match timeout(PATIENCE, cluster.get_value(&request)).await {
-        Ok(Ok(GetValueResponse { record: Some(record), conflicts, .. })) => {
-            if record.key != *key {
-                say(format_args!(
-                    "Warning: the topic has this key with other bytes, such as a schema id, so compaction keeps both \
-                     records. For a key with a schema, add --key-schema ID."
-                ));
-            }
+    let answer = timeout(PATIENCE, cluster.get_value(&request)).await;
+    if let Ok(Ok(GetValueResponse { record: Some(record), .. })) = &answer {
+        warn_of_other_encoding(record, key, is_plain);
+    }
+    // After a growth with `--keep-key-order`, a record in the key's former partition would break the order.
+    let steps = timeout(PATIENCE, cluster.topic_setting(topic, YEOUL_GROWTH_STEPS.name)).await;
+    let has_moved = matches!(steps, Ok(Ok(steps)) if !steps.is_empty());
+    let read = match answer {
+        Ok(Ok(GetValueResponse { record: Some(record), conflicts, .. })) if !has_moved => {
             return (Placement::Found { partition: record.partition, conflicts }, None);
         }
         _ if count == 1 => Ok(false),
         Ok(Err(error)) if error.is_denied() => Err(Failure::failed("this user may not read the topic to find out")),
-        _ => timeout(PATIENCE, read_sample(cluster, topic, key, &mut sample))
+        _ => timeout(PATIENCE, read_sample(cluster, topic, key, has_moved, &mut sample))
             .await
             .unwrap_or_else(|_| Err(Failure::failed("some partitions did not answer in time"))),
     };
@@ -68,10 +77,30 @@ async fn place(cluster: &mut Cluster, topic: &str, key: &Bytes, count: i32) -> (
     }
 }
 
+fn warn_of_other_encoding(current: &ValueRecord, key: &Bytes, is_plain: bool) {
+    if current.key != *key {
+        say(format_args!(
+            "Warning: the topic has this key with other bytes, such as a schema id, so compaction keeps both \
+             records. For a key with a schema, add --key-schema ID."
+        ));
+    }
+    let headers = current.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+    if is_plain && current.value.as_ref().is_some_and(|value| Frame::of(Part::Value, value, headers).is_some()) {
+        say(format_args!(
+            "Warning: the key's former value seems to have a schema, but the new value has none, so consumers can \
+             fail. To encode it, repeat the command with --value-schema latest."
+        ));
+    }
+}
+
 /// Reads the newest records of each partition. Returns whether these were all records.
-async fn read_sample(cluster: &mut Cluster, topic: &str, key: &[u8], sample: &mut KeySample) -> Result<bool, Failure> {
-    // After a growth with `--keep-key-order`, a record in the key's former partition would break the order.
-    let has_moved = cluster.topic_setting(topic, YEOUL_GROWTH_STEPS.name).await.is_ok_and(|steps| !steps.is_empty());
+async fn read_sample(
+    cluster: &mut Cluster,
+    topic: &str,
+    key: &[u8],
+    has_moved: bool,
+    sample: &mut KeySample,
+) -> Result<bool, Failure> {
     let (ranges, is_complete) = newest_ranges(cluster, topic).await?;
     let mut reader = RangeReader::of_all(cluster.share_connections(), ConsumerOptions::default(), ranges);
     let mut keys = columns::Reader::default();
