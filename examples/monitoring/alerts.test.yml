@@ -569,3 +569,29 @@ tests:
             exp_annotations:
               summary: "One machine has taken over shop"
               description: "New records have a single copy. Start the other machine with `yeoul server FILE --replace`."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_get_lost_indexes{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulLookupIndexLost, eval_time: 10m}
+      - alertname: YeoulLookupIndexLost
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has no memory for the index of a topic's keys"
+              description: "Lookups fail while it leads the topic. `yeoul status` names the topic. Raise yeoul.get.bytes.max."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_get_lookups_total{result="unavailable",job="shop",instance="a:9095"}', values: 0x9 1+1x50}
+    alert_rule_test:
+      - {alertname: YeoulLookupsFail, eval_time: 14m}
+      - alertname: YeoulLookupsFail
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095", result: unavailable}
+            exp_annotations:
+              summary: "Lookups of keys fail on a:9095"
+              description: "`yeoul get TOPIC KEY` prints the reason."

@@ -338,3 +338,19 @@ groups:
         annotations:
           summary: "{{ $labels.first }} and {{ $labels.second }} share the group {{ $labels.consumergroup }}"
           description: "{{ $labels.evidence }} Give the second its own group.id. `yeoul consumer-groups --describe` prints the commands."
+
+      - alert: YeoulLookupIndexLost
+        expr: yeoul_get_lost_indexes > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no memory for the index of a topic's keys"
+          description: "Lookups fail while it leads the topic. `yeoul status` names the topic. Raise yeoul.get.bytes.max."
+
+      - alert: YeoulLookupsFail
+        expr: increase(yeoul_get_lookups_total{result="unavailable"}[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Lookups of keys fail on {{ $labels.instance }}"
+          description: "`yeoul get TOPIC KEY` prints the reason."

@@ -81,6 +81,7 @@ def memory_limit(cluster):
     large.write({"7": "2"})
     large.expect_failure("7", 503, "yeoul.get.bytes.max")
     small.expect({"pen": "1"})
+    cluster.until(lambda: "partition 0 of large" in large.run("status").stdout, "the status names the topic")
     limit(64 << 20)
     same(text_of(large.first_answer("7")), "2")
 

@@ -181,6 +181,18 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The broker's log names the group and the cause. Repair the dead letter topic, or give up the letters: delete `errors.deadletterqueue.topic.name` of the group with `yeoul configs`.",
         "그룹과 원인은 브로커 로그에 있습니다. 데드 레터 토픽을 복구하세요. 데드 레터를 포기하려면 `yeoul configs`로 그룹의 `errors.deadletterqueue.topic.name`을 삭제하세요.",
     ),
+    (
+        "Broker {id} has no memory for the index of a topic's keys",
+        "{id}번 브로커에 토픽의 키 인덱스를 둘 메모리가 부족합니다",
+    ),
+    (
+        "The topic's lookups fail while this broker leads one of its partitions. Writes continue.",
+        "이 브로커가 파티션을 하나라도 리더로 맡고 있으면 토픽의 키 조회가 실패합니다. 쓰기는 계속됩니다.",
+    ),
+    (
+        "Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:",
+        "한도를 높이세요. BYTES에는 키 조회를 켠 모든 토픽의 키 수에 25를 곱한 값 이상을 넣습니다:",
+    ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (
         "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",

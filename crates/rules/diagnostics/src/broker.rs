@@ -95,10 +95,12 @@ pub enum Fault {
     LoadingLeader,
     /// The same for a follower.
     LoadingFollower,
+    /// A replica has no index for lookups, because the indexes exceed `yeoul.get.bytes.max`.
+    LostIndex,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 14] = [
+    pub(crate) const ALL: [Fault; 15] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -113,6 +115,7 @@ impl Fault {
         Fault::DeadLettersFail,
         Fault::LoadingLeader,
         Fault::LoadingFollower,
+        Fault::LostIndex,
     ];
 
     /// Whether clients of the partition fail while the fault lasts.

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 11;
+const VERSION: u8 = 12;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {

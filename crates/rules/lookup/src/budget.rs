@@ -48,6 +48,11 @@ impl Budget {
         self.used.get(&topic_id).copied().unwrap_or(0)
     }
 
+    /// Returns the ids of the topics that have lost their indexes.
+    pub fn evicted(&self) -> Vec<Uuid> {
+        self.evicted.keys().copied().collect()
+    }
+
     /// Forgets a topic.
     pub fn remove(&mut self, topic_id: Uuid) {
         self.total -= self.used.remove(&topic_id).unwrap_or(0);

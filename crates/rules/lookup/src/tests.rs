@@ -141,6 +141,7 @@ fn the_largest_topic_loses_its_index_until_it_has_room_or_time_has_passed() {
         assert!(budget.admit(small, 40, 100, 0));
         assert!(!budget.admit(large, 70, 100, 0));
         assert_eq!(budget.admit(large, 0, bytes_max, now_ms), returns);
+        assert_eq!(budget.evicted().is_empty(), returns);
     }
 }
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use config::keys::broker::YEOUL_GET_BYTES_MAX;
 use config::keys::topic::YEOUL_GET_ENABLE;
+use diagnostics::{Fault, ReplicaFault};
 use host::threads::Mutex;
 use lookup::Budget;
 use metadata::{Image, ResourceType, Topic};
@@ -31,6 +32,7 @@ pub(crate) use rounds::answer;
 
 use crate::Broker;
 use crate::node::{Node, Phase};
+use crate::partitions::replication::faults::of_log;
 
 /// The shortest time between two searches for enabled topics. A lookup does not wait for them.
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
@@ -111,6 +113,13 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 pub(crate) fn loading_count(broker: &Arc<Broker>) -> usize {
     discover(broker);
     broker.lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
+}
+
+/// Returns a fault for each replica whose topic has lost its index.
+pub(crate) fn faults(broker: &Broker) -> Vec<ReplicaFault> {
+    let evicted = broker.lookups.budget.lock().evicted();
+    let replicas = evicted.into_iter().flat_map(|id| broker.partitions.served.of_topic(id));
+    replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, broker.node.id)).collect()
 }
 
 fn discover(broker: &Arc<Broker>) {

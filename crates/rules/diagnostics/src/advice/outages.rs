@@ -252,6 +252,11 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
         Fault::DeadLettersFail => about(say!("Broker {id} cannot write the dead letters of a share group", id = id()))
             .because(say!("The group keeps these messages, and stops when it has used all its record locks."))
             .then(say!("The broker's log names the group and the cause. Repair the dead letter topic, or give up the letters: delete `errors.deadletterqueue.topic.name` of the group with `yeoul configs`.")),
+        Fault::LostIndex => about(say!("Broker {id} has no memory for the index of a topic's keys", id = id()))
+            .because(say!("The topic's lookups fail while this broker leads one of its partitions. Writes continue."))
+            .then(say!("Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:").run(
+                Command::new("configs", connection).flag("--alter").flag("--broker-defaults").option("--add-config", "yeoul.get.bytes.max=BYTES"),
+            )),
         Fault::SlowFollower => about(say!("Broker {id} is too slow to stay in sync", id = id()))
             .because(say!("It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace."))
             .then(check_machine),

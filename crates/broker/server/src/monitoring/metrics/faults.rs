@@ -7,7 +7,8 @@ use replica::MoveReason;
 use super::family::{Family, Value};
 use crate::Broker;
 
-const FAULT_METRICS: [(&str, &str, Fault); 7] = [
+const FAULT_METRICS: [(&str, &str, Fault); 8] = [
+    ("yeoul_get_lost_indexes", "Replicas whose index for lookups exceeds the memory limit", Fault::LostIndex),
     ("yeoul_unusable_leaders", "Partitions that this broker should lead, but cannot open", Fault::UnusableLeader),
     ("yeoul_damaged_replicas", "Replicas with damaged or missing records that wait for their repair", Fault::Damaged),
     (
@@ -42,7 +43,7 @@ const MOVE_REASONS: [(&str, MoveReason); 3] = [
 pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
     let health = &broker.node.health;
     let faults = &broker.partitions.replicas.faults;
-    let found = broker.partitions.faults();
+    let found = [broker.partitions.faults(), crate::lookups::faults(broker)].concat();
     let published = broker.node.published();
     let leaderless = published.image.topics.indexed(Index::Leaderless);
     let lost = leaderless.filter(|(_, _, partition)| controller::empty_leader(&published.image, partition).is_some());

@@ -60,7 +60,12 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             is_recovering_controller: broker.node.is_recovering_controller(),
             is_observing_controller: broker.node.is_observing_controller(),
             leads_on_full_disk: leads_on_full_disk(broker),
-            faults: [broker.partitions.faults(), broker.coordinators.deliveries.faults(broker.node.id)].concat(),
+            faults: [
+                broker.partitions.faults(),
+                broker.coordinators.deliveries.faults(broker.node.id),
+                crate::lookups::faults(broker),
+            ]
+            .concat(),
             tier_error: tier_error(broker),
         },
     }
