@@ -50,10 +50,11 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
 }
 
 async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
-    // A fenced broker can have returned, and lead a new partition that no asked broker knows.
+    // A fenced or a new broker can lead a new partition that no asked broker knows.
     let has_fenced_broker = newest_metadata(&broker.node).image.cluster.brokers().any(|it| it.fenced);
-    if has_fenced_broker && !broker.node.catches_up(CATCH_UP_TIMEOUT).await {
-        return Err("a broker is fenced, and no controller answers".into());
+    let needs_controller = has_fenced_broker || health::may_be_outdated(&broker.node);
+    if needs_controller && !broker.node.catches_up(CATCH_UP_TIMEOUT).await {
+        return Err("no controller answers, so other brokers may have taken over".into());
     }
     let newest = newest_metadata(&broker.node);
     let view = View::of(&newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
