@@ -163,9 +163,9 @@ pub struct Widths {
 /// Keys that a text can mean, although a [`Selector`] omits them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Readings {
-    /// The topic has binary keys of their size.
+    /// The topic has binary keys of their size. For a number, it also has no other size.
     pub likely: Vec<Vec<u8>>,
-    /// All keys have their size and are printable, so they can be texts or numbers.
+    /// Numbers with only one of these two signs.
     pub doubtful: Vec<Vec<u8>>,
 }
 
@@ -191,9 +191,11 @@ impl Widths {
         };
         let mut readings = Readings::default();
         for key in keys {
-            if self.binary & Widths::bit(&key) != 0 {
+            let has_binary = self.binary & Widths::bit(&key) != 0;
+            let is_uniform = self.all == Widths::bit(&key);
+            if has_binary && (is_uniform || !is_number) {
                 readings.likely.push(key);
-            } else if is_number && self.all == Widths::bit(&key) {
+            } else if is_number && (has_binary || is_uniform) {
                 readings.doubtful.push(key);
             }
         }
@@ -277,6 +279,9 @@ mod tests {
         assert_eq!(widths.readings("10.1"), Readings { likely: Vec::new(), doubtful: number.clone() });
         widths.add(b"pen");
         assert_eq!(widths.readings("10.1"), Readings::default());
+        widths.add(&10_f64.to_be_bytes());
+        assert_eq!(widths.readings("10.1"), Readings { likely: Vec::new(), doubtful: number.clone() });
+        let mut widths = Widths::default();
         widths.add(&10_f64.to_be_bytes());
         assert_eq!(widths.readings("10.1"), Readings { likely: number, doubtful: Vec::new() });
     }
