@@ -48,8 +48,9 @@ use server::monitoring::inspection::Inspector;
 
 use crate::context::Console;
 use crate::routes::Routes;
-pub use crate::schemas::{Keys, Parsers, SCHEMA_CHILD, run_schema_child};
+pub use crate::schemas::{FieldJson, Keys, Parsers, SCHEMA_CHILD, run_schema_child};
 pub use crate::texts::in_korean;
+pub use crate::topics::CurrentValue;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

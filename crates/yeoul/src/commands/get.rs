@@ -1,18 +1,16 @@
 //! `yeoul get`: prints the current value of a key.
 
-mod json;
-
 use std::io::{self, Write};
 
 use bytes::Bytes;
 use client::erasure::with_flags;
 use client::{ClientError, Cluster};
 use config::shell_word;
+use console::{CurrentValue, FieldJson};
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::Client;
 use protocol::ErrorCode;
-use protocol::messages::{GetValueRequest, ValueRecord};
-use registry::wire::SchemaId;
+use protocol::messages::{GetValueRequest, GetValueResponse, ValueRecord};
 use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
@@ -54,9 +52,6 @@ pub struct GetArgs {
     brokers: Brokers,
 }
 
-/// The schema of a key or a value, with the JSON or the reason why it has none. `None` without a schema.
-type Decoding = Option<(SchemaId, Result<String, String>)>;
-
 /// Prints the value on standard output, and doubts about it on standard error.
 pub fn run(args: &GetArgs) -> Result<(), Failure> {
     let key = args.key.clone().or_else(|| args.key_flag.clone()).map(Bytes::from).or_else(|| args.key_hex.clone());
@@ -91,12 +86,16 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
             (Output::Json, Some(record)) => {
                 let key = decode(&registry, &args.topic, record, Part::Key).await?;
                 let value = decode(&registry, &args.topic, record, Part::Value).await?;
-                writeln!(io::stdout(), "{}", json::found(&answer, record, key, value))?;
+                print_json(&answer, [key, value])?;
             }
-            (Output::Json, None) => writeln!(io::stdout(), "{}", json::absent(&answer))?,
+            (Output::Json, None) => print_json(&answer, [None, None])?,
         }
         if found.is_some() { Ok(()) } else { Err(Failure::NoMatch) }
     })
+}
+
+fn print_json(answer: &GetValueResponse, fields: [FieldJson; 2]) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", serde_json::to_string(&CurrentValue::new(answer.clone(), fields))?)
 }
 
 /// Returns the value as `yeoul consume` prints it.
@@ -120,7 +119,7 @@ async fn line(args: &GetArgs, registry: &Client, record: &ValueRecord) -> Result
     Ok(line)
 }
 
-async fn decode(registry: &Client, topic: &str, record: &ValueRecord, part: Part) -> Result<Decoding, Failure> {
+async fn decode(registry: &Client, topic: &str, record: &ValueRecord, part: Part) -> Result<FieldJson, Failure> {
     let bytes = if part == Part::Key { &record.key[..] } else { record.value.as_deref().unwrap_or_default() };
     let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
     let Some(frame) = Frame::of(part, bytes, headers.clone()) else { return Ok(None) };

@@ -45,10 +45,18 @@ impl Field {
     /// Returns the decoded JSON. A string has no quotation marks, as in a message without a schema.
     pub fn text(&self) -> Option<Cow<'_, str>> {
         let json = &self.value.as_ref().ok()?.json;
-        let string = json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
-        Some(string.filter(|it| !it.is_empty() && !it.contains(char::is_control)).map_or(json.into(), Cow::Owned))
+        Some(unquoted(json).map_or(json.into(), Cow::Owned))
     }
 }
+
+/// Returns the content of a JSON string, if it is readable without the quotation marks.
+pub(crate) fn unquoted(json: &str) -> Option<String> {
+    let string = json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
+    string.filter(|it| !it.is_empty() && !it.contains(char::is_control))
+}
+
+/// The schema of a key or a value, with the JSON or the English reason why it has none. `None` without a schema.
+pub type FieldJson = Option<(SchemaId, Result<String, String>)>;
 
 /// The key and the value of a record. `None` has no schema.
 pub(crate) type Fields = [Option<Field>; 2];
@@ -104,7 +112,7 @@ fn decode(
 }
 
 /// Returns the key and the value of a record, each if it seems to name a schema.
-pub(crate) fn frames_of<'a>(record: &RecordRef<'a>) -> [Option<Frame<'a>>; 2] {
+fn frames_of<'a>(record: &RecordRef<'a>) -> [Option<Frame<'a>>; 2] {
     [(Part::Key, record.key), (Part::Value, record.value)]
         .map(|(part, bytes)| Frame::of(part, bytes?, record.headers().flatten()))
 }
@@ -178,6 +186,12 @@ impl Decoding {
         let frames: Vec<_> = records.iter().flat_map(frames_of).collect();
         self.worker.ready.clear();
         (0..records.len()).map(move |record| [2 * record, 2 * record + 1].map(|index| self.field(&frames, index)))
+    }
+
+    /// Like [`Decoding::fields`], for the key and the value of one record.
+    pub fn json(&mut self, frames: &[Option<Frame>; 2]) -> [FieldJson; 2] {
+        self.worker.ready.clear();
+        [0, 1].map(|index| self.field(frames, index).map(|field| (field.id, field.value.map(|value| value.json))))
     }
 
     /// Keys have the even indexes.

@@ -21,6 +21,7 @@ mod table;
 pub(crate) use create::{create_with_defaults, until_published};
 pub(crate) use header::{Header, TopicTab, header, page, still_page};
 pub(crate) use leaders::{check, only, send, unanswered};
+pub use messages::CurrentValue;
 pub(crate) use messages::{MESSAGE_BYTES_MAX, Searchers, indented_within, is_internal, read_lines};
 pub(crate) use produce::produce_text;
 pub(crate) use setting::{DELETE, SET};

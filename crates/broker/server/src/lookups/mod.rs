@@ -27,6 +27,7 @@ use quorum::CommittedImage;
 use tokio::sync::{Semaphore, mpsc};
 
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
+pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
 

@@ -187,11 +187,20 @@ impl AsRef<[u8]> for Reserved {
     }
 }
 
-/// Counts a large record as long as it exists. It can wait for a transaction, and then for a quota.
-fn reserve(answer_bytes: &Arc<Semaphore>, record: &mut ValueRecord) -> Result<(), Obstacle> {
+/// Whether the record of a lookup has 32 KiB or more. It then holds a share of the memory for answers until it is dropped.
+pub fn is_large_record(record: &ValueRecord) -> bool {
+    memory_bytes(record) >= COUNTED_BYTES_MIN
+}
+
+fn memory_bytes(record: &ValueRecord) -> usize {
     let size = |key: &Bytes, value: &Option<Bytes>| key.len() + value.as_ref().map_or(0, Bytes::len);
     let headers: usize = record.headers.iter().map(|it| HEADER_BYTES + size(&it.key, &it.value)).sum();
-    let bytes = size(&record.key, &record.value) + headers;
+    size(&record.key, &record.value) + headers
+}
+
+/// Counts a large record as long as it exists. It can wait for a transaction, a quota and a decoder.
+fn reserve(answer_bytes: &Arc<Semaphore>, record: &mut ValueRecord) -> Result<(), Obstacle> {
+    let bytes = memory_bytes(record);
     if bytes >= COUNTED_BYTES_MIN {
         let permit = Arc::clone(answer_bytes).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
         let permit = permit.or(Err("too many large values are in progress"))?;

@@ -3,13 +3,21 @@
 use config::keys::topic::YEOUL_GET_ENABLE;
 use protocol::messages::GetValueRequest;
 
+use super::answer::message_of;
 use super::content::{Format, indented};
 use super::found::{Excerpt, Found};
-use super::value::{Current, current};
+use super::value::look_up;
 use super::{HTML_PAGE_BYTES, Query, is_internal, rows};
 use crate::prelude::*;
 use crate::topics::header::is_compacted;
 use crate::ui::Colored;
+
+struct Current {
+    /// The newest message of the key. It can be a tombstone.
+    message: Option<Found>,
+    pending: bool,
+    conflicts: Vec<i32>,
+}
 
 /// Whether the topic in the address answers lookups.
 pub(super) fn has_lookups(cx: &Context) -> bool {
@@ -23,7 +31,12 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
         return hint(cx);
     }
     let request = GetValueRequest { topic: cx.name().to_owned(), key: key.into(), is_text: true, ..Default::default() };
-    let outcome = current(cx, request).await;
+    let lookup = look_up(cx, request, |response, fields| Current {
+        message: response.record.map(|record| message_of(&record, fields)),
+        pending: response.pending,
+        conflicts: response.conflicts,
+    });
+    let outcome = lookup.await;
     html! {
         section #current {
             h2 { (t!(cx, "Current value")) }

@@ -179,19 +179,11 @@ impl Found {
         (self.stored_timestamp >= 0).then_some(self.stored_timestamp)
     }
 
-    /// Returns about how much memory the message needs.
-    pub fn memory_bytes(&self) -> usize {
-        self.excerpts().map(|field| HEADER_OVERHEAD_BYTES + field.bytes.len()).sum()
-    }
-
-    fn excerpts(&self) -> impl Iterator<Item = &Excerpt> {
-        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
-        [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten()
-    }
-
     /// Whether the message has all bytes of its record.
     pub fn is_whole(&self) -> bool {
-        self.unreadable.is_none() && self.headers.len() == self.header_count && self.excerpts().all(|it| !it.is_cut)
+        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
+        let mut fields = [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten();
+        self.unreadable.is_none() && self.headers.len() == self.header_count && fields.all(|field| !field.is_cut)
     }
 }
 

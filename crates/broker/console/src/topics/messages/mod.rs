@@ -1,5 +1,6 @@
 //! The messages of a topic: lists, searches and downloads.
 
+mod answer;
 mod content;
 mod current;
 mod cursor;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use metadata::Topic;
 use registry::wire::SchemaId;
 
+pub use self::answer::CurrentValue;
 pub(crate) use self::content::indented_within;
 use self::content::{Content, Format};
 pub(super) use self::current::conflict_text;

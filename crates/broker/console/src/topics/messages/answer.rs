@@ -1,0 +1,91 @@
+//! The answer of a lookup, for the route, the page and `yeoul get` (pure).
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use protocol::compression::Compression;
+use protocol::messages::{GetValueResponse, ValueRecord};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::Message;
+use super::found::{Excerpt, Found, Transaction};
+use crate::schemas::{FieldJson, unquoted};
+
+/// A larger field keeps Connect's envelope, because its tokens need up to 16 times its size.
+const UNWRAPPED_BYTES_MAX: usize = 4 << 20;
+/// Bits in the attributes of a record batch.
+const COMPRESSION: i16 = 0x07;
+const TRANSACTIONAL: i16 = 0x10;
+
+/// The current value of a key.
+#[derive(Serialize, JsonSchema)]
+pub struct CurrentValue {
+    /// Whether the key has a value. Only then does the answer have the fields of its message.
+    found: bool,
+    /// Whether an undecided transaction has written the key. The answer is then the last committed state.
+    pending: bool,
+    /// The other partitions that have a value for the key, in ascending order.
+    conflicts: Vec<i32>,
+    #[serde(flatten)]
+    message: Option<Message>,
+}
+
+impl CurrentValue {
+    /// Takes a response without an error, and the decoded key and value of its record.
+    pub fn new(response: GetValueResponse, fields: [FieldJson; 2]) -> CurrentValue {
+        let record = response.record.filter(|record| record.value.is_some());
+        let mut message = record.as_ref().map(|record| Message::from(message_of(record, fields)));
+        // A `long` or a `double` can resemble a schema id or a text.
+        if let Some(long) = record.and_then(|it| it.value).filter(|it| it.len() == 8)
+            && let Some(value) = message.as_mut().and_then(|it| it.value.as_mut())
+        {
+            value.base64 = Some(BASE64.encode(&long));
+        }
+        CurrentValue { found: message.is_some(), pending: response.pending, conflicts: response.conflicts, message }
+    }
+}
+
+/// Cuts nothing, because the lookup has limited the size of the record.
+pub(super) fn message_of(record: &ValueRecord, [key, value]: [FieldJson; 2]) -> Found {
+    let compression = Compression::from_id((record.batch_attributes & COMPRESSION) as u8);
+    Found {
+        partition: record.partition,
+        offset: record.offset,
+        stored_timestamp: record.timestamp,
+        key: Some(decoded(&record.key, key)),
+        value: record.value.as_ref().map(|bytes| decoded(bytes, value)),
+        headers: record.headers.iter().map(|it| (whole(&it.key), it.value.as_ref().map(whole))).collect(),
+        header_count: record.headers.len(),
+        compression: compression.filter(|it| *it != Compression::None),
+        transaction: (record.batch_attributes & TRANSACTIONAL != 0).then_some(Transaction::Committed),
+        ..Found::default()
+    }
+}
+
+fn whole(bytes: &Bytes) -> Excerpt {
+    Excerpt { bytes: bytes.clone(), is_cut: false, ..Excerpt::new(bytes, 0) }
+}
+
+fn decoded(bytes: &Bytes, field: FieldJson) -> Excerpt {
+    let stored = Excerpt { schema: field.as_ref().map(|(id, _)| *id), ..whole(bytes) };
+    match field {
+        Some((_, Ok(json))) => Excerpt { bytes: unquoted(&json).unwrap_or(json).into(), ..stored },
+        Some((_, Err(why))) => Excerpt { decoding_error: Some(why), ..stored },
+        None if bytes.len() > UNWRAPPED_BYTES_MAX => stored,
+        None => Excerpt { bytes: columns::unwrapped_key(bytes).map_or_else(|| bytes.clone(), Bytes::from), ..stored },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::ValueHeader;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_has_all_bytes_of_its_headers() {
+        let header = ValueHeader { key: Bytes::new(), value: Some(Bytes::from(vec![0_u8; 5 << 20])) };
+        let record = ValueRecord { headers: vec![header; 3], ..ValueRecord::default() };
+        assert!(message_of(&record, [None, None]).is_whole());
+    }
+}
