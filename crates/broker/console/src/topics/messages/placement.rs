@@ -34,13 +34,14 @@ pub(crate) async fn place(cx: &Context, topic: &Arc<Topic>, key: &Bytes, origin:
     }
     let request = GetValueRequest { topic: topic.name.to_string(), key: key.clone(), is_text: false, wait_ms: 0 };
     let answer = cx.inspector().get_value(cx.viewer(), request).await;
-    match answer.record {
-        Some(record) => {
-            (Placement::Found { partition: record.partition, conflicts: answer.conflicts }, record.key != *key)
-        }
-        None if topic.partition_count() == 1 => (Placement::Inferred(0), false),
-        None => (by_messages(cx, topic, key, sample, answer.error_code == 0 && !answer.pending).await, false),
-    }
+    let has_other_bytes = answer.record.as_ref().is_some_and(|record| record.key != *key);
+    let is_absent = answer.error_code == 0 && answer.record.is_none() && !answer.pending;
+    let placement = match answer.record.filter(|_| !has_moved_keys(cx, topic)) {
+        Some(record) => Placement::Found { partition: record.partition, conflicts: answer.conflicts },
+        None if topic.partition_count() == 1 => Placement::Inferred(0),
+        None => by_messages(cx, topic, key, sample, is_absent).await,
+    };
+    (placement, has_other_bytes)
 }
 
 /// After a growth that keeps the order of keys, a message in a key's former partition would break that order.
