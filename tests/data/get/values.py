@@ -259,6 +259,18 @@ def deleted_schema(cluster):
     cluster.until(is_refused, "the cached schema has expired")
 
 
+def short_keys_without_schema(cluster):
+    """a key of 8 bytes whose schema is missing counts as a number only while nothing contradicts that"""
+    stock = Stock(cluster, "short", partitions=1)
+    key = avro(9000, "long", 10_000)
+    stock.write({key: "1"})
+    stock.expect({str(int.from_bytes(key)): "1", "7": None})
+    same(stock.ask('{"id": 10000}')[0], 503)
+    stock.write({avro(9000, "long", number): "1" for number in (1, 10_001, 10_002, 10_003, 1 << 30)})
+    for number in (10_001, 1 << 30):
+        stock.expect_failure(str(number), 503, "lacks the schemas")
+
+
 def late_schema(cluster):
     """a key gets its text when its schema reaches the registry later"""
     stock = Stock(cluster, "late")

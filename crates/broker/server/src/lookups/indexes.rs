@@ -11,7 +11,7 @@ use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
 
-use super::keys::{self, KeyText, Keys};
+use super::keys::{self, KeyText, Keys, Undecoded};
 use super::replica_index::{Outcome, ReplicaIndex, Source};
 use super::{IndexedTopic, is_enabled, newest_metadata};
 use crate::Broker;
@@ -95,7 +95,7 @@ async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partiti
 pub(super) async fn await_schemas(broker: &Arc<Broker>, topic: &IndexedTopic) {
     loop {
         SCHEMA_RETRY.wait().await;
-        let undecoded = Vec::from_iter(topic.indexes.lock().await.keys.undecoded.values().cloned());
+        let undecoded = Vec::from_iter(topic.indexes.lock().await.undecoded().into_values());
         let texts = keys::decode(broker, &topic.name, &undecoded).await.unwrap_or_default();
         if texts.iter().any(|text| matches!(text, KeyText::Decoded(_))) {
             topic.indexes.lock().await.clear();
@@ -107,6 +107,14 @@ impl Indexes {
     pub(super) fn new(broker: &Broker, topic: &Topic) -> Indexes {
         let keys = Keys::new(&topic.name, &*broker.node.host.random);
         Indexes { topic_id: topic.id, keys, replicas: BTreeMap::new(), rebuild: None, spare_bytes: 0, eviction: None }
+    }
+
+    fn undecoded(&self) -> Undecoded {
+        let mut all = Undecoded::new();
+        for replica in self.replicas.values() {
+            keys::add_undecoded(&mut all, replica.undecoded.clone());
+        }
+        all
     }
 
     fn clear(&mut self) {

@@ -18,12 +18,11 @@ use crate::{Broker, schemas};
 
 /// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
 const DECODED_BYTES_MAX: usize = 16 << 10;
-/// The limit for the key of a request.
-pub(super) const KEY_BYTES_MAX: usize = 4096;
 const NEEDS_SCHEMAS: &str = "the registry lacks the schemas of most keys. Name their registry in \
                              yeoul.console.registry.url, or give the key as hexadecimal bytes";
 /// Binary keys can resemble millions of schema ids.
 const MISSING_SCHEMAS_MAX: usize = 64;
+const UNDECODED_BYTES_MAX: usize = 2 * DECODED_BYTES_MAX;
 
 /// Decodes keys with a schema id, outside of the broker's process.
 pub trait KeyDecoder: Debug + Send + Sync {
@@ -103,6 +102,18 @@ fn schema_id(bytes: &[u8], header: Option<&[u8]>) -> Option<SchemaId> {
     SchemaId::split(header.unwrap_or(bytes)).map(|(id, _)| id).filter(|id| *id > SchemaId::Number(0))
 }
 
+/// A key for each schema id that the registry has lacked.
+pub(super) type Undecoded = BTreeMap<Option<SchemaId>, EncodedKey>;
+
+/// Adds keys, and keeps those with the lowest ids.
+pub(super) fn add_undecoded(kept: &mut Undecoded, added: Undecoded) {
+    kept.extend(added);
+    let bytes = |key: &EncodedKey| key.bytes.len() + key.header.as_ref().map_or(0, Vec::len);
+    while kept.len() > MISSING_SCHEMAS_MAX || kept.values().map(bytes).sum::<usize>() > UNDECODED_BYTES_MAX {
+        kept.pop_last();
+    }
+}
+
 /// Hashes the keys of one topic.
 #[derive(Default)]
 pub(super) struct Keys {
@@ -110,8 +121,6 @@ pub(super) struct Keys {
     secret: [u8; 16],
     reader: Reader,
     widths: Widths,
-    /// A key for each of the lowest schema ids that the registry has lacked.
-    pub(super) undecoded: BTreeMap<Option<SchemaId>, EncodedKey>,
     /// Whether a key had its schema id in a header. Its bytes alone then do not identify it.
     pub(super) has_header_ids: bool,
     /// The schemas with which a key has become a text.
@@ -121,6 +130,10 @@ pub(super) struct Keys {
     hashed_count: u64,
     /// The hashed keys that probably lack their schema.
     unreadable_count: u64,
+    /// The schema id of the last such key.
+    unreadable_id: Option<SchemaId>,
+    /// The other keys that seem to lack their schema. They have the size of a `long`.
+    long_count: u64,
 }
 
 impl Keys {
@@ -137,18 +150,26 @@ impl Keys {
 
     /// Fails if the hashes would miss the key's records. Can block on the decoder.
     pub(super) fn hash_forms(&mut self, broker: &Arc<Broker>, key: &RoundKey) -> Result<Vec<KeyHash>, String> {
-        let is_text = key.forms.iter().all(|form| !form.is_exact && schema_id(&form.text, None).is_none());
-        // A few stray keys must not stop the lookups of all others.
-        if is_text && self.unreadable_count > self.hashed_count / 2 {
+        if self.needs_missing_schemas(key) {
             return Err(NEEDS_SCHEMAS.to_owned());
         }
         // The asking broker has found no text for these bytes, so their schema may be gone.
         if let [form] = &key.forms[..]
             && self.used_schemas.contains(&schema_id(&form.text, None))
         {
-            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice());
+            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Undecoded::new());
         }
         Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
+    }
+
+    /// Whether the key is a text, although most keys have none. A few stray keys must not stop all lookups.
+    fn needs_missing_schemas(&self, key: &RoundKey) -> bool {
+        let mut texts = key.forms.iter().filter(|form| !form.is_exact).flat_map(|form| str::from_utf8(&form.text));
+        if texts.any(|text| text.parse::<i64>().is_ok()) {
+            return self.unreadable_count > self.hashed_count / 2;
+        }
+        let is_text = key.forms.iter().all(|form| !form.is_exact && schema_id(&form.text, None).is_none());
+        is_text && self.unreadable_count + self.long_count > self.hashed_count / 2
     }
 
     /// Returns the hashes of the likely and of the doubtful [`Widths::readings`] of a text.
@@ -171,36 +192,46 @@ impl Keys {
     }
 
     /// Blocks until the decoder has answered.
-    pub(super) fn hash_encoded(&mut self, broker: &Arc<Broker>, keys: &[EncodedKey]) -> Result<Vec<KeyHash>, String> {
+    pub(super) fn hash_encoded(
+        &mut self,
+        broker: &Arc<Broker>,
+        keys: &[EncodedKey],
+        undecoded: &mut Undecoded,
+    ) -> Result<Vec<KeyHash>, String> {
         // A simulation has no decoder, and its threads cannot wait for a future.
         if broker.lookups.decoder.is_none() {
             return Ok(keys.iter().map(|key| self.hash(&key.bytes)).collect());
         }
         let texts = Handle::current().block_on(decode(broker, &self.topic, keys))?;
-        let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text)).collect();
+        let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text, undecoded)).collect();
         if self.has_lost_schema { Err("a key schema was deleted, so the index loads again".into()) } else { Ok(hashes) }
     }
 
-    fn hash_text(&mut self, key: &EncodedKey, text: KeyText) -> KeyHash {
+    fn hash_text(&mut self, key: &EncodedKey, text: KeyText, undecoded: &mut Undecoded) -> KeyHash {
         let id = schema_id(&key.bytes, key.header.as_deref());
         if let KeyText::Decoded(text) = &text {
             self.used_schemas.insert(id);
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
         }
-        let hash = self.hash(&key.bytes);
-        let is_short = key.bytes.len() + key.header.as_ref().map_or(0, Vec::len) <= KEY_BYTES_MAX;
-        if text == KeyText::MissingSchema && is_short {
-            // Registries count from 1 or from 100,001, and 8 bytes are rather a number.
-            let is_plausible = id < Some(SchemaId::Number(1 << 24)) && key.bytes.len() != 8;
-            self.unreadable_count += u64::from(is_plausible || key.header.is_some());
+        if text == KeyText::MissingSchema {
+            self.count_missing(id, key);
             self.has_lost_schema |= self.used_schemas.contains(&id);
-            self.undecoded.insert(id, key.clone());
+            undecoded.insert(id, key.clone());
         }
-        if self.undecoded.len() > MISSING_SCHEMAS_MAX {
-            self.undecoded.pop_last();
+        self.hash(&key.bytes)
+    }
+
+    fn count_missing(&mut self, id: Option<SchemaId>, key: &EncodedKey) {
+        // Registries count from 1 or from 100,001.
+        let is_plausible = id < Some(SchemaId::Number(1 << 24));
+        let may_be_long = key.bytes.len() == 8 && id != self.unreadable_id;
+        if key.header.is_some() || (is_plausible && !may_be_long) {
+            self.unreadable_count += 1;
+            self.unreadable_id = id;
+        } else if is_plausible {
+            self.long_count += 1;
         }
-        hash
     }
 }
 

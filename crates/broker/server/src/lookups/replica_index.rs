@@ -9,7 +9,7 @@ use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord}
 use protocol::records::{BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
 use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest};
 
-use super::keys::{EncodedKey, Keys};
+use super::keys::{EncodedKey, Keys, Undecoded, add_undecoded};
 use crate::Broker;
 use crate::partitions::Partition;
 
@@ -45,6 +45,8 @@ pub(super) struct ReplicaIndex {
     erased: Option<Arc<ErasedTopic>>,
     /// Whether an entry can name an erased record, and so hide an older record of its key.
     pub(super) precedes_erasure: bool,
+    /// These keys end with the index, so the rebuild after an erasure also removes them.
+    pub(super) undecoded: Undecoded,
     /// Why the last read has failed.
     failure: Option<String>,
 }
@@ -131,9 +133,12 @@ impl ReplicaIndex {
             }
         })?;
         let (keys, their_writes): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
+        let mut undecoded = Undecoded::new();
         for (keys, their_writes) in keys.chunks(DECODED_KEYS_MAX).zip(their_writes.chunks(DECODED_KEYS_MAX)) {
-            writes.extend(hash_encoded(source, keys, their_writes)?.into_iter().zip(their_writes.iter().copied()));
+            let hashes = hash_encoded(source, keys, their_writes, &mut undecoded)?;
+            writes.extend(hashes.into_iter().zip(their_writes.iter().copied()));
         }
+        add_undecoded(&mut self.undecoded, undecoded);
         self.index.apply(scanned, &writes);
         Ok(scanned.has_gap)
     }
@@ -162,13 +167,18 @@ impl ReplicaIndex {
 }
 
 /// After a failure, each key gets its own time. So slow keys only delay the index, and an error names its record.
-fn hash_encoded(source: &mut Source<'_>, keys: &[EncodedKey], writes: &[Write]) -> Outcome<Vec<KeyHash>> {
-    if let Ok(hashes) = source.keys.hash_encoded(source.broker, keys) {
+fn hash_encoded(
+    source: &mut Source<'_>,
+    keys: &[EncodedKey],
+    writes: &[Write],
+    undecoded: &mut Undecoded,
+) -> Outcome<Vec<KeyHash>> {
+    if let Ok(hashes) = source.keys.hash_encoded(source.broker, keys, undecoded) {
         return Ok(hashes);
     }
     let mut hashes = Vec::new();
     for (key, write) in keys.chunks(1).zip(writes) {
-        let hash = source.keys.hash_encoded(source.broker, key);
+        let hash = source.keys.hash_encoded(source.broker, key, undecoded);
         hashes.extend(hash.map_err(|why| format!("at offset {}, {why}", write.offset))?);
     }
     Ok(hashes)

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::indexes::LASTING;
-use super::keys::{self, KEY_BYTES_MAX};
+use super::keys;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
 use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
@@ -26,6 +26,7 @@ use crate::node::internal_topics::is_internal;
 use crate::node::{Node, Retry, topic_settings};
 
 const PATIENCE: Duration = Duration::from_secs(5);
+const KEY_BYTES_MAX: usize = 4096;
 const WAIT_MS_MAX: i32 = 5000;
 /// Smaller records need no share of the memory for answers, so large ones cannot displace them.
 const COUNTED_BYTES_MIN: usize = 32 << 10;
