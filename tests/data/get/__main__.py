@@ -16,7 +16,7 @@ from tests.storage.tiering.tiers import Directory, TieredCluster
 AREAS = {
     "basics": (1, add_registry, [values.default_partitioner, values.transactions, corrections.follows_the_key]),
     "values": (1, add_registry, [values.missing_setting, values.unusual_bytes, values.growth, values.conflicts, values.compaction,
-                                 values.erasure, values.erased_record, values.lookalikes, values.many_headers]),
+                                 values.erasure, values.erased_record, values.lookalikes, values.many_headers, values.quota]),
     "schemas": (1, add_registry, [values.serializers, values.encodings, values.hostile_keys, values.late_schema, values.deleted_schema,
                                   values.short_keys_without_schema]),
     "corrections": (1, add_registry, [corrections.warns, corrections.old_key, corrections.ordered_growth, corrections.forgotten_schema]),

@@ -14,7 +14,7 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from tests.data.get.stock import ABSENT, KEYS, LOOKUPS, SECONDS_MAX, Stock, text_of
+from tests.data.get.stock import ABSENT, KEYS, LOOKUPS, SECONDS_MAX, Stock, receive, send_lookup, text_of
 from tests.data.schemas.clients import message_class
 from tests.data.schemas.registries import avro, record
 from tests.harness.broker import yeoul_binary
@@ -78,6 +78,22 @@ def many_headers(cluster):
     status, answer = stock.ask("ink")
     check(status == 503 and "exceeds 32 MiB" in answer, f"{status} {str(answer)[:200]}")
     stock.expect({"pen": "11"})
+
+
+def quota(cluster):
+    """parallel lookups over HTTP do not multiply the fetch quota"""
+    stock = Stock(cluster, "limited", partitions=1)
+    stock.write({"pen": "v" * 100_000})
+    stock.answer("pen")
+    alter = ("configs", "--alter", "--entity-type", "clients", "--entity-name", "yeoul-console")
+    stock.run(*alter, "--add-config", "consumer_byte_rate=1000")
+
+    def is_limited():
+        answers = map(receive, [send_lookup(cluster[1], stock.name, key="pen") for _ in range(20)])
+        return sum(status == 503 and "consumer_byte_rate" in text for status, text in answers) >= 15
+    cluster.until(is_limited, "the broker refuses most lookups")
+    stock.run(*alter, "--delete-config", "consumer_byte_rate")
+    stock.first_answer("pen")
 
 
 def lookalikes(cluster):

@@ -30,7 +30,7 @@ use crate::partitions::scrub::peer_reads;
 use crate::{Broker, lookups, schemas};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
-const THROTTLE_MAX: Duration = Duration::from_secs(5);
+pub(super) const THROTTLE_MAX: Duration = Duration::from_secs(5);
 
 /// Whether a call comes from a connection that another broker has opened for Inspect, as far as its header shows.
 pub(super) fn is_offered(broker: &Broker, call: &Call) -> bool {

@@ -91,6 +91,12 @@ impl Throttle {
         }
     }
 
+    /// Returns the throttle time that the bytes of earlier requests have caused.
+    pub(super) fn time_for_earlier_bytes(&self) -> Duration {
+        let Some(quota) = &self.bytes else { return Duration::ZERO };
+        self.quotas.with_usage(|usage, now| usage.throttle(quota, now))
+    }
+
     /// Returns the largest Fetch response that the quota can admit, in bytes.
     pub(super) fn fetch_bytes_max(&self) -> Option<usize> {
         self.bytes.as_ref().map(|quota| (quota.limit * self.quotas.window.span_min().as_secs_f64()) as usize)

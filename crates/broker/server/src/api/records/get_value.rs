@@ -5,7 +5,7 @@ use std::sync::Arc;
 use authorizer::checks;
 use config::shell_word;
 use protocol::messages::{GetValueRequest, GetValueResponse, RequestHeader};
-use protocol::{ApiKey, Listener};
+use protocol::{ApiKey, ErrorCode, Listener};
 
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, Throttle, inspect};
@@ -44,10 +44,24 @@ pub(crate) async fn of_viewer(broker: &Arc<Broker>, viewer: Arc<Peer>, request: 
     if let Some(denial) = request.denial(&call.access(broker), &call) {
         return denial;
     }
-    let throttle = Throttle::of(broker, &call);
-    let response = charged(broker, request, throttle.as_deref()).await;
-    inspect::delay(throttle).await;
+    let Some(throttle) = Throttle::of(broker, &call) else { return lookups::get(broker, request).await.0 };
+    if let Some(refusal) = quota_refusal(&throttle) {
+        return refusal;
+    }
+    let (response, read_bytes) = lookups::get(broker, request).await;
+    // Parallel lookups have all passed the first check.
+    let response = quota_refusal(&throttle).unwrap_or(response);
+    throttle.charge_bytes(read_bytes);
+    inspect::delay(Some(throttle)).await;
     response
+}
+
+/// Refuses a viewer whom the longest delay cannot slow down to its quota.
+fn quota_refusal(throttle: &Throttle) -> Option<GetValueResponse> {
+    let message = "The lookups exceed this user's consumer_byte_rate, because each counts its whole batch. Send fewer, \
+                   or raise the quota with `yeoul configs`";
+    let is_exceeded = throttle.time_for_earlier_bytes() > inspect::THROTTLE_MAX;
+    is_exceeded.then(|| lookups::refusal(ErrorCode::ThrottlingQuotaExceeded, message.to_owned()))
 }
 
 async fn charged(broker: &Arc<Broker>, request: &GetValueRequest, throttle: Option<&Throttle>) -> GetValueResponse {
