@@ -41,7 +41,7 @@ PROGRESS_SECONDS = 30
 SEED_SECONDS_MAX = 3_600
 PROGRAMS_MAX = 10
 # Each of these variables changes the run of a seed.
-VARIABLES = ("BACKUP", "ERASURES", "PINGS", "SECTORS", "TIERING", "WITNESS")
+VARIABLES = ("BACKUP", "ERASURES", "LOOKUPS", "PINGS", "SECTORS", "TIERING", "WITNESS")
 FOLDER = BuildFolder("seeds")
 # Not in Cargo.toml, so that older commits can be built too. `dev` keeps the assertions and the checks for overflows.
 PROFILE = ["inherits='dev'", "opt-level=2", "incremental=false", "package.'*'.debug-assertions=false"]

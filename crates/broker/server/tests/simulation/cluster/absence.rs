@@ -19,6 +19,7 @@ use super::disks::read;
 use super::events::Event;
 use super::features::{Feature, Features};
 use super::layout::Layout;
+use super::lookups::get;
 use super::node::Node;
 use super::stored::StoredLog;
 use super::transactions::Producer;
@@ -57,9 +58,17 @@ pub struct Absence {
 }
 
 impl Absence {
-    pub fn creatable() -> CreatableTopic {
+    pub fn creatable(features: &Features) -> CreatableTopic {
         let settings = [("delete.retention.ms", "1000"), ("segment.ms", "300"), ("min.cleanable.dirty.ratio", "0")];
-        Features::compaction().topic(KEYS_TOPIC, 1, &settings)
+        Features::compaction().topic(KEYS_TOPIC, 1, &[&settings, features.lookup_settings()].concat())
+    }
+
+    pub async fn look_up(&self, connections: &mut Connections<'_>, broker: i32) -> Option<()> {
+        let is_deleted = self.has_value.get() && self.tombstone_offset.get().is_some();
+        let key = if is_deleted { connections.clients.any_of(&["deleted", "aborted"]) } else { "aborted" };
+        let record = get(connections, broker, KEYS_TOPIC, key.into()).await?.record;
+        assert!(record.is_none_or(|record| record.value.is_none()), "a lookup at broker {broker} finds the {key} key");
+        Some(())
     }
 
     /// Checks a copy that has the records below `end`.

@@ -32,6 +32,7 @@ use super::events::{Event, Events};
 use super::features::{Feature, any_of};
 use super::groups::Groups;
 use super::layout::{Layout, rack};
+use super::lookups::Lookups;
 use super::node::ip;
 use super::outcomes::{Outcomes, TransactionReader};
 use super::schemas::Schemas;
@@ -60,6 +61,7 @@ pub enum Phase {
     Schemas,
     FullIsr,
     WriteAndRead,
+    Lookups,
     CommittedOffsets,
     ShareDeliveries,
 }
@@ -76,6 +78,7 @@ pub struct Clients {
     pub unclean: UncleanTopic,
     pub absence: Absence,
     pub erasures: Erasures,
+    pub lookups: Lookups,
     pub tiers: Rc<Tiers>,
     pub layout: Layout,
     /// The disk of each node. The operator reads its directory id.
@@ -101,6 +104,7 @@ impl Clients {
             unclean: UncleanTopic::default(),
             absence: Absence::default(),
             erasures: Erasures::default(),
+            lookups: Lookups::default(),
             tiers: Rc::default(),
             layout,
             disks: RefCell::default(),
@@ -162,6 +166,10 @@ impl Clients {
         if self.layout.features.has_single_replicas {
             clients.push(backups::elect_empty_replicas(connect()).boxed_local());
         }
+        if self.has(Feature::Lookups) {
+            clients.extend(self.layout.brokers.clone().map(|id| self.lookups.run(connect(), id).boxed_local()));
+            clients.extend(changes.leaving.is_none().then(|| self.lookups.growth.run(connect()).boxed_local()));
+        }
         clients.count().await;
         if self.has(Feature::Erasures) {
             self.phase.set(Phase::Receipts);
@@ -181,7 +189,7 @@ impl Clients {
             connections.retry(async |connections| share_group.configure(connections).await).await;
         }
         let unclean = self.has(Feature::UncleanElections).then(|| UncleanTopic::creatable(self));
-        let keys = self.has(Feature::Compaction).then(Absence::creatable);
+        let keys = self.has(Feature::Compaction).then(|| Absence::creatable(&self.layout.features));
         for topic in unclean.into_iter().chain(keys).chain([self.layout.features.topic(TOPIC, PARTITIONS, &[])]) {
             connections.retry(async |connections| create_topic(connections, topic.clone()).await).await;
         }
@@ -214,6 +222,10 @@ impl Clients {
             while position.offset < self.history.end_offset(partition).max(position.high_watermark) {
                 connections.retry(async |connections| position.fetch(connections, partition).await).await;
             }
+        }
+        if self.has(Feature::Lookups) {
+            self.phase.set(Phase::Lookups);
+            self.lookups.ask_all_brokers(connections).await;
         }
         self.phase.set(Phase::CommittedOffsets);
         groups.check_offsets(connections).await;

@@ -16,6 +16,7 @@ use tracing::debug;
 use super::administrator::TEMPORARY_TOPIC;
 use super::clients::Clients;
 use super::layout::BROKER_PORT;
+use super::lookups::STOCK_TOPIC;
 use super::node::ip;
 use crate::clients::{GROUP, TOPIC};
 use crate::history::verified_batches;
@@ -61,6 +62,8 @@ pub struct Connections<'a> {
     /// The node id for each key type of FindCoordinator.
     coordinators: BTreeMap<i8, i32>,
     pub client_id: &'static str,
+    /// Replaces the random timeouts.
+    pub timeout: Option<Duration>,
     /// The number of listings of erasures before the last request.
     listing_count: usize,
 }
@@ -74,6 +77,7 @@ impl<'a> Connections<'a> {
             leaders: BTreeMap::new(),
             coordinators: BTreeMap::new(),
             client_id: "test",
+            timeout: None,
             listing_count: 0,
         }
     }
@@ -106,7 +110,7 @@ impl<'a> Connections<'a> {
         version: i16,
     ) -> Option<Vec<R::Response>> {
         let is_patient = R::API_KEY == JoinGroupRequest::API_KEY || self.clients.random.below(4) == 0;
-        let limit = if is_patient { REQUEST_TIMEOUT } else { SHORT_TIMEOUT };
+        let limit = self.timeout.unwrap_or(if is_patient { REQUEST_TIMEOUT } else { SHORT_TIMEOUT });
         self.listing_count = self.clients.erasures.listing_count();
         let exchange = async {
             let mut client = match self.open.remove(&broker) {
@@ -151,7 +155,7 @@ impl<'a> Connections<'a> {
         for partition in &described.partitions {
             let MetadataResponsePartition { partition_index, leader_epoch, leader_id, isr_nodes, .. } = partition;
             tracing::trace!(broker, leader_id, leader_epoch, ?isr_nodes, "the metadata of {topic}-{partition_index}");
-            if topic != TEMPORARY_TOPIC {
+            if ![TEMPORARY_TOPIC, STOCK_TOPIC].contains(&topic) {
                 self.clients.history.add_leader(topic, *partition_index, *leader_epoch, *leader_id);
             }
         }

@@ -126,6 +126,14 @@ impl Erasures {
         self.requested.borrow().values().any(|it| it.requested_ms <= time_ms && it.covers(partition, header, record))
     }
 
+    /// Returns the erasures that are complete, or that this broker has listed.
+    pub fn hidden_by(&self, broker: i32) -> Vec<Uuid> {
+        let requested = self.requested.borrow();
+        let listings = self.listings.borrow();
+        let hidden = listings.iter().filter(|(by, id)| *by == broker || requested[id].confirmed_by.is_some());
+        hidden.map(|(_, id)| *id).collect()
+    }
+
     pub fn listing_count(&self) -> usize {
         self.listings.borrow().len()
     }

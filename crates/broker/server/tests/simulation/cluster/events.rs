@@ -76,6 +76,12 @@ pub enum Event {
     CompactedBackup,
     OpenTransactionInBackup,
     InterruptedLoad,
+    LookupDuringFaults,
+    PendingLookup,
+    LookupOfTombstone,
+    LookupWithConflicts,
+    LookupOfErasedKey,
+    LookupAfterGrowth,
     ReadFromFollower,
 }
 

@@ -39,6 +39,8 @@ pub enum Feature {
     Tiering,
     /// Another fifth of the seeds has it.
     Backup,
+    /// Most seeds with compaction have it.
+    Lookups,
     /// Only the simulation of the schema registry has it.
     Schemas,
 }
@@ -233,6 +235,23 @@ impl Features {
         self.settings.push((super::backups::ENABLE, any_of(random, &["true", "false"])));
     }
 
+    /// Lookups need compaction.
+    pub fn enable_lookups(&mut self, random: &SeededRandom) {
+        self.enable(Feature::Lookups);
+        if !self.has(Feature::Compaction) {
+            self.enable(Feature::Compaction);
+            self.cleanup.is_compacted = true;
+            self.options = random_options(random, true);
+            let needed = SETTINGS.iter().filter(|(it, _)| *it == Feature::Compaction).flat_map(|(_, choices)| *choices);
+            self.settings.extend(needed.map(|(name, values)| (*name, any_of(random, values))));
+        }
+    }
+
+    /// Returns the topic settings for lookups, if the run has them.
+    pub fn lookup_settings(&self) -> &'static [(&'static str, &'static str)] {
+        if self.has(Feature::Lookups) { &[super::lookups::ENABLE] } else { &[] }
+    }
+
     pub fn has_store(&self) -> bool {
         self.has(Feature::Tiering) || self.has(Feature::Backup)
     }
@@ -258,7 +277,8 @@ impl Features {
             _ => "compact,delete",
         };
         let retention_ms = self.cleanup.retention_ms.unwrap_or(-1).to_string();
-        let settings = [&[("cleanup.policy", policy), ("retention.ms", &retention_ms)], settings].concat();
+        let settings =
+            [&[("cleanup.policy", policy), ("retention.ms", &retention_ms)], self.lookup_settings(), settings].concat();
         let config =
             |(name, value): (&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
         let configs = settings.into_iter().map(config).collect();

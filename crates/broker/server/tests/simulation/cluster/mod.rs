@@ -21,6 +21,7 @@ mod features;
 mod gaps;
 mod groups;
 mod layout;
+mod lookups;
 mod node;
 mod outcomes;
 mod pipelines;
@@ -94,11 +95,16 @@ fn layout_of(seed: u64) -> Layout {
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {
         layout.features.enable(Feature::Erasures);
     }
-    let is_tiered = seed % 5 == 2 || std::env::var_os("TIERING").is_some();
+    let needs_lookups = std::env::var_os("LOOKUPS").is_some();
+    let is_tiered = (seed % 5 == 2 && !needs_lookups) || std::env::var_os("TIERING").is_some();
     if (seed % 5 == 4 && !is_tiered) || std::env::var_os("BACKUP").is_some() {
         layout.features.enable_backup(&SeededRandom::new(seed.rotate_left(32)));
     } else if is_tiered {
         layout.features.enable_tiering(&SeededRandom::new(seed.rotate_left(32)));
+    }
+    let has_lookups = needs_lookups || (layout.features.has(Feature::Compaction) && seed % 17 < 12);
+    if has_lookups && !layout.features.has(Feature::Tiering) {
+        layout.features.enable_lookups(&SeededRandom::new(seed.rotate_left(11)));
     }
     layout
 }
@@ -112,6 +118,9 @@ fn simulate_faults(seed: u64, layout: Layout, settings: &[(&str, &str)], faults:
         faults(&mut cluster);
         cluster.recover();
         cluster.check_disks();
+        if clients.has(Feature::Lookups) {
+            clients.lookups.check(&clients);
+        }
         if clients.has(Feature::Backup) {
             cluster.check_backups();
         }

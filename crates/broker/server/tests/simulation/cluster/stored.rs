@@ -87,6 +87,12 @@ impl Content<'_> {
         table
     }
 
+    /// Returns the last committed record of a key, also if it is a tombstone.
+    pub fn last_of(&self, key: &Bytes) -> Option<&Record> {
+        let offset = self.last_offsets.get(&Some(key.clone())).filter(|offset| **offset >= self.log.start)?;
+        Some(&self.records[offset].1)
+    }
+
     pub fn has(&self, header: &BatchHeader, record: &Record) -> bool {
         let origin =
             |of: &BatchHeader| (of.partition_leader_epoch, of.producer_id, of.producer_epoch, of.base_sequence);

@@ -22,7 +22,9 @@ use super::super::connections::{Connections, accepted, succeeded};
 use super::super::disks::recover;
 use super::super::events::Event;
 use super::super::faults::Fault;
+use super::super::features::Feature;
 use super::super::layout::Layout;
+use super::super::lookups::get;
 use super::super::node::ip;
 use super::super::{CLIENTS, Cluster};
 use super::ENABLE;
@@ -93,6 +95,11 @@ async fn run(clients: &Clients, network: SimulatedNetwork, lost: Image, copies: 
         }
         send(connections, &request).await;
     }
+    if clients.has(Feature::Lookups) {
+        for topic in copies.chunk_by(|a, b| a.topic == b.topic) {
+            look_up(connections, topic).await;
+        }
+    }
     for copy in copies {
         connections.retry(async |connections| read(connections, copy).await).await;
         connections.retry(async |connections| write(connections, copy).await).await;
@@ -104,7 +111,27 @@ fn settings(clients: &Clients) -> Vec<RestoredSetting> {
     let policy = if clients.history.cleanup.is_compacted { "compact" } else { "delete" };
     let settings =
         [(ENABLE, "true"), ("cleanup.policy", policy), ("retention.ms", "-1"), ("min.compaction.lag.ms", "3000000000")];
-    settings.map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false }).into()
+    let settings = [&settings, clients.layout.features.lookup_settings()].concat().into_iter();
+    settings
+        .map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false })
+        .collect()
+}
+
+/// Begins while the replicas load. A broker that answers at all must know the whole copy of each partition.
+async fn look_up(connections: &mut Connections<'_>, topic: &[PartitionCopy]) {
+    let clients = connections.clients;
+    let name = topic[0].topic;
+    let contents = Vec::from_iter(topic.iter().map(|copy| copy.log.content()));
+    let last_records = contents.iter().filter_map(|it| it.records.values().rfind(|(header, _)| !header.is_control()));
+    for key in last_records.filter_map(|(_, record)| record.key.clone()) {
+        let records = topic.iter().zip(&contents).filter_map(|(copy, it)| Some((copy.number, it.last_of(&key)?)));
+        let expected = records.map(|(partition, it)| (it.timestamp, partition, it.offset, it.value.clone())).max();
+        let response = connections
+            .retry(async |connections| get(connections, clients.any_broker(), name, key.clone()).await)
+            .await;
+        let found = response.record.map(|it| (it.timestamp, it.partition, it.offset, it.value));
+        assert_eq!(found, expected, "a lookup of {key:?} differs from the backup of {name}");
+    }
 }
 
 async fn send(connections: &mut Connections<'_>, request: &RestoreTierRequest) -> RestoreTierResponse {
