@@ -59,6 +59,13 @@ impl View {
         Ok(View { nodes, digest: hasher.finish128().as_bytes() })
     }
 
+    /// Adds a digest of the erasures that the node hides. Otherwise a broker that knows an erasure would pass on the
+    /// record of a leader that does not.
+    #[must_use]
+    pub fn with_erasures(self, erasures: u128) -> View {
+        View { digest: (u128::from_be_bytes(self.digest) ^ erasures).to_be_bytes(), ..self }
+    }
+
     /// Merges the replies, which are in the order of `nodes`. Returns the findings for the first keys, as far as each
     /// node has answered. Fails unless all nodes have this view, and no obstacle.
     pub fn verdict(&self, replies: Vec<Option<RoundReply>>) -> Result<Vec<RoundFinding>, Obstacle> {

@@ -57,9 +57,13 @@ async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec
         return Err("no controller answers, so other brokers may have taken over".into());
     }
     let newest = newest_metadata(&broker.node);
-    let view = View::of(&newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
+    let view = view_of(broker, &newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
     let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, Arc::clone(&question))));
     view.verdict(join_all(asks).await)
+}
+
+fn view_of(broker: &Broker, cluster: &metadata::Cluster, topic: &metadata::Topic) -> Result<View, Obstacle> {
+    Ok(View::of(cluster, topic)?.with_erasures(broker.partitions.erasures.digest(topic.id)))
 }
 
 async fn ask(broker: &Arc<Broker>, node_id: i32, question: Arc<RoundQuestion>) -> Option<RoundReply> {
@@ -102,7 +106,7 @@ async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<R
     // A new process can have older metadata than the previous one, which may have led.
     broker.membership.incarnation.registration(image).ok_or("the metadata is still loading")?;
     let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
-    let view = Bytes::copy_from_slice(&View::of(&image.cluster, known)?.digest);
+    let view = Bytes::copy_from_slice(&view_of(broker, &image.cluster, known)?.digest);
     let led = led_partitions(broker, known)?;
     let findings = if led.is_empty() {
         vec![RoundFinding::default(); question.keys.len()]

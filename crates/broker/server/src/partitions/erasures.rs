@@ -45,6 +45,8 @@ pub(crate) struct Erasures {
 struct Topic {
     requests: Vec<Arc<ErasureRecord>>,
     erased: Arc<ErasedTopic>,
+    /// Combines the ids of the requests.
+    digest: u128,
 }
 
 /// The result of an attempt.
@@ -59,6 +61,11 @@ enum Outcome {
 }
 
 impl Erasures {
+    /// Returns a number that is equal on the nodes that hide the same erasures of a topic.
+    pub(crate) fn digest(&self, topic_id: Uuid) -> u128 {
+        self.topics.load().get(&topic_id).map_or(0, |topic| topic.digest)
+    }
+
     /// Passes the erasures of an image to the log directories. Never waits for a disk.
     pub(crate) fn hide(&self, image: &Image, directories: &Directories) {
         let before = self.topics.load();
@@ -73,6 +80,7 @@ impl Erasures {
                 id,
                 Topic {
                     erased: known.unwrap_or_else(|| ErasedTopic::new(records_of(id, entries_of(&requests)))),
+                    digest: requests.iter().fold(0, |sum, it| sum ^ u128::from_be_bytes(it.erasure_id.0)),
                     requests,
                 },
             )
