@@ -66,16 +66,20 @@ impl<'a> Script<'a> {
         result.take().expect("the client has ended")
     }
 
-    /// Creates the topic with one partition, and writes the key.
+    /// Creates the topic, and writes the key.
     fn create(&mut self, replicas: &[i32], settings: &[(&str, &str)], value: &'static str) {
+        self.create_partition(STOCK_TOPIC, replicas, settings);
+        self.write(replicas[0], 0, value);
+    }
+
+    fn create_partition(&mut self, name: &str, replicas: &[i32], settings: &[(&str, &str)]) {
         let leader = replicas[0];
         let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }];
-        let topic = Features::compaction().topic(STOCK_TOPIC, -1, &[&[ENABLE], settings].concat());
+        let topic = Features::compaction().topic(name, -1, &[&[ENABLE], settings].concat());
         let request =
             CreateTopicsRequest { topics: vec![CreatableTopic { assignments, ..topic }], ..Default::default() };
         let response = self.retry(async move |connections| connections.request(leader, &request, 7).await);
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-        self.write(leader, 0, value);
     }
 
     fn write(&mut self, broker: i32, partition: i32, value: &'static str) {
@@ -138,6 +142,8 @@ impl<'a> Script<'a> {
         self.kill(4);
         self.kill(5);
         self.create(&[2, 3], &[], "old");
+        // A broker with a follower does not consider itself isolated.
+        self.create_partition("other", &[3, 2], &[]);
         self.cut_off(&[2, 3]);
         self.start(4);
         self.start(5);
