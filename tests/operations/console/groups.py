@@ -125,7 +125,7 @@ class Causes:
             return all((self.setup.browser.api(f"/groups/{group}")["diagnosis"] or {}).get("kind") == kind for group, kind in expected.items())
         wait_until(are_found, SECONDS_MAX, f"the causes are {expected}", 0.25)
         get = self.setup.browser.get
-        get("/groups/stalled").says("Member worker-2 (127.0.0.1) makes no progress in 1 of 2 partitions", "Restart the member")
+        get("/groups/stalled").says("Member worker-2 (127.0.0.1) has committed no progress in 1 of 2 partitions", "Restart the member")
         get("/groups/shared").says("Two applications share group shared", "contain different names", "report-job-a, 127.0.0.1")
         get("/groups/slow").says("slow is too slow", "A busy member reads", "What to do")
         get("/groups/hot").says("Partition 1 gets 100 % of the messages of skewed")

@@ -176,11 +176,8 @@ def held(case):
 def hanging(case):
     """stalled member: restart it"""
     case.create(1)
-    case.write(3)
+    case.write(20)
     member = case.member(lambda record, stopping: record.offset() == 7 and stopping.wait())
-    # After a single commit, the member could also work and commit rarely.
-    case.falls_to(0)
-    case.write(17)
     same(case.diagnosed("stalled member")["remedy"], "restart hanging-1 on 127.0.0.1")
     member.close()
     case.member()

@@ -6,7 +6,6 @@ import subprocess
 import tempfile
 import time
 from contextlib import closing
-from functools import partial
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
@@ -115,12 +114,12 @@ def start_groups(case, waits):
             needs(seconds)(record, stopping)
         return work
 
-    def commit_once(group, start, stopping):
-        with closing(Consumer({**case.servers, "group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest"})) as consumer:
-            start(consumer)
+    def checkpoints(stopping):
+        with closing(Consumer({**case.servers, "group.id": "checkpoints", "enable.auto.commit": False})) as consumer:
+            consumer.assign([TopicPartition(case.name, 0, 0)])
             while not stopping.is_set():
                 for record in consumer.consume(10, 0.2):
-                    note(group)(record, stopping)
+                    note("checkpoints")(record, stopping)
                     if record.offset() == 0:
                         consumer.commit(record, asynchronous=False)
 
@@ -129,8 +128,7 @@ def start_groups(case, waits):
         stopping.wait(0.5)
     case.keep_writing(10, lambda _: {"timestamp": 0, "value": str(time.monotonic())})
     case.background(write)
-    case.background(partial(commit_once, "checkpoints", lambda consumer: consumer.assign([TopicPartition(case.name, 0, 0)])))
-    case.background(partial(commit_once, "one-commit", lambda consumer: consumer.subscribe([case.name])))
+    case.background(checkpoints)
     for group, topic, seconds, commit_ms in [("rare", case.name, 0, 30_000), ("old-times", "replay", 0, 5000), ("slow", case.name, 0.35, 500)]:
         case.member(note(group, seconds), {"group.id": group, "auto.commit.interval.ms": commit_ms}, topic=topic)
 
@@ -142,7 +140,7 @@ def groups():
             case.create(1, topic)
         waits = {}
         start_groups(case, waits)
-        wait_until(lambda: len(waits) == 5, SECONDS_MAX, "all consumers read")
+        wait_until(lambda: len(waits) == 4, SECONDS_MAX, "all consumers read")
 
         def compare(user):
             forecasts = {row["id"]: row["forecast"]["kind"] for row in Browser(broker, basic(user)).api("/groups")["groups"]}

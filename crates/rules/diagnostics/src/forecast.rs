@@ -24,11 +24,12 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
     };
     let is_near_retention = read.retention_ms.is_some_and(|retention_ms| lag_ms > retention_ms / 2);
     let is_behind = worst.lag.is_behind() || is_near_retention;
-    if awaits_commit(read, worst, has_members, now_ms) && !is_near_retention && read.size_limit.is_none() {
-        return AWAITS_COMMIT;
-    }
     // Consumers that assign partitions to themselves commit offsets without being members.
     if !has_members && read.progress.consumed_per_second.is_none_or(|rate| rate == 0.0) {
+        let may_be_read = worst.is_fetched && worst.committed_ms > Some(now_ms - CHECKPOINT_MS_MAX);
+        if may_be_read && !is_near_retention && read.size_limit.is_none() {
+            return AWAITS_COMMIT;
+        }
         return loss(read, 1.0, WARNING_MS).filter(|_| is_behind).unwrap_or(Forecast::NoMembers);
     }
     if !is_near_retention && read.partitions.iter().all(|read| lag_at_commit_ms(read, now_ms) <= Some(STEADY_MS_MAX)) {
@@ -54,14 +55,6 @@ pub(crate) fn forecast(read: &GroupTopic, has_members: bool, now_ms: i64) -> For
         Some(growth) if growth < -STEADY_GROWTH => Forecast::CatchesUp { in_ms: (lag_ms as f64 / -growth) as i64 },
         Some(_) => Forecast::KeepsUp,
     }
-}
-
-/// Whether a consumer may work between two rare commits. The second commit of a member shows its interval.
-fn awaits_commit(read: &GroupTopic, worst: &GroupPartition, has_members: bool, now_ms: i64) -> bool {
-    let is_new = worst.member.is_some() && worst.commit_rate.is_some_and(|rate| rate.is_first);
-    let may_be_rare = !has_members || (is_new && worst.is_stalled() && worst.lag.is_behind());
-    let advances = read.partitions.iter().any(|other| other.member == worst.member && other.advances());
-    may_be_rare && !advances && worst.is_fetched && worst.committed_ms > Some(now_ms - CHECKPOINT_MS_MAX)
 }
 
 /// Returns the lag without the time since the last commit, unless the next commit is overdue.

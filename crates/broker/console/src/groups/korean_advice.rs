@@ -184,10 +184,13 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "{group} 그룹이 {partition}번 파티션의 오프셋 {offset}에서 멈췄습니다",
     ),
     ("failing record", "실패하는 레코드"),
-    ("{group} waits for its stalled member {member}", "{group} 그룹이 멈춰 있는 {member} 멤버를 기다립니다"),
     (
-        "Member {member} makes no progress in {stalled} of {partitions} partitions.",
-        "{member} 멤버가 파티션 {partitions}개 중 {stalled}개에서 멈춰 있습니다.",
+        "{group} waits for its member {member}, which is stalled or commits rarely",
+        "{group} 그룹의 {member} 멤버가 멈췄거나 커밋 간격이 깁니다",
+    ),
+    (
+        "Member {member} has committed no progress in {stalled} of {partitions} partitions.",
+        "{member} 멤버의 커밋 오프셋이 파티션 {partitions}개 중 {stalled}개에서 멈춰 있습니다.",
     ),
     (
         "It stands at offset {offset} of partition {partition} of {topic}.",
@@ -195,8 +198,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("stalled member", "멈춘 멤버"),
     (
-        "Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record.",
-        "로그를 확인해 큰 배치를 처리하는 중이 아니라면 멤버를 다시 시작하세요. 다른 시스템을 기다리거나 특정 레코드에서 실패하고 있을 수 있습니다.",
+        "Restart the member, unless its log shows that it still processes records. It may wait for another system, or fail on a record.",
+        "로그를 확인해 레코드를 처리하는 중이 아니라면 멤버를 다시 시작하세요. 다른 시스템을 기다리거나 특정 레코드에서 실패하고 있을 수 있습니다.",
     ),
     (
         "Broker {broker} delays the fetches of member {member} for {share} of the time.",

@@ -326,12 +326,12 @@ impl Case<'_> {
     ) -> Advice {
         let (read, partition, offset) = at;
         let headline = say!(
-            "{group} waits for its stalled member {member}",
+            "{group} waits for its member {member}, which is stalled or commits rarely",
             group = self.name(),
             member = name(&member.client_id)
         );
         let cause = say!(
-            "Member {member} makes no progress in {stalled} of {partitions} partitions.",
+            "Member {member} has committed no progress in {stalled} of {partitions} partitions.",
             member = client(member),
             stalled = count(stalled),
             partitions = count(self.group.partitions().count())
@@ -353,7 +353,7 @@ impl Case<'_> {
             .because(offset.map(place))
             .because((self.group.members.len() > 1).then(|| say!("If the member belongs to another application that never commits, that application needs its own `group.id`.")))
             .because(self.last_advance(since_ms))
-            .then(say!("Restart the member, unless its log shows that it still works on a large batch. It may wait for another system, or fail on a record."))
+            .then(say!("Restart the member, unless its log shows that it still processes records. It may wait for another system, or fail on a record."))
             .or(offset.into_iter().flat_map(|offset| self.skip_record(read, partition, offset)))
     }
 

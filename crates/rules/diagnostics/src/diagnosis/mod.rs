@@ -46,8 +46,7 @@ impl Sample {
         if worst.committed_offset.is_none() {
             return behind.dropouts().or_else(|| behind.delayed_fetches());
         }
-        let awaits_commit = topic.progress.forecast == AWAITS_COMMIT;
-        if awaits_commit && group.members.is_empty() {
+        if topic.progress.forecast == AWAITS_COMMIT {
             return None;
         }
         // A group whose members crash is often empty or rebalancing, so its dropouts come first.
@@ -55,9 +54,6 @@ impl Sample {
         let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.withheld());
         // A member that waits for the broker can commit so rarely that it looks stalled.
         let obstacle = obstacle.or_else(|| behind.rewind()).or_else(|| behind.delayed_fetches());
-        if awaits_commit {
-            return obstacle.or_else(|| group.other_application()).or_else(|| behind.harmless_standstill());
-        }
         obstacle.or_else(|| behind.standstill()).or_else(|| behind.slowness())
     }
 }

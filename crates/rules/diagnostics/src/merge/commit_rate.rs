@@ -29,8 +29,6 @@ pub(crate) struct CommitRate {
     pub(super) patience_ms: i32,
     /// Whether the offset advanced in the window before that sample.
     has_advanced: bool,
-    /// Whether the samples have seen no other commit, so that the interval is unknown.
-    pub(crate) is_first: bool,
 }
 
 /// The circumstances of a commit.
@@ -59,7 +57,6 @@ impl CommitRate {
             since_ms: now_ms,
             patience_ms: patience_ms.clamp(PATIENCE_MS_MIN, PATIENCE_MS_MAX) as i32,
             has_advanced,
-            is_first: before.is_none_or(|(before, _)| before.is_first && before.committed_ms == commit.at_ms),
         };
         let age_ms = now_ms.saturating_sub(commit.at_ms);
         let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);

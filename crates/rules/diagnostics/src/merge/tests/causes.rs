@@ -312,21 +312,6 @@ fn a_reader_without_membership_has_a_quarter_of_an_hour_for_its_commit() {
 }
 
 #[test]
-fn a_fetching_member_is_stalled_only_after_a_second_commit_or_a_quarter_of_an_hour() {
-    for (read_rate, minutes) in [(0, 14), (20, 4)] {
-        let mut cluster = behind(0);
-        cluster.partition("a", 0).log.read_source = ReadSource::Tail;
-        let sample = cluster.after_minutes(2);
-        assert_eq!(headline(&sample), "It is not known yet whether g keeps up");
-        assert!(sample.problems.is_empty());
-        cluster.read_rates[0][0] = read_rate;
-        cluster.after(5);
-        cluster.read_rates[0][0] = 0;
-        assert_eq!(cause(&cluster.after_minutes(minutes)), "stalled member");
-    }
-}
-
-#[test]
 fn more_partitions_are_a_previewed_alternative_after_a_minute_of_evidence() {
     let mut cluster = behind(6);
     cluster.sample();
