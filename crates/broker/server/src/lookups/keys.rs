@@ -127,13 +127,7 @@ pub(super) struct Keys {
     used_schemas: BTreeSet<Option<SchemaId>>,
     /// Whether the registry has lost one of them. The old and the new records of a key then have different hashes.
     pub(super) has_lost_schema: bool,
-    hashed_count: u64,
-    /// The hashed keys that probably lack their schema.
-    unreadable_count: u64,
-    /// The schema id of the last such key.
-    unreadable_id: Option<SchemaId>,
-    /// The other keys that seem to lack their schema. They have the size of a `long`.
-    long_count: u64,
+    counts: KeyCounts,
 }
 
 impl Keys {
@@ -150,7 +144,7 @@ impl Keys {
 
     /// Fails if the hashes would miss the key's records. Can block on the decoder.
     pub(super) fn hash_forms(&mut self, broker: &Arc<Broker>, key: &RoundKey) -> Result<Vec<KeyHash>, String> {
-        if self.needs_missing_schemas(key) {
+        if self.counts.needs_missing_schemas(key) {
             return Err(NEEDS_SCHEMAS.to_owned());
         }
         // The asking broker has found no text for these bytes, so their schema may be gone.
@@ -160,16 +154,6 @@ impl Keys {
             return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Undecoded::new());
         }
         Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
-    }
-
-    /// Whether the key is a text, although most keys have none. A few stray keys must not stop all lookups.
-    fn needs_missing_schemas(&self, key: &RoundKey) -> bool {
-        let mut texts = key.forms.iter().filter(|form| !form.is_exact).flat_map(|form| str::from_utf8(&form.text));
-        if texts.any(|text| text.parse::<i64>().is_ok()) {
-            return self.unreadable_count > self.hashed_count / 2;
-        }
-        let is_text = key.forms.iter().all(|form| !form.is_exact && schema_id(&form.text, None).is_none());
-        is_text && self.unreadable_count + self.long_count > self.hashed_count / 2
     }
 
     /// Returns the hashes of the likely and of the doubtful [`Widths::readings`] of a text.
@@ -186,7 +170,7 @@ impl Keys {
     }
 
     pub(super) fn hash(&mut self, key: &[u8]) -> KeyHash {
-        self.hashed_count += 1;
+        self.counts.all += 1;
         self.widths.add(key);
         KeyHash::new(&self.secret, &self.reader.normal_key(key))
     }
@@ -215,23 +199,47 @@ impl Keys {
             return self.hash(text.as_bytes());
         }
         if text == KeyText::MissingSchema {
-            self.count_missing(id, key);
+            self.counts.add_missing(id, key);
             self.has_lost_schema |= self.used_schemas.contains(&id);
             undecoded.insert(id, key.clone());
         }
         self.hash(&key.bytes)
     }
+}
 
-    fn count_missing(&mut self, id: Option<SchemaId>, key: &EncodedKey) {
+/// How many of the hashed keys seem to lack their schema.
+#[derive(Default)]
+struct KeyCounts {
+    all: u64,
+    /// The keys that probably lack it.
+    unreadable: u64,
+    /// The schema id of the last such key.
+    unreadable_id: Option<SchemaId>,
+    /// The keys that can also be a `long`.
+    possible_longs: u64,
+}
+
+impl KeyCounts {
+    fn add_missing(&mut self, id: Option<SchemaId>, key: &EncodedKey) {
         // Registries count from 1 or from 100,001.
         let is_plausible = id < Some(SchemaId::Number(1 << 24));
         let may_be_long = key.bytes.len() == 8 && id != self.unreadable_id;
         if key.header.is_some() || (is_plausible && !may_be_long) {
-            self.unreadable_count += 1;
+            self.unreadable += 1;
             self.unreadable_id = id;
         } else if is_plausible {
-            self.long_count += 1;
+            self.possible_longs += 1;
         }
+    }
+
+    /// Whether the key is a text, although most keys have none. A few stray keys must not stop all lookups.
+    fn needs_missing_schemas(&self, key: &RoundKey) -> bool {
+        let mut texts = key.forms.iter().filter(|form| !form.is_exact).flat_map(|form| str::from_utf8(&form.text));
+        if texts.any(|text| text.parse::<i64>().is_ok()) {
+            return self.unreadable > self.all / 2;
+        }
+        let is_text = key.forms.iter().all(|form| !form.is_exact && schema_id(&form.text, None).is_none());
+        is_text && self.unreadable + self.possible_longs > self.all / 2
     }
 }
 
