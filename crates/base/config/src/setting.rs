@@ -232,8 +232,8 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 418);
-        assert_eq!(settings(Scope::Topic).len(), 57);
+        assert_eq!(settings(Scope::Broker).len(), 419);
+        assert_eq!(settings(Scope::Topic).len(), 58);
     }
 
     #[test]
