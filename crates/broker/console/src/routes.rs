@@ -63,8 +63,10 @@ pub(crate) struct Route {
 impl Route {
     /// Returns the keys and the encoded values of the parameters, if the path matches.
     pub(crate) fn parameters<'a>(&'a self, path: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
-        // Each request tries all routes, and the last byte rules out most of them.
-        if !self.path.ends_with('}') && self.path.as_bytes().last() != path.as_bytes().last() {
+        // Each request tries all routes. Most of them differ at one of the ends, outside of a parameter.
+        let from_end = self.path.bytes().rev().zip(path.bytes().rev()).take_while(|(expected, _)| *expected != b'}');
+        let from_start = self.path.bytes().zip(path.bytes()).take_while(|(expected, _)| *expected != b'{');
+        if from_end.chain(from_start).any(|(expected, found)| expected != found) {
             return None;
         }
         let mut segments = path.split('/');
