@@ -9,6 +9,7 @@ use host::threads::uptime;
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, EraseRecordsRequest, ErasureEntry, GetValueRequest, GetValueResponse,
+    UnregisterBrokerRequest,
 };
 use protocol::{ErrorCode, Uuid};
 use sim::{Process, Schedule};
@@ -138,9 +139,14 @@ impl<'a> Script<'a> {
     }
 
     /// Brokers 2 and 3 agree that they are the only unfenced brokers, while only 4 and 5 are.
-    fn swap_pairs(&mut self) {
+    fn swap_pairs(&mut self, unregistered: &[i32]) {
         self.kill(4);
         self.kill(5);
+        for &broker_id in unregistered {
+            let request = UnregisterBrokerRequest { broker_id };
+            let response = self.retry(async move |connections| connections.request(2, &request, 0).await);
+            assert_eq!(response.error_code, 0, "{response:?}");
+        }
         self.create(&[2, 3], &[], "old");
         // A broker with a follower does not consider itself isolated.
         self.create_partition("other", &[3, 2], &[]);
@@ -199,18 +205,20 @@ fn a_leader_gives_no_old_value_after_the_witness_has_passed_its_partition_on() {
 
 #[test]
 fn brokers_that_all_miss_a_new_partition_give_no_old_value() {
-    script(Layout::of(1..=1, 2..=5), |script| {
-        script.swap_pairs();
-        script.retry(async |connections| grow(connections, 4, 2).await);
-        script.retry(async |connections| write(connections, 4, 1, "new").await);
-        script.expect_refusal_until_healed(2);
-    });
+    for unregistered in [&[][..], &[4, 5]] {
+        script(Layout::of(1..=1, 2..=5), |script| {
+            script.swap_pairs(unregistered);
+            script.retry(async |connections| grow(connections, 4, 2).await);
+            script.retry(async |connections| write(connections, 4, 1, "new").await);
+            script.expect_refusal_until_healed(2);
+        });
+    }
 }
 
 #[test]
 fn brokers_that_all_miss_a_recreated_topic_give_no_old_value() {
     script(Layout::of(1..=1, 2..=5), |script| {
-        script.swap_pairs();
+        script.swap_pairs(&[]);
         let topic_names = vec![STOCK_TOPIC.to_owned()];
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 2_000, ..Default::default() };
         script.retry(async move |connections| connections.request(4, &request, 5).await);
