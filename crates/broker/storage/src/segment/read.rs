@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use host::OpenMode;
-use protocol::records::{BatchHeader, Checksum, Record, records, verify};
+use protocol::records::{BatchHeader, Checksum, HEADER_BYTES, Record, records, verify};
 
 use super::index::{Entry, Floor, floor_in_file};
 use super::neighbors::check_count;
@@ -236,7 +236,9 @@ impl Segment {
         if is_checked && limit == end_position {
             return Ok(Stop { position: end_position, next_offset: None, unconfirmed: None, is_damaged: false });
         }
-        let hint = if is_checked { self.offset_floor(|entry| u64::from(entry.position) <= limit)? } else { None };
+        // A reader of a single batch asks for less than a header. The index cannot shorten its search.
+        let uses_index = is_checked && max_bytes >= HEADER_BYTES as u64;
+        let hint = if uses_index { self.offset_floor(|entry| u64::from(entry.position) <= limit)? } else { None };
         if let Some(entry) = hint.filter(|entry| u64::from(entry.position) > position) {
             match last_end(Ordered::at_entry(self, Some(entry), end_position)?, limit) {
                 // The index may be damaged although the log is not.
