@@ -52,6 +52,8 @@ pub struct OtherVoters {
     pub nodes: Vec<(Option<i32>, Address)>,
     /// This node can work with the quorum only while at most this many of them fail.
     pub failures_max: usize,
+    /// The size of a majority of all voters, with this node. `None` if it knows no voters.
+    pub majority: Option<usize>,
     /// Whether this node is a voter with an empty log, which only all voters together can elect.
     pub are_all_needed: bool,
 }
@@ -230,6 +232,13 @@ impl Quorum {
         self.shared.voter_status.subscribe()
     }
 
+    /// Returns the offset after the last record of the local log, which may be uncommitted.
+    /// `None` if this node counts for no majority.
+    pub fn voter_log_end(&self) -> Option<i64> {
+        let counts = matches!(self.shared.voter_status.get(), VoterStatus::OnlyVoter | VoterStatus::Voter);
+        counts.then(|| self.shared.log.log_end_offset())
+    }
+
     /// Returns the voters except this node.
     ///
     /// # Errors
@@ -241,13 +250,19 @@ impl Quorum {
         let (voters, are_all_needed) = inspected.await?;
         if voters.is_empty() {
             let nodes: Vec<_> = network.bootstrap_servers.iter().map(|address| (None, address.clone())).collect();
-            return Ok(OtherVoters { failures_max: nodes.len().saturating_sub(1), nodes, are_all_needed });
+            return Ok(OtherVoters {
+                failures_max: nodes.len().saturating_sub(1),
+                majority: None,
+                nodes,
+                are_all_needed,
+            });
         }
         let nodes = voters.iter().filter(|voter| voter.key.id != settings.node_id).filter_map(|voter| {
             let listener = voter.listeners.iter().find(|listener| listener.name == network.listener_name)?;
             Some((Some(voter.key.id), Address { host: listener.host.clone(), port: listener.port }))
         });
-        Ok(OtherVoters { nodes: nodes.collect(), failures_max: (voters.len() - 1) / 2, are_all_needed })
+        let majority = Some(voters.majority());
+        Ok(OtherVoters { nodes: nodes.collect(), failures_max: (voters.len() - 1) / 2, majority, are_all_needed })
     }
 
     /// The committed metadata.

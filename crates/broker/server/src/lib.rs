@@ -15,7 +15,7 @@
 //! | 7 | `partitions` | leaders and followers, moves between directories, and fetch sessions |
 //! | | [`coordinators`] | groups, transactions and share groups |
 //! | | `schemas` | the schema registry: follows and writes the topic `_schemas` |
-//! | | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask all brokers |
+//! | | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask the leaders |
 //! | | [`monitoring`] | metrics, the HTTP endpoints, and the console's access to the broker |
 //! | | `api` | the table of supported APIs, and their handlers by area |
 //! | | `lifecycle` | startup and shutdown ([`Server`]), and the publisher that applies committed metadata |

@@ -1,5 +1,6 @@
 //! Whom a round asks, and what the replies prove.
 
+use std::collections::BTreeSet;
 use std::hash::Hasher;
 
 use metadata::{Cluster, Topic};
@@ -21,40 +22,26 @@ impl<T: Into<String>> From<T> for Obstacle {
     }
 }
 
-/// What a broker's metadata says about the leaders of a topic, and about their possible successors.
+/// What a broker's metadata says about the leaders of a topic.
 #[derive(Debug)]
 pub struct View {
-    /// The ids of the nodes that a round asks.
-    pub nodes: Vec<i32>,
-    /// Covers the topic id, the partition epochs, and the nodes with their epochs.
+    /// The ids of the leaders.
+    pub nodes: BTreeSet<i32>,
+    /// Covers the topic id, the partition epochs, and the broker epochs of the leaders.
     pub digest: [u8; 16],
 }
 
 impl View {
-    /// Fails if a partition has no leader, or if a fenced broker could succeed it.
+    /// Fails if a partition has no leader, or if the witness leads it.
     pub fn of(cluster: &Cluster, topic: &Topic) -> Result<View, Obstacle> {
         let mut hasher = SipHasher13::new_with_key(&topic.id.0);
-        hasher.write(&(topic.partition_count() as u64).to_be_bytes());
-        let mut needs_witness = false;
-        let is_fenced = |id: &i32| cluster.broker(*id).is_none_or(|node| node.fenced);
+        let mut nodes = BTreeSet::new();
         for (number, partition) in topic.partitions() {
-            if partition.leading_broker().is_none() || partition.isr.iter().any(is_fenced) {
-                return Err(format!("partition {number} has no leader").into());
-            }
-            if !partition.elr.is_empty() {
-                return Err(format!("partition {number} has fewer in-sync replicas than min.insync.replicas").into());
-            }
-            needs_witness |= partition.replicas.len() > 1 && partition.brokers_in_sync().count() < 2;
+            let leader = partition.leading_broker().and_then(|id| cluster.broker(id)).filter(|it| !it.fenced);
+            let leader = leader.ok_or_else(|| format!("partition {number} has no leader"))?;
+            nodes.insert(leader.broker_id);
             hasher.write(&partition.partition_epoch.to_be_bytes());
-        }
-        let mut nodes = Vec::new();
-        let witness = cluster.witness();
-        for node in cluster.brokers_and_witness() {
-            if !node.fenced && (needs_witness || witness != Some(node.broker_id)) {
-                nodes.push(node.broker_id);
-                hasher.write(&node.broker_id.to_be_bytes());
-                hasher.write(&node.broker_epoch.to_be_bytes());
-            }
+            hasher.write(&leader.broker_epoch.to_be_bytes());
         }
         Ok(View { nodes, digest: hasher.finish128().as_bytes() })
     }

@@ -176,28 +176,26 @@ fn reply(view: &View, keys: usize) -> Option<RoundReply> {
 }
 
 #[test]
-fn a_round_fails_if_one_broker_is_silent_or_knows_a_change() {
-    let healthy = || partition(1, &[1, 2]);
-    let own = view(1, &[], &[healthy()]).unwrap();
-    let with = |second| own.verdict(vec![reply(&own, 3), second, reply(&own, 3)]);
+fn a_round_fails_if_one_leader_is_silent_or_knows_a_change() {
+    let led_by = |leader| partition(leader, &[1, 2]);
+    let own = view(1, &[], &[led_by(1), led_by(2)]).unwrap();
+    let with = |second| own.verdict(vec![reply(&own, 3), second]);
     assert_eq!(with(reply(&own, 2)).unwrap().len(), 2);
     assert_eq!(with(None).unwrap_err().reason, "broker 2 does not answer");
-    let elected = view(1, &[], &[PartitionRecord { partition_epoch: 9, ..partition(2, &[1, 2]) }]);
-    let grown = view(1, &[], &[healthy(), healthy()]);
-    let recreated = view(2, &[], &[healthy()]);
-    let with_fenced_broker = view(1, &[3], &[healthy()]);
-    for other in [elected, grown, recreated, with_fenced_broker] {
+    let elected = view(1, &[], &[led_by(1), PartitionRecord { partition_epoch: 9, ..led_by(1) }]);
+    let grown = view(1, &[], &[led_by(1), led_by(2), led_by(2)]);
+    let recreated = view(2, &[], &[led_by(1), led_by(2)]);
+    for other in [elected, grown, recreated] {
         assert!(with(reply(&other.unwrap(), 3)).unwrap_err().reason.contains("other metadata"));
     }
 }
 
 #[test]
-fn a_round_asks_each_possible_successor_or_does_not_start() {
-    let nodes = |fenced, partition| view(1, fenced, &[partition]).ok().map(|view| view.nodes);
-    assert_eq!(nodes(&[], partition(1, &[1, 2])), Some(vec![1, 2, 3]));
-    assert_eq!(nodes(&[2], partition(1, &[1, 4])), Some(vec![1, 3, 4]));
-    assert_eq!(nodes(&[2], PartitionRecord { eligible_leader_replicas: Some(vec![2]), ..partition(1, &[1]) }), None);
-    assert_eq!(nodes(&[2], partition(1, &[1, 2])), None);
+fn a_round_asks_each_leader_or_does_not_start() {
+    let nodes = |fenced, partition| view(1, fenced, &[partition]).ok().map(|view| Vec::from_iter(view.nodes));
+    assert_eq!(nodes(&[], partition(2, &[1, 2])), Some(vec![2]));
+    assert_eq!(nodes(&[2], partition(1, &[1, 4])), Some(vec![1]));
+    assert_eq!(nodes(&[1], partition(1, &[1])), None);
     assert_eq!(nodes(&[1, 2], partition(4, &[4])), None);
     assert_eq!(nodes(&[1, 2], partition(-1, &[])), None);
 }

@@ -4,7 +4,8 @@
 //! ClusterAction, and know the incarnation id of a registered broker. Without the last check, any user of a cluster
 //! without ACLs could forge audit entries.
 //!
-//! A controller listener accepts only pings. Their sender can also be a registered controller.
+//! A controller listener accepts only pings, and questions for the end of its log. Their sender can also be a
+//! registered controller.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -58,18 +59,18 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 }
 
 fn check_sender(broker: &Broker, call: &Call, request: &InspectRequest) -> Result<(), ErrorCode> {
-    let is_ping = request.kind == Kind::Ping as i8;
-    if is_ping != (call.listener == Listener::Controller) {
+    let is_for_controller = matches!(Kind::from_code(request.kind), Some(Kind::Ping | Kind::MetadataEnd));
+    if is_for_controller != (call.listener == Listener::Controller) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     // A denial by a starting controller would be a false entry in its audit trail.
-    if is_ping && call.access(broker).lacks_acls() {
+    if is_for_controller && call.access(broker).lacks_acls() {
         return Err(ErrorCode::NotController);
     }
     call.access(broker).check_cluster(checks::envelope::CLUSTER)?;
     let committed = broker.node.quorum.image();
     let registered = committed.image.cluster.broker(request.broker_id).map(|known| known.incarnation_id);
-    let controller = committed.image.cluster.controller(request.broker_id).filter(|_| is_ping);
+    let controller = committed.image.cluster.controller(request.broker_id).filter(|_| is_for_controller);
     let mut ids = registered.into_iter().chain(controller.map(|known| known.incarnation_id));
     let is_proven = ids.any(|id| Secret::from(&id.0[..]).matches(&request.incarnation_id.0));
     if is_proven { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
@@ -91,6 +92,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
         Kind::Values => lookups::answer(broker, request.payload).await,
+        Kind::MetadataEnd => lookups::answer_metadata_end(&broker.node, &request.payload),
         Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }

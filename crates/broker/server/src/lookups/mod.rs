@@ -2,11 +2,13 @@
 //!
 //! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`).
 //! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
-//! 3. The round asks each broker. Each leader indexes up to its high watermark, and reads the record.
+//! 3. The round confirms its metadata (`quorum_read`). Each leader indexes up to its high watermark, and reads the
+//!    record.
 //! 4. The request repeats this after an obstacle, and while it waits for a transaction (`request`).
 
 mod indexes;
 mod keys;
+mod quorum_read;
 mod replica_index;
 mod request;
 mod rounds;
@@ -27,6 +29,7 @@ use quorum::CommittedImage;
 use tokio::sync::{Semaphore, mpsc};
 
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
+pub(crate) use quorum_read::answer_metadata_end;
 pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
@@ -39,11 +42,13 @@ use crate::partitions::replication::faults::of_log;
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 const TURNS: usize = 8;
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lookups of a broker.
 pub(crate) struct Lookups {
     topics: Mutex<BTreeMap<Uuid, Arc<IndexedTopic>>>,
+    voters: quorum_read::Voters,
+    /// Requests for unknown topics share no round, and must leave connections to the voters for the rounds.
+    refusal_turns: Semaphore,
     budget: Mutex<Budget>,
     default_bytes_max: usize,
     decoder: Option<Arc<dyn KeyDecoder>>,
@@ -71,6 +76,8 @@ impl Lookups {
     pub(crate) fn new(decoder: Option<Arc<dyn KeyDecoder>>) -> Lookups {
         Lookups {
             topics: Mutex::default(),
+            voters: quorum_read::Voters::default(),
+            refusal_turns: Semaphore::new(2),
             budget: Mutex::default(),
             default_bytes_max: usize::try_from(host::memory_bytes() / 16).unwrap_or(usize::MAX),
             decoder,

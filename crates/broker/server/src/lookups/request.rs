@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::indexes::LASTING;
 use super::keys;
+use super::quorum_read::confirm_metadata;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
-use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
+use super::{indexed, is_enabled, newest_metadata};
 use crate::Broker;
-use crate::membership::health;
 use crate::node::internal_topics::is_internal;
 use crate::node::{Node, Retry, topic_settings};
 
@@ -98,13 +98,11 @@ impl Lookup<'_> {
     }
 
     async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), Refusal>, Obstacle> {
-        let node = &self.broker.node;
         let mut topic = self.topic();
         // Another broker can have created or changed the topic a moment ago.
         if topic.is_err() {
-            if !node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(node) {
-                return Err("this broker knows no such topic with yeoul.get.enable, and no controller answers".into());
-            }
+            let _turn = self.broker.lookups.refusal_turns.acquire().await;
+            confirm_metadata(self.broker).await?;
             topic = self.topic();
         }
         match topic {

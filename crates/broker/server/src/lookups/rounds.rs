@@ -1,4 +1,4 @@
-//! Asks all brokers for the waiting keys of a topic, and answers such questions.
+//! Asks the leaders for the waiting keys of a topic, and answers such questions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::{CATCH_UP_TIMEOUT, indexed, is_enabled, newest_metadata};
+use super::quorum_read::confirm_metadata;
+use super::{indexed, is_enabled, newest_metadata};
 use crate::Broker;
-use crate::membership::health;
 use crate::node::inspect::Kind;
 use crate::partitions::Partition;
 
@@ -50,12 +50,7 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
 }
 
 async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
-    // A fenced or a new broker can lead a new partition that no asked broker knows.
-    let has_fenced_broker = newest_metadata(&broker.node).image.cluster.brokers().any(|it| it.fenced);
-    let needs_controller = has_fenced_broker || health::may_be_outdated(&broker.node);
-    if needs_controller && !broker.node.catches_up(CATCH_UP_TIMEOUT).await {
-        return Err("no controller answers, so other brokers may have taken over".into());
-    }
+    confirm_metadata(broker).await?;
     let newest = newest_metadata(&broker.node);
     let view = view_of(broker, &newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
     let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, Arc::clone(&question))));
@@ -97,10 +92,6 @@ async fn reply(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> RoundReply
 }
 
 async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<RoundReply, Obstacle> {
-    // The topic can have grown onto brokers that this one does not know.
-    if health::refuses_reads(&broker.node) {
-        return Err("the metadata may be outdated, because the controller was out of reach".into());
-    }
     let newest = newest_metadata(&broker.node);
     let image = &newest.image;
     // A new process can have older metadata than the previous one, which may have led.
@@ -108,14 +99,10 @@ async fn look_up(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<R
     let known = image.topics.by_id(question.topic_id).filter(|it| is_enabled(image, &it.name)).ok_or(CHANGING)?;
     let view = Bytes::copy_from_slice(&view_of(broker, &image.cluster, known)?.digest);
     let led = led_partitions(broker, known)?;
-    let findings = if led.is_empty() {
-        vec![RoundFinding::default(); question.keys.len()]
-    } else {
-        let mut indexes = Arc::clone(&indexed(broker, known).indexes).lock_owned().await;
-        let broker = Arc::clone(broker);
-        let found = tasks::spawn_blocking(move || indexes.find(&broker, &led, &question.keys)).await;
-        found.map_err(|error| error.to_string())??
-    };
+    let mut indexes = Arc::clone(&indexed(broker, known).indexes).lock_owned().await;
+    let broker = Arc::clone(broker);
+    let found = tasks::spawn_blocking(move || indexes.find(&broker, &led, &question.keys)).await;
+    let findings = found.map_err(|error| error.to_string())??;
     Ok(RoundReply { view, findings, ..RoundReply::default() })
 }
 

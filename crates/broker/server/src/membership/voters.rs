@@ -219,7 +219,7 @@ mod tests {
         let nodes = [2, 3].map(|id| (Some(id), Address { host: format!("host{id}"), port: 9093 })).into();
         diagnose(
             "ours",
-            &OtherVoters { nodes, failures_max: 1, are_all_needed: false },
+            &OtherVoters { nodes, failures_max: 1, majority: Some(2), are_all_needed: false },
             &cluster_ids.map(|id| id.map(str::to_owned)),
         )
     }
@@ -237,7 +237,9 @@ mod tests {
     #[test]
     fn a_voter_with_an_empty_log_names_the_missing_voters_and_the_flag() {
         let nodes = vec![(Some(2), Address { host: "host2".to_owned(), port: 9093 })];
-        let status = diagnose("ours", &OtherVoters { nodes, failures_max: 0, are_all_needed: true }, &[None]).unwrap();
+        let status =
+            diagnose("ours", &OtherVoters { nodes, failures_max: 0, majority: Some(2), are_all_needed: true }, &[None])
+                .unwrap();
         assert!(
             status.contains("node 2 at host2:9093 does not respond. Only in a new cluster, --allow-missing-voters")
         );

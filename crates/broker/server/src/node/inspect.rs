@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     BaseSnapshot = 9,
     /// A `RoundQuestion` with keys of a topic, and a `RoundReply` with their records (`lookups::rounds`).
     Values = 10,
+    /// The id of a voter, and the end offset of its metadata log (`lookups::quorum_read`). Only for controllers.
+    MetadataEnd = 11,
 }
 
 impl Kind {
@@ -57,6 +59,7 @@ impl Kind {
             Ping,
             BaseSnapshot,
             Kind::Values,
+            Kind::MetadataEnd,
         ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }

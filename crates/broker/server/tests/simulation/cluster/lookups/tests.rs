@@ -215,6 +215,22 @@ fn brokers_that_all_miss_a_new_partition_give_no_old_value() {
     }
 }
 
+/// No timeout has expired yet, but the other controllers could already have changed the topic.
+#[test]
+fn brokers_with_a_minority_of_the_controllers_stop_answering_at_once() {
+    for near in 1..=3 {
+        script(Layout::of(1..=3, 4..=5), |script| {
+            script.create(&[4, 5], &[], "new");
+            for far in (1..=3).filter(|id| *id != near) {
+                for id in [near, 4, 5] {
+                    script.cluster.disconnect(id, far, Duration::MAX);
+                }
+            }
+            script.expect_refusal_until_healed(4);
+        });
+    }
+}
+
 #[test]
 fn brokers_that_all_miss_a_recreated_topic_give_no_old_value() {
     script(Layout::of(1..=1, 2..=5), |script| {

@@ -1,0 +1,111 @@
+//! Proves without a clock that this broker knows each committed change of the metadata.
+//!
+//! A committed record is in the logs of a majority of the voters. So metadata that has reached the log ends of any
+//! majority contains it. The active controller alone proves nothing, because it may have a successor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use host::threads::Mutex;
+use lookup::Obstacle;
+use protocol::ErrorCode;
+use quorum::Address;
+use tokio::time::{sleep, timeout};
+
+use crate::Broker;
+use crate::node::Node;
+use crate::node::connection_pool::{ConnectionPool, Destination};
+use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
+use crate::node::outgoing::Route;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The head start of the last majority. Asking all voters would abandon a request, which closes its connection.
+const HEAD_START: Duration = Duration::from_millis(100);
+const CONNECTIONS_MAX: usize = 8;
+const UNCONFIRMED: &str = "no majority of the controllers confirms who leads its partitions";
+const NO_VOTERS: &str = "this broker does not know the voters of the static quorum. Set its controller.quorum.voters";
+
+/// The connections to the voters of the metadata quorum, by node id.
+#[derive(Default)]
+pub(super) struct Voters {
+    pools: Mutex<BTreeMap<i32, Arc<ConnectionPool>>>,
+    last_majority: Mutex<BTreeSet<i32>>,
+}
+
+impl Voters {
+    fn pool(&self, voter_id: i32) -> Arc<ConnectionPool> {
+        let new = || Arc::new(ConnectionPool::new(Route::Controller, CONNECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
+        Arc::clone(self.pools.lock().entry(voter_id).or_insert_with(new))
+    }
+}
+
+/// Returns when the newest metadata of this broker has each change that was committed before the call.
+pub(super) async fn confirm_metadata(broker: &Broker) -> Result<(), Obstacle> {
+    if broker.node.quorum.is_only_voter() && broker.node.is_active_controller() {
+        return Ok(());
+    }
+    timeout(TIMEOUT, Box::pin(reach_majority(broker))).await.or(Err(UNCONFIRMED))?
+}
+
+async fn reach_majority(broker: &Broker) -> Result<(), Obstacle> {
+    let quorum = &broker.node.quorum;
+    let voters = quorum.other_voters().await.or(Err(UNCONFIRMED))?;
+    let majority = voters.majority.ok_or_else(|| Obstacle { reason: NO_VOTERS.to_owned(), is_lasting: true })?;
+    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None)]);
+    for (voter_id, address) in &voters.nodes {
+        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone())));
+    }
+    let mut reached = BTreeSet::new();
+    while reached.len() < majority {
+        reached.extend(attempts.next().await.ok_or(UNCONFIRMED)?);
+    }
+    *broker.lookups.voters.last_majority.lock() = reached;
+    // The new records can name other voters, which may have committed more.
+    let is_unchanged = quorum.other_voters().await.is_ok_and(|later| later == voters);
+    if is_unchanged { Ok(()) } else { Err(UNCONFIRMED.into()) }
+}
+
+/// Returns the voter's id when this broker's metadata has reached the end of the voter's log.
+/// This node has no address, and counts only if it votes.
+async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>) -> Option<i32> {
+    let node = &broker.node;
+    let end_offset = match address {
+        Some(address) => ask(broker, voter_id, address).await?,
+        None => node.quorum.voter_log_end()?,
+    };
+    if node.quorum.image().offset < end_offset {
+        node.await_published(end_offset).await.ok()?;
+    }
+    Some(voter_id)
+}
+
+async fn ask(broker: &Broker, voter_id: i32, address: Address) -> Option<i64> {
+    let voters = &broker.lookups.voters;
+    let is_spare = {
+        let last_majority = voters.last_majority.lock();
+        !last_majority.is_empty() && !last_majority.contains(&voter_id)
+    };
+    if is_spare {
+        sleep(HEAD_START).await;
+    }
+    let request = InspectRequest {
+        broker_id: broker.node.id,
+        incarnation_id: broker.membership.incarnation.id,
+        kind: Kind::MetadataEnd as i8,
+        payload: Bytes::copy_from_slice(&voter_id.to_be_bytes()),
+    };
+    let pool = voters.pool(voter_id);
+    let lease = pool.lease(&broker.node, &Destination { epoch: 0, address }).await.ok()?;
+    // A response with an error has no payload.
+    lease.call(&request, TIMEOUT).await.ok()?.payload.try_get_i64().ok()
+}
+
+/// Answers another broker with the end of the metadata log. Fails unless this node is the voter that it means.
+pub(crate) fn answer_metadata_end(node: &Node, voter_id: &[u8]) -> Result<Bytes, ErrorCode> {
+    let end_offset = node.quorum.voter_log_end().filter(|_| voter_id == node.id.to_be_bytes());
+    Ok(Bytes::copy_from_slice(&end_offset.ok_or(ErrorCode::NotController)?.to_be_bytes()))
+}
