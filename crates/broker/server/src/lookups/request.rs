@@ -186,7 +186,7 @@ impl AsRef<[u8]> for Reserved {
     }
 }
 
-/// Whether the record of a lookup has 32 KiB or more. It then holds a share of the memory for answers until it is dropped.
+/// Whether the record of a lookup has 32 KiB or more. It then holds a share of the memory for answers.
 pub fn is_large_record(record: &ValueRecord) -> bool {
     memory_bytes(record) >= COUNTED_BYTES_MIN
 }
