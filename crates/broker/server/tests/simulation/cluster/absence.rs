@@ -53,6 +53,8 @@ pub struct Absence {
     /// Whether the value was acknowledged. Otherwise it can arrive after its tombstone.
     has_value: Cell<bool>,
     tombstone_offset: Cell<Option<i64>>,
+    /// The acknowledged writes between the tombstone and the return.
+    missed_writes: Cell<usize>,
     /// A wrong clock or damage can delay the cleaner, so only chosen faults demand that the tombstone vanishes.
     pub expects_removal: Cell<bool>,
 }
@@ -106,7 +108,8 @@ impl Absence {
         let offset = connections.retry(async |connections| write(connections, None, "deleted", None).await).await;
         self.tombstone_offset.set(Some(offset));
         while self.stage.get() == Stage::Absent {
-            write(connections, None, "filler", Some("value")).await;
+            let offset = write(connections, None, "filler", Some("value")).await;
+            self.missed_writes.set(self.missed_writes.get() + usize::from(offset.is_some()));
             clients.pause(600).await;
         }
         while clients.continues_after(400).await {}
@@ -150,16 +153,31 @@ impl Cluster<'_> {
         if !self.clients.has(Feature::Compaction) || stage.get() != Stage::Idle {
             return;
         }
+        self.leave(index, is_paused, ABSENCE);
+        self.run_for(ABSENCE);
+        stage.set(Stage::Returned);
+    }
+
+    /// A fixed time does not ensure a gap, because the client can spend it waiting for the paused node.
+    pub(super) fn stay_away_until_compacted(&mut self, index: usize, is_paused: bool) {
+        let absence = &self.clients.absence;
+        self.leave(index, is_paused, Duration::MAX);
+        self.run_until("the node has missed several cleanings", |_| absence.missed_writes.get() >= 8);
+        self.nodes[index].paused_until = uptime();
+        self.nodes[index].down_until = uptime();
+        absence.stage.set(Stage::Returned);
+    }
+
+    fn leave(&mut self, index: usize, is_paused: bool, duration: Duration) {
+        let stage = &self.clients.absence.stage;
         stage.set(Stage::Preparing);
         self.run_until("a transaction is open", |_| stage.get() == Stage::Prepared);
         if is_paused {
-            self.nodes[index].paused_until = uptime() + ABSENCE;
+            self.nodes[index].paused_until = uptime().saturating_add(duration);
         } else {
-            self.kill(index, uptime() + ABSENCE);
+            self.kill(index, uptime().saturating_add(duration));
         }
         stage.set(Stage::Absent);
-        self.run_for(ABSENCE);
-        stage.set(Stage::Returned);
     }
 
     pub(super) fn compare_keys(&self, replicas: &[&StoredLog]) {

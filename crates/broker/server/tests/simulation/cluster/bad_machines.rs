@@ -69,7 +69,7 @@ fn a_replica_that_has_missed_tombstones_and_markers_copies_its_log_once() {
         layout.features = Features::compaction();
         scenario(layout, |cluster| {
             cluster.warm_up();
-            cluster.stay_away(3, is_paused);
+            cluster.stay_away_until_compacted(3, is_paused);
             cluster.run_for(Duration::from_secs(5));
             cluster.restart(3);
             cluster.run_for(Duration::from_secs(2));
