@@ -20,7 +20,7 @@ PAGE = REPOSITORY / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
 OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
-       "health", "scrub", "erase", "install-tools", "completion", "profile", "users", "schemas", "backup"]
+       "health", "scrub", "erase", "install-tools", "completion", "profile", "users", "schemas", "backup", "get"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
 OFFLINE = {("profile", "add"), ("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
@@ -236,8 +236,8 @@ ELSEWHERE = {"lake drop", "sql", "lag", "status", "share-groups", "streams-group
 # `tests/run quickstart` also reads these.
 ELSEWHERE |= {"profile list", *(f"users {it}" for it in ("list", "add", "password", "delete")),
               *(f"schemas {it}" for it in ("list", "show", "check", "register", "compatibility", "delete"))}
-# `tests/run lag` reads this one.
-ELSEWHERE.add("backup")
+# `tests/run lag` and `tests/run get` read these.
+ELSEWHERE |= {"backup", "get"}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
                     # `tests/run lag` checks the growth of topics, skips and reservations.
