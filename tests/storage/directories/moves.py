@@ -83,7 +83,8 @@ class Producer(Runner):
         """Stops the producer and returns its events."""
         self.process.terminate()
         self.process.wait(SECONDS_MAX)
-        errors = self.events("producer_send_error")
+        # Java's shutdown hook can close the producer before its last send, which then never reaches the broker.
+        errors = [it for it in self.events("producer_send_error") if "after producer has been closed" not in it["message"]]
         check(not errors, f"the producer reported {errors[:2]}")
         return self.sent()
 
