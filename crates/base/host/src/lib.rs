@@ -49,6 +49,6 @@ pub struct Host {
 impl Host {
     /// Returns the real machine.
     pub fn real() -> Host {
-        Host { disk: Arc::new(RealDisk), clock: Arc::new(SystemClock::default()), random: Arc::new(OsRandom) }
+        Host { disk: Arc::new(RealDisk::DURABLE), clock: Arc::new(SystemClock::default()), random: Arc::new(OsRandom) }
     }
 }

@@ -27,12 +27,22 @@ const BUFFERS_MAX: usize = 1024;
 const PREFETCH_BYTES_MIN: usize = 128 * 1024;
 
 /// The file systems of the machine.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RealDisk;
+#[derive(Clone, Copy, Debug)]
+pub struct RealDisk {
+    is_durable: bool,
+}
+
+impl RealDisk {
+    /// Keeps all promises of [`Disk`].
+    pub const DURABLE: RealDisk = RealDisk { is_durable: true };
+    /// Never flushes, and reserves no space. Only for files that nobody reads after this process has ended.
+    pub const TEMPORARY: RealDisk = RealDisk { is_durable: false };
+}
 
 /// An open file.
 struct RealFile {
     file: fs::File,
+    is_durable: bool,
     direct: bool,
     /// Flush after every write, because the file system does not support synchronous direct I/O.
     sync_each: bool,
@@ -42,11 +52,14 @@ struct RealFile {
 
 impl RealFile {
     fn new(file: fs::File, direct: bool, sync_each: bool) -> RealFile {
-        RealFile { file, direct, sync_each, past_the_cache: OnceLock::new() }
+        RealFile { file, is_durable: true, direct, sync_each, past_the_cache: OnceLock::new() }
     }
 
     /// Reserves disk space. Returns whether the file system supports that.
     fn reserve(&self, flags: FallocateFlags, at: u64, len: u64) -> io::Result<bool> {
+        if !self.is_durable {
+            return Ok(false);
+        }
         let len_before = self.file.metadata()?.len();
         match fallocate(&self.file, flags, at, len) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
@@ -193,7 +206,7 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        if self.is_durable { self.file.sync_data() } else { Ok(()) }
     }
 
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
@@ -248,7 +261,11 @@ fn lock_exclusively(file: &fs::File) -> io::Result<()> {
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(RealFile::open(path, mode)?))
+        let mode = match mode {
+            OpenMode::Direct | OpenMode::DirectSync if !self.is_durable => OpenMode::ReadWrite,
+            mode => mode,
+        };
+        Ok(Arc::new(RealFile { is_durable: self.is_durable, ..RealFile::open(path, mode)? }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -276,7 +293,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        if self.is_durable { fs::File::open(path)?.sync_all() } else { Ok(()) }
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -336,13 +353,13 @@ mod tests {
         let mut buffer = AlignedBuffer::zeroed(8192);
         buffer.as_mut_slice().fill(7);
         for mode in [OpenMode::Direct, OpenMode::DirectSync] {
-            let file = RealDisk.open(&path, mode).unwrap();
+            let file = RealDisk::DURABLE.open(&path, mode).unwrap();
             file.allocate(0, 1 << 20).unwrap();
             file.write_all_at(buffer.as_slice(), 4096).unwrap();
             assert_eq!(file.len().unwrap(), 12288);
         }
         let mut read = [0; 10];
-        let file = RealDisk.open(&path, OpenMode::Read).unwrap();
+        let file = RealDisk::DURABLE.open(&path, OpenMode::Read).unwrap();
         assert_eq!(file.read_at(&mut read, 8191).unwrap(), 10);
         assert_eq!(read, [7; 10]);
         assert_eq!(file.read_at(&mut read, 12288).unwrap(), 0);
@@ -351,7 +368,7 @@ mod tests {
     #[test]
     fn many_buffers_are_written_one_after_the_other() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let file = RealDisk.open(&dir.path().join("file"), OpenMode::ReadWrite).unwrap();
+        let file = RealDisk::DURABLE.open(&dir.path().join("file"), OpenMode::ReadWrite).unwrap();
         let buffers: Vec<Vec<u8>> = (0..2 * BUFFERS_MAX).map(|at| vec![at as u8; at % 7]).collect();
         let slices: Vec<&[u8]> = buffers.iter().map(Vec::as_slice).collect();
         file.extend(1 << 20).unwrap();
@@ -366,9 +383,9 @@ mod tests {
     fn a_removed_file_is_read_with_direct_io() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let path = dir.path().join("file");
-        let file = RealDisk.open(&path, OpenMode::ReadWrite).unwrap();
+        let file = RealDisk::DURABLE.open(&path, OpenMode::ReadWrite).unwrap();
         file.write_all_at(&[7; 5000], 0).unwrap();
-        RealDisk.remove_file(&path).unwrap();
+        RealDisk::DURABLE.remove_file(&path).unwrap();
         let direct = file.direct().unwrap();
         assert!(direct.is_direct());
         let mut buffer = AlignedBuffer::zeroed(8192);
@@ -381,7 +398,7 @@ mod tests {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let path = dir.path().join("file");
         let content: Vec<u8> = (0..10_000_u32).map(|at| at as u8).collect();
-        let file = RealDisk.open(&path, OpenMode::ReadWrite).unwrap();
+        let file = RealDisk::DURABLE.open(&path, OpenMode::ReadWrite).unwrap();
         file.write_all_at(&content, 0).unwrap();
         file.sync_data().unwrap();
         for (at, len) in [(0, 1), (4_090, 20), (9_990, 10), (9_990, 20), (10_000, 5)] {
@@ -395,27 +412,27 @@ mod tests {
     fn a_file_is_locked_until_the_lock_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(".lock");
-        let lock = RealDisk.lock(&path).unwrap();
-        let second = RealDisk.lock(&path).err().unwrap();
+        let lock = RealDisk::DURABLE.lock(&path).unwrap();
+        let second = RealDisk::DURABLE.lock(&path).err().unwrap();
         assert_eq!(second.kind(), io::ErrorKind::WouldBlock);
         drop(lock);
-        assert!(RealDisk.lock(&path).is_ok());
+        assert!(RealDisk::DURABLE.lock(&path).is_ok());
     }
 
     #[test]
     fn a_file_system_reports_its_space() {
         let dir = tempfile::tempdir().unwrap();
-        let Space { total_bytes, usable_bytes } = RealDisk.space(dir.path()).unwrap();
+        let Space { total_bytes, usable_bytes } = RealDisk::DURABLE.space(dir.path()).unwrap();
         assert!(usable_bytes > 0 && usable_bytes <= total_bytes);
-        assert!(RealDisk.space(&dir.path().join("missing")).is_err());
+        assert!(RealDisk::DURABLE.space(&dir.path().join("missing")).is_err());
     }
 
     #[test]
     fn a_directory_lists_files_with_their_sizes() {
         let dir = tempfile::tempdir().unwrap();
-        RealDisk.create_dir_all(&dir.path().join("a/b")).unwrap();
-        RealDisk.open(&dir.path().join("c"), OpenMode::ReadWrite).unwrap().write_all_at(b"12345", 0).unwrap();
-        let mut entries = RealDisk.list(dir.path()).unwrap();
+        RealDisk::DURABLE.create_dir_all(&dir.path().join("a/b")).unwrap();
+        RealDisk::DURABLE.open(&dir.path().join("c"), OpenMode::ReadWrite).unwrap().write_all_at(b"12345", 0).unwrap();
+        let mut entries = RealDisk::DURABLE.list(dir.path()).unwrap();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         assert_eq!(
             entries,

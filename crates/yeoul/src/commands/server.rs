@@ -867,7 +867,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("t-0")).unwrap();
         for (bytes, is_refused) in [("", false), ("a batch", true)] {
             std::fs::write(&segment, bytes).unwrap();
-            assert_eq!(refuse_lost_identity(&host::RealDisk, dir.path()).is_err(), is_refused);
+            assert_eq!(refuse_lost_identity(&host::RealDisk::DURABLE, dir.path()).is_err(), is_refused);
         }
     }
 

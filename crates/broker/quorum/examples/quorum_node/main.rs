@@ -119,7 +119,7 @@ fn records_of(image: &Image) -> String {
 
 fn image_in(path: &Path) -> Result<Image, Failure> {
     let mut image = Image::default();
-    for value in snapshot::load(&RealDisk, path)?.ok_or("the snapshot does not exist")?.values {
+    for value in snapshot::load(&RealDisk::DURABLE, path)?.ok_or("the snapshot does not exist")?.values {
         image.apply(&metadata_record::decode(&value)?, &mut Delta::default())?;
     }
     Ok(image)

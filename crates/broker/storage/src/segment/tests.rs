@@ -23,7 +23,7 @@ struct Bench {
 impl Bench {
     fn new() -> Bench {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk), dir.path().to_owned());
+        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk::DURABLE), dir.path().to_owned());
         Bench { dir, partition_dir }
     }
 

@@ -52,7 +52,7 @@ struct TestSegment {
 impl TestSegment {
     fn create() -> TestSegment {
         let dir = TempDir::new().expect("a temporary directory");
-        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk), dir.path().to_owned());
+        let partition_dir = PartitionDir::without_topic(Arc::new(RealDisk::DURABLE), dir.path().to_owned());
         let segment = Segment::create(partition_dir.clone(), BASE, 0).expect("a segment");
         TestSegment { _dir: dir, partition_dir, segment, batches: Vec::new() }
     }
