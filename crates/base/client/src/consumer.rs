@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::error::ClientError;
-pub use assignor::Assignor;
+pub use assignor::{Assignor, PreviousAssignment};
 use fetch::Fetcher;
 pub use fetched::Aborted;
 pub(crate) use fetched::DECOMPRESSED_BYTES_MAX;

@@ -36,8 +36,8 @@ pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, OUTDATED
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{
     Aborted, AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor,
-    CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, ShareConsumer,
-    ShareOptions, Start, TopicPartition, Topics,
+    CommittedOffset, Consumer, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, PreviousAssignment,
+    ShareConsumer, ShareOptions, Start, TopicPartition, Topics,
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};

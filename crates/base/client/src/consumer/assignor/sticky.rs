@@ -19,7 +19,7 @@ pub struct PreviousAssignment {
 
 impl PreviousAssignment {
     /// Encodes it as Kafka's client does: topics with their partitions, then the generation.
-    pub fn encode(&self) -> Result<Bytes, EncodeError> {
+    pub(crate) fn encode(&self) -> Result<Bytes, EncodeError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for (topic, partition) in &self.partitions {
             topics.entry(topic).or_default().push(*partition);
@@ -35,7 +35,7 @@ impl PreviousAssignment {
     }
 
     /// Decodes the `user_data` of a member.
-    pub fn decode(data: &Bytes) -> Result<PreviousAssignment, DecodeError> {
+    pub(crate) fn decode(data: &Bytes) -> Result<PreviousAssignment, DecodeError> {
         let mut reader = Reader::new(data.clone());
         let mut partitions = Vec::new();
         for _ in 0..reader.i32()? {
