@@ -216,6 +216,16 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("The backup of {topic} is {time} old", "{topic} 토픽의 백업이 {time} 전 상태입니다"),
     ("A loss of all disks would lose the newer messages.", "디스크를 모두 잃으면 그 이후의 메시지가 유실됩니다."),
     ("Check the store, and the log of the leader.", "저장소와 리더의 로그를 확인하세요."),
+    ("The table of {topic} gets no new rows", "{topic} 토픽의 테이블에 새 행이 추가되지 않습니다"),
+    (
+        "Messages wait, but the lake does not run, or reports no progress.",
+        "메시지가 대기 중이지만 레이크가 실행 중이 아니거나 진행 상황을 보고하지 않습니다.",
+    ),
+    (
+        "Start `yeoul lake`. If it runs, its log has the reason.",
+        "`yeoul lake`를 시작하세요. 이미 실행 중이라면 로그에서 원인을 확인하세요.",
+    ),
+    ("If you no longer need the table, delete its offsets.", "테이블이 더 이상 필요 없다면 오프셋을 삭제하세요."),
     ("Broker {id} loads the backup of a partition", "{id}번 브로커가 파티션의 백업을 불러오는 중입니다"),
     (
         "Its replica lacks messages that the backup has, so it waits for the store.",

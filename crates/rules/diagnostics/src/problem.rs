@@ -271,6 +271,11 @@ pub enum Problem {
         /// The age of that backup.
         lag_ms: i64,
     },
+    /// Messages wait for the lake, which has reported no progress for 10 minutes.
+    TableStalled {
+        /// The first such topic.
+        topic: Arc<str>,
+    },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -319,6 +324,7 @@ impl Problem {
             | Problem::BudgetExhausted { .. }
             | Problem::TierFails { .. }
             | Problem::BackupLate { .. }
+            | Problem::TableStalled { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::GroupIdCollision { .. }
             | Problem::SingleCopy { .. }
@@ -337,7 +343,7 @@ impl Problem {
             Problem::NoLeader { .. } | Problem::ProducersFail { .. } | Problem::PartitionsLost { .. } => {
                 Subject::Topics
             }
-            Problem::SingleCopy { .. } => Subject::Topics,
+            Problem::SingleCopy { .. } | Problem::TableStalled { .. } => Subject::Topics,
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
         }
@@ -369,7 +375,7 @@ impl Problem {
             | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } | Problem::TierFails { .. } | Problem::BackupLate { .. } => (7, 0),
             Problem::BudgetExhausted { .. } | Problem::RegistryRefusesTopic { .. } => (8, 0),
-            Problem::GroupIdCollision { .. } => (9, 0),
+            Problem::GroupIdCollision { .. } | Problem::TableStalled { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::LostMessages { .. } => (12, 0),
@@ -395,6 +401,7 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     }
     problems.extend(faulty_replicas(sample));
     problems.extend(sample.late_backup());
+    problems.extend(sample.stalled_table());
     problems.extend(sample.topic("_schemas").and_then(refused_by_registry));
     problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
     for broker in sample.nodes() {

@@ -16,6 +16,7 @@
 mod backup;
 mod causes;
 mod conditions;
+mod lake;
 mod outages;
 mod problems;
 mod remedies;

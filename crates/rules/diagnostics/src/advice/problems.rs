@@ -2,7 +2,7 @@
 //! steps help.
 
 use super::outages::{self, restart};
-use super::{Advice, Command, Sentence, Value, backup, count, name, number, say, say_n, witness};
+use super::{Advice, Command, Sentence, Value, backup, count, lake, name, number, say, say_n, witness};
 use crate::problem::is_absent;
 use crate::{GrowingTopic, Lag, LowMinimum, Problem, Sample, Shortage};
 
@@ -57,6 +57,7 @@ impl Sample {
                 disk_fills(*broker, path, *in_ms, growth, spare_disk.as_ref())
             }
             Problem::BackupLate { topic, lag_ms } => backup::late(topic, *lag_ms),
+            Problem::TableStalled { topic } => lake::stalled(topic, connection),
             Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
             Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned } => self

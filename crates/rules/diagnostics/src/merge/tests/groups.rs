@@ -459,3 +459,13 @@ fn a_partition_without_a_member_does_not_make_its_topic_unread() {
     let sample = cluster.after_minutes(2);
     assert_eq!(sample.diagnosis(&sample.groups[0]), None);
 }
+
+#[test]
+fn a_lake_that_is_silent_for_ten_minutes_is_a_problem_but_a_backfill_is_none() {
+    let is_stalled = |group, read_rate, minutes| {
+        let mut cluster = Cluster::new().with_topic("a", &[20]).with_group(group, "a", &[("", 3600, read_rate)]);
+        cluster.after_minutes(minutes).problems.contains(&Problem::TableStalled { topic: "a".into() })
+    };
+    assert!(is_stalled("yeoul-lake", 0, 11));
+    assert!(!is_stalled("yeoul-lake", 0, 9) && !is_stalled("yeoul-lake", 30, 11) && !is_stalled("g", 0, 11));
+}
