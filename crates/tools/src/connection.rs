@@ -194,7 +194,7 @@ impl Settings {
     }
 
     /// Returns a setting that is not one of Kafka's.
-    pub(crate) fn named(&self, name: &str) -> Option<String> {
+    pub fn named(&self, name: &str) -> Option<String> {
         self.properties.get(name).map(str::to_owned)
     }
 

@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use config::SecurityProtocol;
 use net::Stream;
+use protocol::scram::ScramMechanism;
+use sasl::http::Proof;
 use sasl::{JaasFile, LoginModule};
 use thiserror::Error;
 use tls::Connector;
@@ -112,6 +114,20 @@ impl Security {
             security.tls = Some(connector(settings)?);
         }
         Ok(security)
+    }
+
+    /// Returns a protection that logs in for the caller of an HTTP request. A password uses `scram`, or else PLAIN.
+    pub fn of_caller(proof: Proof, scram: Option<ScramMechanism>, tls: Option<Connector>) -> Security {
+        Security { tls, login: Some(Arc::new(Login::of_proof(proof, scram))), ..Security::default() }
+    }
+
+    /// Returns this client's login as a secret token for the lake's catalog. `None` without SASL.
+    ///
+    /// # Errors
+    /// If the OAuth provider or the file gives no token.
+    pub async fn bearer_token(&self) -> Result<Option<String>, ClientError> {
+        let Some(login) = &self.login else { return Ok(None) };
+        Ok(Some(login.proof().await?.token()))
     }
 
     /// Returns a protection that opens no connection, and fails with this message.

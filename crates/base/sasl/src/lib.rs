@@ -3,6 +3,7 @@
 #![warn(clippy::missing_errors_doc)]
 
 pub mod client;
+pub mod http;
 pub mod server;
 
 mod delegation;

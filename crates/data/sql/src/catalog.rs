@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use client::http::{Endpoint, Url};
+use client::http::{Endpoint, Response, Url};
 use columns::{Declaration, Layout, Profile, property};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -17,24 +17,43 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
-/// The catalog at an `http://` address.
+/// The catalog at an address.
 #[derive(Clone, Copy)]
-pub struct Catalog<'a>(pub &'a str);
+pub struct Catalog<'a> {
+    /// Without `/v1`.
+    pub url: &'a str,
+    /// Only for `https://`, which needs it.
+    pub login: Option<&'a Login>,
+}
+
+/// The way into a catalog with TLS.
+pub struct Login {
+    /// Has the trusted authorities.
+    pub endpoint: Endpoint,
+    /// The secret bearer token.
+    pub token: String,
+}
 
 impl Catalog<'_> {
+    /// Returns the catalog at an `http://` address.
+    pub fn new(url: &str) -> Catalog<'_> {
+        Catalog { url, login: None }
+    }
+
     /// Checks that the catalog answers.
     ///
     /// # Errors
     /// The address is invalid, or there is no successful response within 2 seconds.
     pub async fn check(self) -> io::Result<()> {
-        self.endpoint("config", TIMEOUT)?.get().await?.success().map(drop)
+        self.get("config", TIMEOUT).await?.success().map(drop)
     }
 
     /// Returns the last commit of a topic's table, without causing a commit.
     /// `None` unless the lake fills the table from this cluster.
     ///
     /// # Errors
-    /// Those of [`Catalog::check`], the catalog's reason for a refusal, or the response is not a table.
+    /// Those of [`Catalog::check`], or the response is not a table.
+    /// [`io::ErrorKind::InvalidData`] has the catalog's reason for a refusal.
     pub async fn peek(self, topic: &str, cluster_id: &str) -> io::Result<Option<LakeTable>> {
         Ok(self.table(&format!("{topic}?commit=false"), TIMEOUT).await?.filter(|table| !table.is_foreign(cluster_id)))
     }
@@ -47,10 +66,11 @@ impl Catalog<'_> {
         self.table(name, COMMIT_TIMEOUT).await
     }
 
-    /// Returns the statement that gives DuckDB the tables as `lake.topics.NAME`.
+    /// Returns the statement that gives DuckDB the tables as `lake.topics.NAME`. It contains the secret token.
     pub fn attach(self) -> String {
-        let endpoint = literal(self.0.trim_end_matches('/'));
-        format!("ATTACH 'yeoul' AS lake (TYPE iceberg, ENDPOINT {endpoint}, AUTHORIZATION_TYPE 'none');\n")
+        let endpoint = literal(self.url.trim_end_matches('/'));
+        let login = self.login.map_or("AUTHORIZATION_TYPE 'none'".into(), |it| format!("TOKEN {}", literal(&it.token)));
+        format!("ATTACH 'yeoul' AS lake (TYPE iceberg, ENDPOINT {endpoint}, {login});\n")
     }
 
     async fn table(self, name: &str, timeout: Duration) -> io::Result<Option<LakeTable>> {
@@ -58,7 +78,7 @@ impl Catalog<'_> {
         struct Loaded {
             metadata: LakeTable,
         }
-        let response = self.endpoint(&format!("namespaces/topics/tables/{name}"), timeout)?.get().await?;
+        let response = self.get(&format!("namespaces/topics/tables/{name}"), timeout).await?;
         if response.status == 404 {
             return Ok(None);
         }
@@ -66,17 +86,22 @@ impl Catalog<'_> {
             && let Ok(body) = serde_json::from_slice::<serde_json::Value>(&response.body)
             && let Some(reason) = body["error"]["message"].as_str()
         {
-            return Err(io::Error::other(reason.replace(char::is_control, " ")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason.replace(char::is_control, " ")));
         }
         Ok(Some(serde_json::from_slice::<Loaded>(&response.success()?)?.metadata))
     }
 
-    fn endpoint(self, path: &str, timeout: Duration) -> io::Result<Endpoint> {
-        let url = Url::parse(&format!("{}/v1/{path}", self.0.trim_end_matches('/')));
+    async fn get(self, path: &str, timeout: Duration) -> io::Result<Response> {
+        let url = Url::parse(&format!("{}/v1/{path}", self.url.trim_end_matches('/')));
         let url = url
-            .filter(|url| !url.is_https())
+            .filter(|url| url.is_https() == self.login.is_some())
             .ok_or_else(|| io::Error::other("the address is not a valid http:// URL"))?;
-        Ok(Endpoint { timeout, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) })
+        let client = self.login.map_or_else(|| Endpoint::new(url.clone()).client, |it| it.endpoint.client.clone());
+        let endpoint = Endpoint { url, client, timeout, response_bytes_max: RESPONSE_BYTES_MAX };
+        match self.login {
+            Some(login) => endpoint.get_as(&format!("Bearer {}", login.token).into()).await,
+            None => endpoint.get().await,
+        }
     }
 }
 

@@ -117,7 +117,7 @@ async fn interruptible<T>(
 
 /// Reads the topics of a query, and prints its result.
 async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'_>) -> Result<(), Failure> {
-    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog(&args.catalog), scratch).await?;
+    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog::new(&args.catalog), scratch).await?;
     let existing = reader.topic_names();
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
@@ -137,7 +137,7 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
         let table = check_lake_table(&args.catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
         layouts.push(("Table", name, table.layout()));
     }
-    views.extend((!query.lake_tables.is_empty()).then(|| Catalog(&args.catalog).attach()));
+    views.extend((!query.lake_tables.is_empty()).then(|| Catalog::new(&args.catalog).attach()));
     let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
     let has_failed = matches!(answered, Err(Failure::Failed(_)));
     for (kind, name, layout) in layouts {
@@ -150,10 +150,10 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
 
 /// Says what a table of the lake lacks, because DuckDB gives no sign.
 async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
-    let table = match Catalog(url).load(name).await {
+    let table = match Catalog::new(url).load(name).await {
         Ok(table) => table,
         Err(why) => {
-            let is_running = Catalog(url).check().await.is_ok();
+            let is_running = Catalog::new(url).check().await.is_ok();
             let advice = if is_running { "" } else { ". Start `yeoul lake`, or set --catalog" };
             return Err(format!("Cannot load the table `{name}` from the catalog at {url}: {why}{advice}"));
         }
@@ -174,7 +174,7 @@ async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<Lak
 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
 async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>, Failure> {
-    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog(&args.catalog), scratch).await?;
+    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog::new(&args.catalog), scratch).await?;
     let mut tables = Vec::new();
     if args.topic.is_empty() {
         tables = read_user_topics(&mut reader, args.bytes_max()).await?;

@@ -5,6 +5,7 @@ use protocol::Secret;
 use protocol::scram::ScramMechanism;
 use sasl::LoginModule;
 use sasl::client::{Exchange, Extensions, ScramPassword};
+use sasl::http::Proof;
 
 use super::Lookup;
 use super::tokens::TokenSource;
@@ -71,6 +72,29 @@ impl Login {
             (credentials, format!("Check the username and the password in {jaas_key}"))
         };
         Ok(Login { mechanism: mechanism.to_owned(), mechanism_key: mechanism_key.to_owned(), credentials, remedy })
+    }
+
+    /// A password uses `scram`, or else PLAIN.
+    pub(super) fn of_proof(proof: Proof, scram: Option<ScramMechanism>) -> Login {
+        let (mechanism, credentials) = match (proof, scram) {
+            (Proof::Password(user, password), None) => ("PLAIN", Credentials::Plain { user, password }),
+            (Proof::Password(user, password), Some(scram)) => {
+                (scram.name(), Credentials::Scram(ScramPassword::new(scram, &user, password, false)))
+            }
+            (Proof::Token(token), _) => {
+                ("OAUTHBEARER", Credentials::OAuthBearer(Box::new(TokenSource::Fixed(token)), Extensions::default()))
+            }
+        };
+        let remedy = "Check the name and the password, or the token".to_owned();
+        Login { mechanism: mechanism.to_owned(), mechanism_key: SASL_MECHANISM.name.to_owned(), credentials, remedy }
+    }
+
+    pub(super) async fn proof(&self) -> Result<Proof, ClientError> {
+        Ok(match &self.credentials {
+            Credentials::Plain { user, password } => Proof::Password(user.clone(), password.clone()),
+            Credentials::Scram(password) => password.proof(),
+            Credentials::OAuthBearer(source, _) => Proof::Token(source.token().await?),
+        })
     }
 
     pub(crate) fn mechanism(&self) -> &str {

@@ -30,6 +30,7 @@ pub(super) enum TokenSource {
     /// The client reads the file at each login, so another program can renew the token.
     File(PathBuf),
     Provider(Box<Provider>),
+    Fixed(AccessToken),
 }
 
 #[derive(Debug)]
@@ -77,6 +78,7 @@ impl TokenSource {
         match self {
             TokenSource::File(path) => Ok(read_token(path).map_err(|error| no_token(&path.display(), &error))?),
             TokenSource::Provider(provider) => provider.token().await,
+            TokenSource::Fixed(token) => Ok(token.clone()),
         }
     }
 }

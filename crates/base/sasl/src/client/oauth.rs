@@ -11,7 +11,7 @@ pub(super) const SEPARATOR: &str = "\x01";
 /// A bearer token.
 #[derive(Clone, Debug)]
 pub struct AccessToken {
-    value: Secret,
+    pub(crate) value: Secret,
     /// The claim `exp` in milliseconds since 1970, if the token is a JWT. Only the server verifies it.
     pub expires_ms: Option<i64>,
 }

@@ -8,6 +8,7 @@ use protocol::Secret;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 
 use super::ExchangeError;
+use crate::http::Proof;
 
 /// With fewer iterations, a false server could guess the password cheaply.
 /// With more, it could occupy the client for minutes.
@@ -34,6 +35,11 @@ impl ScramPassword {
     /// If `is_token` is true, the user is the id of a delegation token, and the password is its HMAC.
     pub fn new(mechanism: ScramMechanism, user: &str, password: Secret, is_token: bool) -> ScramPassword {
         ScramPassword { mechanism, user: user.to_owned(), password, is_token, salted: Mutex::default() }
+    }
+
+    /// Returns the user and the password, for a server that passes them to a broker.
+    pub fn proof(&self) -> Proof {
+        Proof::Password(self.user.clone(), self.password.clone())
     }
 
     fn salted(&self, derivation: Derivation) -> Secret {

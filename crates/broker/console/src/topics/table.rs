@@ -123,7 +123,7 @@ impl Gaps {
 /// Returns the last commit of a topic's table, as far as the viewer may see it. It fails if no catalog answers.
 pub(super) async fn peek(cx: &Context, topic: &Topic) -> io::Result<Option<LakeTable>> {
     let url = cx.inspector().config().monitoring.lake_url.clone().ok_or(io::ErrorKind::NotConnected)?;
-    let found = Catalog(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await?;
+    let found = Catalog::new(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await?;
     let Some(mut table) = found else { return Ok(None) };
     // The lake decodes with its own permissions, and a producer can name any schema.
     let writers = table.profile().unwrap_or_default().writers;

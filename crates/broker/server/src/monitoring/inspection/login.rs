@@ -5,17 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use data_encoding::BASE64;
 use host::Random;
 use host::threads::Mutex;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use protocol::{Principal, Secret};
+use sasl::http::Failures;
 use sasl::server::{Credentials, Mechanism};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::failures::Failures;
 use super::{Inspector, LoginMode, Viewer};
 use crate::Broker;
 use crate::security::logins::{Accounts, Outcome};
@@ -55,15 +54,6 @@ pub enum LoginError {
     /// The broker is starting or stopping.
     #[error("the broker does not serve clients at the moment")]
     NotServing,
-}
-
-/// Reads the name and the password in the header `Authorization` (RFC 7617). `None` for any other value.
-pub fn basic_login(value: &str) -> Option<(String, Vec<u8>)> {
-    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-    let mut user = BASE64.decode(encoded.trim().as_bytes()).ok()?;
-    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
-    user.pop();
-    Some((String::from_utf8(user).ok()?, password))
 }
 
 /// The proof of a successful login. A session keeps it instead of the password.
@@ -312,17 +302,5 @@ impl Attempt {
         let listener = self.broker.node.listener_name(self.listener);
         let cause = "wrong name or password in the console or for metrics";
         tracing::warn!(listener, address = %self.address, user, cause, suppressed, "failed authentication");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_of_http_basic_can_contain_colons() {
-        let header = format!("basic {}", BASE64.encode("미나:a:b".as_bytes()));
-        assert_eq!(basic_login(&header), Some(("미나".to_owned(), b"a:b".to_vec())));
-        assert_eq!(["Basic", "Basic !", "Basic YQ==", "Bearer YTpi"].map(basic_login), [None, None, None, None]);
     }
 }

@@ -9,7 +9,6 @@
 //!    That broker accepts it only from a registered broker.
 //! 3. `monitoring::changes` notes the author of each successful change.
 
-mod failures;
 mod login;
 mod login_mode;
 mod send;
@@ -24,9 +23,10 @@ use metadata::Image;
 use protocol::{ApiKey, Principal};
 
 pub use crate::monitoring::changes::{Change, Changes, Event, SettingOwner};
-pub use login::{AcceptedLogin, BASIC_CHALLENGE, Credential, LoginError, basic_login};
+pub use login::{AcceptedLogin, BASIC_CHALLENGE, Credential, LoginError};
 pub use login_mode::{LoginMode, NoLogin, is_secured, scram_mechanisms};
 pub(crate) use login_mode::{authenticates, has_tls};
+pub use sasl::http::basic_login;
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;

@@ -1,4 +1,4 @@
-//! The limit for wrong passwords on the HTTP listener. It is pure and has a fixed maximum size.
+//! The limit for wrong passwords on an HTTP listener. It is pure and has a fixed maximum size.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,17 +28,17 @@ const ADDRESS_LIMIT: Limit = Limit { burst: 100, pause_ms: 1000 };
 
 /// For each limit in use, the time at which all its failures are forgotten.
 #[derive(Default)]
-pub(super) struct Failures(BTreeMap<Key, i64>);
+pub struct Failures(BTreeMap<Key, i64>);
 
 impl Failures {
     /// Returns the time until the next login may be tried, or `None` if it may be tried now.
-    pub(super) fn wait_ms(&self, address: IpAddr, name: &str, now_ms: i64) -> Option<i64> {
+    pub fn wait_ms(&self, address: IpAddr, name: &str, now_ms: i64) -> Option<i64> {
         let wait = |(key, limit): (Key, Limit)| Some(self.0.get(&key)? - now_ms - (limit.burst - 1) * limit.pause_ms);
         limits(address, name).into_iter().filter_map(wait).filter(|ms| *ms > 0).max()
     }
 
     /// Counts a wrong name or password.
-    pub(super) fn add(&mut self, address: IpAddr, name: &str, now_ms: i64) {
+    pub fn add(&mut self, address: IpAddr, name: &str, now_ms: i64) {
         for (key, limit) in limits(address, name) {
             if self.0.len() >= FAILURE_KEYS_MAX {
                 self.forget_half();
