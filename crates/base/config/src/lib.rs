@@ -60,6 +60,6 @@ pub use table_columns::{Declaration, Primitive};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
     CleanupPolicy, CompressionType, SubjectStrategy, TimestampType, TopicConfig, TopicTier, validate_topic_config,
-    validate_topic_configs,
+    validate_topic_configs, validate_upsert_table,
 };
 pub use value::{Value, parse as parse_value};

@@ -233,7 +233,7 @@ mod tests {
             }
         }
         assert_eq!(settings(Scope::Broker).len(), 419);
-        assert_eq!(settings(Scope::Topic).len(), 58);
+        assert_eq!(settings(Scope::Topic).len(), 60);
     }
 
     #[test]

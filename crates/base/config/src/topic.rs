@@ -189,7 +189,25 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
                     deletes the older records of each key. To keep them, write the current values to a second topic."
             .to_owned());
     }
+    if topic.get(YEOUL_TABLE_MODE) == "upsert" {
+        validate_upsert_table(
+            topic.get(YEOUL_TABLE_PARTITION_BY) != "none",
+            topic.get(YEOUL_TABLE_MAINTENANCE) == "external",
+        )?;
+    }
     if topic.get(REMOTE_STORAGE_ENABLE) { tier::validate(&topic) } else { Ok(()) }
+}
+
+/// Refuses the settings that only an append table can have.
+pub fn validate_upsert_table(is_partitioned: bool, has_external_maintenance: bool) -> Result<(), String> {
+    let conflict = if is_partitioned {
+        "yeoul.table.partition.by, because each update would move a row to another partition"
+    } else if has_external_maintenance {
+        "yeoul.table.maintenance=external, because the lake must know the file of each row"
+    } else {
+        return Ok(());
+    };
+    Err(format!("yeoul.table.mode=upsert does not work with {conflict}. Remove one of the two settings."))
 }
 
 /// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's
@@ -302,6 +320,15 @@ mod tests {
         assert_eq!(topic.message_timestamp_type, TimestampType::CreateTime);
         assert_eq!(topic.flush_ms, i64::MAX);
         assert!(topic.acks_flush);
+    }
+
+    #[test]
+    fn only_append_tables_have_partitions_or_external_maintenance() {
+        for setting in [("yeoul.table.partition.by", "day(_timestamp)"), ("yeoul.table.maintenance", "external")] {
+            let check = |mode| validate_topic_configs(&broker(&[]), &overrides(&[setting, ("yeoul.table.mode", mode)]));
+            assert_eq!(check("append"), Ok(()));
+            assert!(check("upsert").is_err_and(|why| why.contains(setting.0)));
+        }
     }
 
     #[test]

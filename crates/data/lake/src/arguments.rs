@@ -72,6 +72,7 @@ impl Flags {
                 pair.split_once('=').ok_or_else(|| format!("--topic-config `{pair}` is not KEY=VALUE"))?;
             defaults.set(key, value)?;
         }
+        defaults.check()?;
         Ok(Selection { pattern: self.topics.as_deref().map(pattern).transpose()?, defaults })
     }
 

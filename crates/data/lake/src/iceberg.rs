@@ -4,4 +4,5 @@
 mod avro;
 pub mod manifest;
 pub mod metadata;
+pub mod partition;
 pub mod schema;

@@ -2,15 +2,19 @@
 
 use config::keys::topic::*;
 
+use crate::iceberg::partition::Period;
+
 pub const ENABLE: &str = YEOUL_TABLE_ENABLE.name;
 const FORMAT: &str = YEOUL_TABLE_FORMAT.name;
 const COLUMNS: &str = YEOUL_TABLE_COLUMNS.name;
 const ENVELOPE: &str = YEOUL_TABLE_ENVELOPE.name;
 const MODE: &str = YEOUL_TABLE_MODE.name;
+const PARTITION_BY: &str = YEOUL_TABLE_PARTITION_BY.name;
+const MAINTENANCE: &str = YEOUL_TABLE_MAINTENANCE.name;
 const RETENTION: &str = YEOUL_TABLE_RETENTION_MS.name;
 
 /// All settings of a table.
-pub const KEYS: [&str; 6] = [ENABLE, MODE, FORMAT, COLUMNS, ENVELOPE, RETENTION];
+pub const KEYS: [&str; 8] = [ENABLE, MODE, FORMAT, COLUMNS, ENVELOPE, RETENTION, PARTITION_BY, MAINTENANCE];
 /// The settings of a topic that say when its tombstones vanish.
 pub const CLEANUP_KEYS: [&str; 2] = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name];
 
@@ -38,6 +42,10 @@ pub struct Settings {
     pub tombstone_retention_ms: i64,
     /// `None` keeps all rows.
     pub retention_ms: Option<i64>,
+    /// The partitions of new rows.
+    pub period: Option<Period>,
+    /// Whether another program merges and deletes the files.
+    pub has_external_maintenance: bool,
 }
 
 impl Settings {
@@ -58,10 +66,21 @@ impl Settings {
                 self.keeps_envelopes = value == "none";
                 self.is_debezium = value == "debezium";
             }
+            PARTITION_BY => self.period = value.strip_suffix("(_timestamp)").and_then(Period::of_transform),
+            MAINTENANCE => self.has_external_maintenance = value == "external",
             RETENTION => self.retention_ms = value.parse().ok().filter(|millis| *millis >= 0),
             _ => return Err(format!("`{key}` is not a setting of a table. The settings are {}", KEYS.join(", "))),
         }
         Ok(())
+    }
+
+    /// Checks the combination of the settings. The broker cannot, because it does not know `--topic-config`.
+    pub fn check(&self) -> Result<(), String> {
+        if self.is_upsert {
+            config::validate_upsert_table(self.period.is_some(), self.has_external_maintenance)
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -48,6 +48,7 @@ impl Table {
             last_updated_ms: 0,
             last_column_id: id::RESERVED_MAX,
             schemas: vec![Arc::new(schema)],
+            specs: Default::default(),
             snapshots: Vec::new(),
             properties: Default::default(),
         };

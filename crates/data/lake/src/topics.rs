@@ -212,6 +212,7 @@ impl Supervisor {
         for config in own {
             settings.set(&config.name, config.value.as_deref().unwrap_or_default())?;
         }
+        settings.check()?;
         let [policy, retention] =
             settings::CLEANUP_KEYS.map(|key| result.configs.iter().find(|it| it.name == key)?.value.as_deref());
         settings.is_compacted = policy.is_none_or(|policy| policy.contains("compact"));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::partition::Specs;
 use super::schema::Schema;
 use crate::table::losses::Losses;
 
@@ -21,6 +22,8 @@ pub struct Metadata {
     pub last_column_id: i32,
     /// The last schema is the current schema. The list is never empty.
     pub schemas: Vec<Arc<Schema>>,
+    #[serde(flatten)]
+    pub specs: Specs,
     /// From old to new, with increasing timestamps. The last snapshot is the current snapshot.
     pub snapshots: Vec<Arc<Snapshot>>,
     pub properties: BTreeMap<String, String>,
@@ -53,10 +56,6 @@ impl Metadata {
             ("refs", current.map_or(json!({}), main)),
             ("snapshot-log", self.snapshots.iter().map(entry).collect()),
             ("metadata-log", json!([])),
-            ("partition-specs", json!([{"spec-id": 0, "fields": []}])),
-            ("default-spec-id", json!(0)),
-            // Iceberg gives partition fields the ids from 1000.
-            ("last-partition-id", json!(999)),
             ("sort-orders", json!([{"order-id": 0, "fields": []}])),
             ("default-sort-order-id", json!(0)),
         ];
