@@ -76,6 +76,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Skipped records and dead letters, which remain in the listed dead letter topics until you erase them there.",
         "건너뛴 레코드와 데드 레터. 위에 나온 데드 레터 토픽에서 따로 삭제하기 전에는 그대로 남습니다.",
     ),
+    (
+        "The metadata files of an external Iceberg catalog, if the lake uses one. They can have checksums of batches.",
+        "레이크가 외부 Iceberg 카탈로그를 쓴다면 그 카탈로그의 메타데이터 파일. 배치의 체크섬이 남아 있을 수 있습니다.",
+    ),
     ("Free blocks of file systems.", "파일 시스템의 해제된 블록."),
     (
         "Removed records with other bytes of the key. After --key, only compacted ones with an unknown encoding under a schema, until each replica compacts.",

@@ -16,6 +16,8 @@ const NOT_COVERED: [&str; 6] = [
     "Offsets, batch timestamps and producer ids, which remain in the log.",
 ];
 const FIELD_NAMES: &str = "The names of JSON fields, which remain in the schema of the table.";
+const CATALOG_FILES: &str =
+    "The metadata files of an external Iceberg catalog, if the lake uses one. They can have checksums of batches.";
 const NO_TABLE: &str = "A table of this topic, because no lake has registered one.";
 const UNKNOWN_GROUPS: &str =
     "Further groups and dead letter topics: a permission or a coordinator was missing, or the list was too long.";
@@ -129,8 +131,10 @@ impl Receipt {
         let request = &erasure.request;
         let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
+        let has_table = places.iter().any(|place| place.kind == "table");
         let limits = [
-            Some(if places.iter().any(|place| place.kind == "table") { FIELD_NAMES } else { NO_TABLE }),
+            Some(if has_table { FIELD_NAMES } else { NO_TABLE }),
+            has_table.then_some(CATALOG_FILES),
             (!request.dead_letter_topics.is_empty()).then_some(COPIES),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
             places
