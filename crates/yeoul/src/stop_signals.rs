@@ -31,7 +31,7 @@ impl StopSignals {
     /// SIGHUP stops the server when its terminal is closed, as it stops a Java program. Under `nohup` it stays ignored.
     pub fn listen() -> std::io::Result<StopSignals> {
         let kind = SignalKind::hangup();
-        let hangup = if host::ignores_signal(kind.as_raw_value()) { None } else { Some(signal(kind)?) };
+        let hangup = if host::os::ignores_signal(kind.as_raw_value()) { None } else { Some(signal(kind)?) };
         let int = signal(SignalKind::interrupt())?;
         let term = signal(SignalKind::terminate())?;
         drop(signal(SignalKind::from_raw(SIGXFSZ))?);

@@ -11,6 +11,7 @@ mod clock;
 mod disk;
 mod hash;
 mod memory;
+pub mod os;
 mod other_processes;
 mod process;
 mod random;
@@ -31,7 +32,7 @@ pub use other_processes::{
     OtherProcess, end_with_parent, is_paused, other_processes, own_program, pause, resume, terminate,
     terminate_and_wait,
 };
-pub use process::{ProcessUsage, forbid_core_dumps, ignores_signal, process_usage, raise_open_files};
+pub use process::{ProcessUsage, forbid_core_dumps, process_usage, raise_open_files};
 pub use random::{OsRandom, Random};
 pub use real_disk::RealDisk;
 

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::threads;
+use crate::{os, threads};
 
 /// The default if the system does not report its memory.
 const UNKNOWN_BYTES: u64 = 1 << 30;
@@ -26,9 +26,9 @@ pub fn memory_bytes() -> u64 {
 
 /// Like [`memory_bytes`], with the files that `read` returns.
 fn memory_by(read: impl Fn(&Path) -> Option<String>) -> u64 {
-    let text = |path: &str| read(Path::new(path)).unwrap_or_default();
-    let machine = total(&text("/proc/meminfo")).unwrap_or(UNKNOWN_BYTES);
-    let groups = groups(&text("/proc/self/cgroup"), &text("/proc/self/mountinfo"));
+    let text = |name: &str| os::proc_path(name).ok().and_then(|path| read(&path)).unwrap_or_default();
+    let machine = total(&text("meminfo")).unwrap_or(UNKNOWN_BYTES);
+    let groups = groups(&text("self/cgroup"), &text("self/mountinfo"));
     let limits = groups
         .iter()
         .flat_map(|(version, group)| LIMITS[*version].iter().filter_map(|name| limit(&read(&group.join(name))?)));
@@ -91,6 +91,7 @@ fn mount(line: &str) -> Option<(usize, &str, String)> {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
 

@@ -1,8 +1,11 @@
 //! Resource usage of this process.
 
-use std::fs;
-
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::os;
+
+/// macOS can reject a higher limit of open files, although it reports no maximum (`OPEN_MAX`).
+const OPEN_FILES_FALLBACK: u64 = 10_240;
 
 /// The resource usage of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,14 +24,14 @@ pub struct ProcessUsage {
 
 /// Returns the current resource usage. `None` if the system does not report it.
 pub fn process_usage() -> Option<ProcessUsage> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let status = os::read_proc("self/status")?;
+    let io = os::read_proc("self/io").unwrap_or_default();
     let io_count = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some(ProcessUsage {
         disk_read_bytes: io_count("read_bytes:"),
         disk_write_bytes: io_count("write_bytes:"),
         resident_bytes: resident_bytes(&status)?,
-        open_files: fs::read_dir("/proc/self/fd").ok()?.count() as u64,
+        open_files: os::open_descriptors().ok()?.len() as u64,
         open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
     })
 }
@@ -36,10 +39,14 @@ pub fn process_usage() -> Option<ProcessUsage> {
 /// Raises the limit of open files to the maximum that the system allows, and returns it.
 pub fn raise_open_files() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    // If the system rejects the new limit, the old one remains.
-    let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
-    let limit = if raised { maximum } else { current };
-    limit.unwrap_or(u64::MAX)
+    let current = current.unwrap_or(u64::MAX);
+    for wanted in [maximum, Some(OPEN_FILES_FALLBACK)] {
+        let count = wanted.unwrap_or(u64::MAX);
+        if count > current && setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum }).is_ok() {
+            return count;
+        }
+    }
+    current
 }
 
 /// Keeps passwords and keys out of core dumps. The soft limit becomes 1, because Linux ignores 0 if it pipes dumps to a
@@ -49,37 +56,19 @@ pub fn forbid_core_dumps() {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(1), ..getrlimit(Resource::Core) });
 }
 
-/// Whether the parent process made this process ignore a signal, as `nohup` does with SIGHUP.
-pub fn ignores_signal(number: i32) -> bool {
-    fs::read_to_string("/proc/self/status").is_ok_and(|status| is_ignored(&status, number))
-}
-
-fn is_ignored(status: &str, number: i32) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    u32::try_from(number - 1).ok().and_then(|bit| mask.checked_shr(bit)).is_some_and(|mask| mask & 1 == 1)
-}
-
 fn resident_bytes(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib * 1024)
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
 
     #[test]
     fn the_limit_of_open_files_is_raised_to_the_maximum() {
         assert_eq!(raise_open_files(), getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX));
-    }
-
-    #[test]
-    fn ignored_signals_are_read_from_the_mask() {
-        let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n";
-        let ignored: Vec<i32> = (0..70).filter(|number| is_ignored(status, *number)).collect();
-        assert_eq!(ignored, [1, 13]);
-        assert!(!is_ignored("", 1));
     }
 
     #[test]

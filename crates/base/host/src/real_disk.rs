@@ -1,9 +1,8 @@
 //! The file systems of the machine.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::mem;
-use std::num::NonZero;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -11,16 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, OFlags, fadvise, fallocate, fcntl_lock, flock, statvfs};
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
+use rustix::fs::{OFlags, statvfs};
+use rustix::io::{Errno, pwritev};
 
 use crate::aligned::{AlignedBuffer, BLOCK_BYTES};
 use crate::disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
+use crate::os::{self, CacheHint};
 use crate::residency;
 
-/// `O_DSYNC`. The constant of rustix is `O_SYNC`, with which each write also flushes the timestamps of the file. That
-/// takes a second flush of the disk.
-const DSYNC: OFlags = OFlags::from_bits_retain(0o10000);
 /// The kernel accepts at most this many buffers in one call (`IOV_MAX`).
 const BUFFERS_MAX: usize = 1024;
 /// The kernel shortens a prefetch to a limit of the disk, which is usually at least this size.
@@ -56,12 +53,12 @@ impl RealFile {
     }
 
     /// Reserves disk space. Returns whether the file system supports that.
-    fn reserve(&self, flags: FallocateFlags, at: u64, len: u64) -> io::Result<bool> {
+    fn reserve(&self, at: u64, len: u64, keeps_size: bool) -> io::Result<bool> {
         if !self.is_durable {
             return Ok(false);
         }
         let len_before = self.file.metadata()?.len();
-        match fallocate(&self.file, flags, at, len) {
+        match os::reserve(&self.file, at, len, keeps_size) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
             Err(error) => {
                 // After an error, ext4 keeps the blocks that it has already reserved.
@@ -75,25 +72,25 @@ impl RealFile {
 
     /// Opens the file again through its descriptor, because it may have been renamed or removed.
     fn reopen_direct(&self) -> Option<Arc<RealFile>> {
-        let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
-        let file = open_with(Path::new(&path), OpenMode::Read, OFlags::DIRECT).ok()?;
+        let path = os::proc_path(&format!("self/fd/{}", self.file.as_raw_fd())).ok()?;
+        let file = open_with(&path, OpenMode::Read, os::DIRECT?).ok()?;
         Some(Arc::new(RealFile::new(file, true, false)))
     }
 
     fn open(path: &Path, mode: OpenMode) -> io::Result<RealFile> {
-        let flags = match mode {
-            OpenMode::Read | OpenMode::Existing | OpenMode::ReadWrite => OFlags::empty(),
-            OpenMode::Direct => OFlags::DIRECT,
-            OpenMode::DirectSync => OFlags::DIRECT | DSYNC,
+        let direct_flags = match mode {
+            OpenMode::Read | OpenMode::Existing | OpenMode::ReadWrite => None,
+            OpenMode::Direct => os::DIRECT,
+            OpenMode::DirectSync => os::DIRECT_SYNC,
         };
-        match open_with(path, mode, flags) {
-            // tmpfs and some other file systems do not support direct I/O.
-            Err(error) if !flags.is_empty() && error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => {
-                let file = open_with(path, mode, OFlags::empty())?;
-                Ok(RealFile::new(file, false, mode == OpenMode::DirectSync))
+        if let Some(flags) = direct_flags {
+            match open_with(path, mode, flags) {
+                // tmpfs and some other file systems do not support direct I/O.
+                Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => {}
+                file => return Ok(RealFile::new(file?, true, false)),
             }
-            file => Ok(RealFile::new(file?, !flags.is_empty(), false)),
         }
+        Ok(RealFile::new(open_with(path, mode, OFlags::empty())?, false, mode == OpenMode::DirectSync))
     }
 }
 
@@ -124,34 +121,25 @@ impl File for RealFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool> {
-        match preadv2(&self.file, &mut [IoSliceMut::new(buf)], at, ReadWriteFlags::NOWAIT) {
-            Ok(read) => Some(read == buf.len()),
-            Err(Errno::AGAIN) => Some(false),
-            Err(_) => None,
-        }
+        os::read_cached_at(&self.file, buf, at)
     }
 
     fn prefetch(&self, range: Range<u64>) -> bool {
         let before = thread_read_bytes();
         for start in range.clone().step_by(PREFETCH_BYTES_MIN) {
-            let _ = fadvise(&self.file, start, NonZero::new(range.end - start), Advice::WillNeed);
+            os::advise(&self.file, CacheHint::Load(start..range.end));
         }
         before.is_none() || thread_read_bytes() != before
     }
 
-    fn stream(&self, Range { mut start, end }: Range<u64>) -> u64 {
+    fn stream(&self, range: Range<u64>) -> u64 {
         let before = thread_read_bytes();
-        let len = (end - start) as usize;
-        let Ok(null) = OpenOptions::new().write(true).open("/dev/null") else { return 0 };
-        let _ = fadvise(&self.file, 0, None, Advice::Normal);
-        // This is a read without a copy.
-        let _ = rustix::fs::sendfile(null, &self.file, Some(&mut start), len);
-        self.disable_read_ahead();
+        os::stream(&self.file, range);
         thread_read_bytes().zip(before).map_or(0, |(after, before)| after - before)
     }
 
     fn disable_read_ahead(&self) {
-        let _ = fadvise(&self.file, 0, None, Advice::Random);
+        os::advise(&self.file, CacheHint::NoReadAhead);
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
@@ -185,10 +173,7 @@ impl File for RealFile {
     }
 
     fn evict_pages(&self, range: Range<u64>) {
-        // Without a length, the kernel would evict the rest of the file.
-        if let Some(len) = NonZero::new(range.end.saturating_sub(range.start)) {
-            let _ = fadvise(&self.file, range.start, Some(len), Advice::DontNeed);
-        }
+        os::advise(&self.file, CacheHint::Evict(range));
     }
 
     fn extend(&self, len: u64) -> io::Result<()> {
@@ -196,7 +181,7 @@ impl File for RealFile {
         if len <= before {
             return Ok(());
         }
-        let is_supported = self.reserve(FallocateFlags::empty(), before, len - before)?;
+        let is_supported = self.reserve(before, len - before, false)?;
         if is_supported { Ok(()) } else { self.file.set_len(len) }
     }
 
@@ -210,7 +195,7 @@ impl File for RealFile {
     }
 
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
-        self.reserve(FallocateFlags::KEEP_SIZE, at, len).map(drop)
+        self.reserve(at, len, true).map(drop)
     }
 
     fn is_direct(&self) -> bool {
@@ -225,7 +210,7 @@ impl File for RealFile {
 
 /// Returns the bytes that this thread has requested from disks, if the kernel counts them.
 fn thread_read_bytes() -> Option<u64> {
-    let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
+    let counters = os::read_proc("thread-self/io")?;
     counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok())
 }
 
@@ -248,16 +233,6 @@ struct RealLock {
 }
 
 impl FileLock for RealLock {}
-
-/// Takes both kinds of locks. Apache Kafka uses POSIX locks, which do not exclude other users of the same process.
-/// `flock` does, but ignores POSIX locks.
-fn lock_exclusively(file: &fs::File) -> io::Result<()> {
-    flock(file, FlockOperation::NonBlockingLockExclusive)?;
-    fcntl_lock(file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
-        Errno::ACCESS => io::ErrorKind::WouldBlock.into(),
-        other => other.into(),
-    })
-}
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
@@ -312,7 +287,7 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
         let file = open_with(path, OpenMode::ReadWrite, OFlags::empty())?;
-        if let Err(error) = lock_exclusively(&file) {
+        if let Err(error) = os::lock_exclusively(&file) {
             // If this process already has a POSIX lock on the file, closing any descriptor of the file would release
             // it.
             mem::forget(file);
@@ -380,6 +355,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     fn a_removed_file_is_read_with_direct_io() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let path = dir.path().join("file");

@@ -8,7 +8,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
+use host::os::{self, CacheHint};
+use rustix::fs::{OFlags, fcntl_setfl};
 
 /// A fast disk flushes this size in about a millisecond.
 const CHUNK_BYTES_MIN: usize = 256 << 10;
@@ -138,7 +139,9 @@ impl DirectFile {
         let throttled = &mut self.throttled;
         let chunk = &self.buffer[self.start..];
         let mut written = 0;
-        if fcntl_setfl(&throttled.file, OFlags::DIRECT).is_ok() {
+        if let Some(direct) = os::DIRECT
+            && fcntl_setfl(&throttled.file, direct).is_ok()
+        {
             // Some file systems reject only the write. The usual write below reports all other errors.
             let _ = throttled.throttle.pause_after(|| throttled.file.write(chunk).map(|bytes| written = bytes));
             fcntl_setfl(&throttled.file, OFlags::empty())?;
@@ -156,7 +159,7 @@ impl DirectFile {
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
     // Readahead would send larger requests than the chunks. The read also works without this advice.
-    let _ = fadvise(&file, 0, None, Advice::Random);
+    os::advise(&file, CacheHint::NoReadAhead);
     let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
     let mut throttle = IoThrottle::START;
     let mut unread = &mut content[..];
@@ -170,7 +173,7 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Leaves the page cache to the broker's logs. A failure costs only memory.
 fn evict(file: &File) {
-    let _ = fadvise(file, 0, None, Advice::DontNeed);
+    os::advise(file, CacheHint::EvictAll);
 }
 
 #[cfg(test)]

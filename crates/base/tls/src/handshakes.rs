@@ -42,8 +42,7 @@ impl Handshakes {
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
         std::thread::Builder::new().name("tls-handshakes".into()).spawn(move || {
-            // On Linux, this changes only the calling thread.
-            let _ = rustix::process::nice(NICENESS);
+            host::os::lower_thread_priority(NICENESS);
             let _ = runtime.block_on(stopped);
         })?;
         Ok(Handshakes {

@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
-use rustix::thread::{sched_getaffinity, sched_setaffinity};
 use tracing::info;
 
 const NICENESS: i32 = 5;
@@ -13,19 +12,12 @@ const BROKER_CORE: usize = 0;
 /// Applies to this thread and to the threads that it starts later.
 /// The lake also works if the system refuses the changes.
 pub fn yield_to_broker(bootstrap_servers: &str) {
-    let _ = rustix::process::nice(NICENESS);
+    host::os::lower_thread_priority(NICENESS);
     if client::bootstrap_addresses(bootstrap_servers).flatten().any(|server| is_local(&server))
-        && avoid_broker_core().is_ok()
+        && host::os::avoid_core(BROKER_CORE)
     {
         info!("a broker has an address of this machine, so the lake does not use core {BROKER_CORE}");
     }
-}
-
-/// Fails if the lake has no other core.
-fn avoid_broker_core() -> rustix::io::Result<()> {
-    let mut cores = sched_getaffinity(None)?;
-    cores.unset(BROKER_CORE);
-    sched_setaffinity(None, &cores)
 }
 
 fn is_local(server: &str) -> bool {
@@ -42,11 +34,12 @@ fn source_for(peer: SocketAddr) -> std::io::Result<IpAddr> {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
 
     fn cores() -> Vec<usize> {
-        let cores = sched_getaffinity(None).unwrap();
+        let cores = rustix::thread::sched_getaffinity(None).unwrap();
         (0..rustix::thread::CpuSet::MAX_CPU).filter(|core| cores.is_set(*core)).collect()
     }
 

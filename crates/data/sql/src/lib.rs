@@ -24,7 +24,6 @@ pub mod query;
 pub mod rows;
 pub mod sandbox;
 pub mod scratch;
-mod system_calls;
 pub mod tokens;
 pub mod view;
 pub mod window;

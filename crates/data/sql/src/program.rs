@@ -1,7 +1,6 @@
 //! Finds DuckDB's command-line program.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -16,21 +15,6 @@ pub fn find() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path).chain(std::env::home_dir().map(|home| home.join(INSTALLED)));
     directories.map(|directory| directory.join("duckdb")).find(|path| is_executable(path))
-}
-
-/// Returns the program itself if it is native, or else the native program behind the script of the PyPI package
-/// duckdb-cli.
-pub(crate) fn native(program: &Path) -> Option<PathBuf> {
-    let program = fs::canonicalize(program).ok()?;
-    let mut start = Vec::new();
-    File::open(&program).ok()?.take(4096).read_to_end(&mut start).ok()?;
-    if start.starts_with(b"\x7fELF") {
-        return Some(program);
-    }
-    let prefix = program.parent()?.parent().filter(|_| String::from_utf8_lossy(&start).contains("duckdb_cli"))?;
-    let pythons = ["lib", "lib64"].into_iter().flat_map(|name| fs::read_dir(prefix.join(name))).flatten().flatten();
-    let packages = pythons.flat_map(|python| ["site-packages", "dist-packages"].map(|name| python.path().join(name)));
-    packages.map(|packages| packages.join("duckdb_cli/duckdb")).find(|path| is_executable(path))
 }
 
 /// Returns whether a path is an executable file.

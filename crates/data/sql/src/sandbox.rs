@@ -192,7 +192,7 @@ impl Job<'_> {
         // A confined DuckDB cannot create files.
         let create = |name| File::create(self.directory.join(name));
         create(COLUMNS).and(create(RESULT))?;
-        let mut command = confinement::command(self.program, self.directory);
+        let mut command = confinement::command(self.program, self.directory)?;
         command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(create(MESSAGES)?).spawn()
     }
 

@@ -7,19 +7,17 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use host::{OsRandom, Random};
+use host::{OsRandom, Random, os};
 
 /// A private directory in `$TMPDIR`. Dropping it removes the directory.
 #[derive(Debug)]
 pub struct Scratch {
     directory: PathBuf,
-    /// The directory in `/proc` with the open files of this process.
-    descriptors: String,
     /// Tells other processes that the directory is in use. `None` on a file system without locks.
     _lock: Option<File>,
 }
 
-/// A file without a name. Linux frees it when this process ends, even after `kill -9`.
+/// A temporary file. On Linux it has no name, so it ends with this process, even after `kill -9`.
 #[derive(Debug)]
 pub struct ScratchFile {
     /// The open file.
@@ -31,10 +29,9 @@ pub struct ScratchFile {
 impl Scratch {
     /// Creates the directory. Its name starts with the prefix.
     pub fn create(prefix: &str) -> io::Result<Scratch> {
-        let descriptors = format!("/proc/{}/fd", fs::read_link("/proc/self")?.display());
         let directory = std::env::temp_dir().join(format!("{prefix}{:016x}", OsRandom.next_u64()));
         DirBuilder::new().mode(0o700).create(&directory).map_err(explain)?;
-        Ok(Scratch { _lock: lock(&directory), directory, descriptors })
+        Ok(Scratch { _lock: lock(&directory), directory })
     }
 
     /// Returns the directory, for the temporary files of DuckDB.
@@ -44,10 +41,13 @@ impl Scratch {
 
     /// Creates an empty file.
     pub fn file(&self) -> io::Result<ScratchFile> {
-        let name = self.directory.join("new");
-        let file = File::create_new(&name).map_err(explain)?;
-        fs::remove_file(name)?;
-        Ok(ScratchFile { path: format!("{}/{}", self.descriptors, file.as_raw_fd()), file })
+        let mut path = self.directory.join(format!("{:016x}", OsRandom.next_u64()));
+        let file = File::create_new(&path).map_err(explain)?;
+        if let Ok(process) = os::proc_path("self") {
+            fs::remove_file(path)?;
+            path = process.canonicalize()?.join(format!("fd/{}", file.as_raw_fd()));
+        }
+        Ok(ScratchFile { path: path.to_string_lossy().into_owned(), file })
     }
 }
 

@@ -217,8 +217,11 @@ async fn output_closed() {
     let (closed, is_closed) = oneshot::channel();
     std::thread::spawn(move || {
         // Without flags, only an error or a hangup ends the wait.
-        let wait = || rustix::event::poll(&mut [PollFd::new(&io::stdout(), PollFlags::empty())], None);
-        if rustix::io::retry_on_intr(wait).is_ok() {
+        let stdout = io::stdout();
+        let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+        let waited = rustix::io::retry_on_intr(|| rustix::event::poll(&mut polled, None));
+        // macOS cannot poll some devices, and calls them invalid.
+        if waited.is_ok() && !polled[0].revents().contains(PollFlags::NVAL) {
             let _ = closed.send(());
         }
     });

@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 use std::io::{self, Write};
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
@@ -32,7 +31,7 @@ pub struct HealthArgs {}
 
 /// Prints `ready`, or fails with the reason.
 pub fn run() -> Result<(), Failure> {
-    let node = UnixStream::connect_addr(&address()?).map_err(|_| {
+    let node = address().and_then(|address| UnixStream::connect_addr(&address)).map_err(|_| {
         Failure::failed("no node runs in this container. To check a cluster from elsewhere, run `yeoul status`")
     })?;
     node.set_read_timeout(Some(ANSWER_WAIT_MAX))?;
@@ -46,7 +45,7 @@ pub fn run() -> Result<(), Failure> {
 /// Containers on the host's network share all abstract sockets, but each has its own root directory.
 fn address() -> io::Result<SocketAddr> {
     let root = std::fs::metadata("/")?;
-    SocketAddr::from_abstract_name(format!("yeoul-health-{}-{}", root.dev(), root.ino()))
+    host::os::abstract_socket(format!("yeoul-health-{}-{}", root.dev(), root.ino()).as_bytes())
 }
 
 /// The node's end of the health check. It does nothing outside of a container.

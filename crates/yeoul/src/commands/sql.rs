@@ -11,6 +11,7 @@ mod reader;
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use sql::catalog::{Catalog, LakeTable};
@@ -27,6 +28,8 @@ use yeoul_tools::terminal::units::{counted, parse_size, size};
 use duckdb::DuckDb;
 use output::Format;
 use reader::{ReadError, Reader, Table};
+
+const SCRATCH_PREFIX: &str = "yeoul-sql-";
 
 const EXAMPLES: &str = "\
   yeoul sql 'select carrier, count(*) from flights group by all'
@@ -94,7 +97,8 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     host::raise_open_files();
     block_on(async {
         let mut interrupt = Interrupt::listen()?;
-        let scratch = Scratch::create("yeoul-sql-")?;
+        sql::scratch::remove_abandoned(SCRATCH_PREFIX, Duration::MAX);
+        let scratch = Scratch::create(SCRATCH_PREFIX)?;
         let duckdb = DuckDb::new(program, &scratch);
         let Some(text) = text else {
             let tables = interruptible(&mut interrupt, read_for_prompt(args, &scratch)).await?;

@@ -2,6 +2,7 @@
 
 mod background_jobs;
 mod crate_dependencies;
+mod operating_systems;
 mod repository;
 mod settings;
 mod simulated_crates;

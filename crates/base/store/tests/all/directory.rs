@@ -4,7 +4,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 use store::{Listed, Store, StoreError};
 
 fn directory() -> (tempfile::TempDir, PathBuf, Arc<dyn Store>) {
@@ -90,7 +89,10 @@ async fn a_read_only_store_changes_nothing() {
 
 /// Opening a pipe without a writer hangs.
 #[tokio::test(start_paused = true)]
+#[cfg(target_os = "linux")]
 async fn hanging_calls_time_out_and_do_not_block_the_end_of_the_runtime() {
+    use rustix::fs::{CWD, FileType, Mode, mknodat};
+
     let (_parent, root, store) = directory();
     fs::create_dir(&root).unwrap();
     mknodat(CWD, root.join("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();

@@ -109,9 +109,8 @@ impl Child {
     /// The kernel kills it after `cpu_seconds_max`.
     pub fn start(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<Child> {
         let (socket, other_end) = UnixStream::pair()?;
-        // This path still works after an upgrade has replaced the file.
         // In its own group, the child does not get a terminal's Ctrl-C.
-        let process = Command::new("/proc/self/exe")
+        let process = Command::new(host::os::running_program()?)
             .arg0(SCHEMA_CHILD)
             .args([memory_bytes_max.to_string(), cpu_seconds_max.to_string()])
             .env_clear()

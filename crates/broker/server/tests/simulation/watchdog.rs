@@ -22,7 +22,9 @@ pub fn exit_if_spinning<T>(hint: &str, simulation: impl FnOnce() -> T) -> T {
 }
 
 fn watch<T>(cpu_time_max: Duration, alarm: impl FnOnce() + Send, work: impl FnOnce() -> T) -> T {
-    let stat = fs::canonicalize("/proc/thread-self/stat").expect("Linux describes each thread");
+    // Other systems have no such file, so only a timeout ends a busy loop there.
+    let Ok(stat) = host::os::proc_path("thread-self/stat") else { return work() };
+    let stat = fs::canonicalize(stat).expect("Linux describes each thread");
     let deadline = cpu_time(&stat) + cpu_time_max;
     thread::scope(|scope| {
         let (_working, ended) = channel::<()>();
@@ -45,6 +47,7 @@ fn cpu_time(stat: &Path) -> Duration {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_busy_loop_is_found() {
     let alarm = std::sync::Once::new();
     watch(TICK, || alarm.call_once(|| ()), || while !alarm.is_completed() {});

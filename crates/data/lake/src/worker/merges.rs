@@ -125,8 +125,8 @@ fn spawn(
     let columns = columns.clone();
     let run = async move {
         if merge.is_large() {
-            // On Linux, the priority belongs to the thread. No query waits for a large merge.
-            let _ = rustix::process::nice(LARGE_MERGE_NICENESS);
+            // No query waits for a large merge.
+            host::os::lower_thread_priority(LARGE_MERGE_NICENESS);
         }
         let permits = if merge.is_large() { &shared.large_merges } else { &shared.small_merges };
         let _permit = tokio::select! {

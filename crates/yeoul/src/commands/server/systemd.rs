@@ -2,7 +2,6 @@
 //! with `--daemon`.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -17,7 +16,7 @@ pub fn notify(states: &[NotifyState]) -> io::Result<()> {
     }
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => host::os::abstract_socket(name)?,
         None => SocketAddr::from_pathname(&socket)?,
     };
     let message: String = states.iter().map(|state| state.to_string() + "\n").collect();

@@ -78,7 +78,8 @@ impl<'a> DuckDb<'a> {
         let script = self.script(&[views, format.prompt_commands()])?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = signal(SignalKind::hangup())?;
-        let process = Process { child: self.command().args(["-cmd", &format!(".read {}", script.path)]).spawn()? };
+        let process =
+            Process { child: self.command().args(["-cmd", &format!(".read {}", literal(&script.path))]).spawn()? };
         let stopped = |kind: SignalKind| Err(Failure::Interrupted((SIGNALLED + kind.as_raw_value()) as u8));
         tokio::select! {
             status = process.wait() => if status?.success() { Ok(()) } else { Err(Failure::Reported) },
@@ -158,7 +159,7 @@ impl Drop for Process {
 
 /// The program can be a script that runs DuckDB as its child.
 fn terminate_with_descendants(id: i32) {
-    let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
+    let children = host::os::read_proc(&format!("{id}/task/{id}/children")).unwrap_or_default();
     let _ = host::terminate(id);
     for child in children.split_whitespace().filter_map(|child| child.parse().ok()) {
         terminate_with_descendants(child);

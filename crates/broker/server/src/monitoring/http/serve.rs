@@ -138,7 +138,7 @@ impl Site {
     async fn open(&self, socket: TcpStream) -> Option<(Stream, ClientCertificate)> {
         // A streamed page has many small writes.
         let _ = socket.set_nodelay(true);
-        let _ = rustix::net::sockopt::set_tcp_user_timeout(&socket, STALL_TIMEOUT_MS);
+        host::os::close_when_stalled(&socket, STALL_TIMEOUT_MS);
         let Some(tls) = &self.tls else { return Some((Stream::Tcp(socket), ClientCertificate(None))) };
         let accepted = timeout(HEADER_TIMEOUT, tls.accept_http(Stream::Tcp(socket))).await.ok()??;
         Some((accepted.stream, ClientCertificate(accepted.principal)))

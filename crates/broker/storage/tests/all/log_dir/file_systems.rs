@@ -43,6 +43,7 @@ fn a_case_sensitive_directory_accepts_both_names() {
 
 /// FUSE and NFS cannot remove the folder of an open file.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_shutdown_closes_the_journal() {
     let folder = tempfile::tempdir().unwrap();
     let journal = folder.path().canonicalize().unwrap().join("yeoul.journal");

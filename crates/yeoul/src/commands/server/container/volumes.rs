@@ -54,8 +54,9 @@ struct Mounts(Vec<(PathBuf, Storage)>);
 
 impl Mounts {
     fn read() -> Result<Mounts, String> {
-        let text =
-            fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot list the volumes in /proc: {error}"))?;
+        let text = host::os::proc_path("self/mountinfo")
+            .and_then(fs::read)
+            .map_err(|error| format!("cannot list the volumes in /proc: {error}"))?;
         Ok(Mounts::parse(&String::from_utf8_lossy(&text)))
     }
 
