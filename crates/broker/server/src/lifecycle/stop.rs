@@ -87,6 +87,6 @@ async fn stop_quorum(node: &Node) {
     tokio::select! {
         biased;
         () = node.quorum.stop() => {}
-        () = voters::majority_ended(node) => node.quorum.stop_without_successor().await,
+        () = voters::majority_unreachable(node) => node.quorum.stop_without_successor().await,
     }
 }

@@ -80,7 +80,7 @@ impl Heartbeats {
             biased;
             _ = self.epoch.wait_for(|_| false) => return,
             _ = node.quorum.ended() => "this node cannot read the metadata",
-            () = voters::majority_ended(node) => "a majority of the controllers does not run",
+            () = voters::majority_unreachable(node) => "a majority of the controllers does not run or is unreachable",
             () = sleep(SHUTDOWN_MAX) => "the active controller did not confirm it in time",
         };
         tracing::info!("the broker stops without a controlled shutdown, because {reason}");

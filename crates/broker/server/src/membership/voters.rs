@@ -19,6 +19,8 @@ use crate::node::{LastSuccess, Node};
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval of the checks while this node stops.
 const STOP_INTERVAL: Duration = Duration::from_millis(200);
+/// The time for which a stopping node waits for controllers that accept no connection. It outlasts a lost packet.
+const UNREACHABLE_MS_MAX: i64 = 1_200;
 /// The time before the first report that this node waits for the quorum.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -41,11 +43,27 @@ pub(super) fn probe_options(node: &Node) -> ClientOptions {
     node.client_options(Route::Controller, node.id.to_string(), PROBE_TIMEOUT)
 }
 
-/// Whether no process serves a controller's address.
-pub(super) async fn has_ended(node: &Node, address: &Address) -> bool {
+/// The result of an attempt to connect to a controller.
+#[derive(PartialEq)]
+enum Probe {
+    Reached,
+    Unreachable,
+    Ended,
+}
+
+async fn probe(node: &Node, address: &Address) -> Probe {
     let options = probe_options(node);
     let is_plaintext = options.security.is_plaintext();
-    Connection::open(&address.to_string(), options).await.is_err_and(|error| shows_end(&error, is_plaintext))
+    match Connection::open(&address.to_string(), options).await {
+        Err(error) if shows_end(&error, is_plaintext) => Probe::Ended,
+        Err(ClientError::Connect { .. }) => Probe::Unreachable,
+        _ => Probe::Reached,
+    }
+}
+
+/// Whether no process serves a controller's address.
+pub(super) async fn has_ended(node: &Node, address: &Address) -> bool {
+    probe(node, address).await == Probe::Ended
 }
 
 /// Whether a process may serve a controller's address.
@@ -74,6 +92,23 @@ pub(crate) async fn majority_ended(node: &Node) {
         let ended = join_all(voters.nodes.iter().map(|(_, address)| has_ended(node, address))).await;
         if ended.into_iter().filter(|has_ended| *has_ended).count() > voters.failures_max {
             return;
+        }
+    }
+}
+
+/// Like [`majority_ended`], but also counts controllers that stay unreachable, as stopped containers do.
+/// Only for a node that stops: these controllers may still run.
+pub(crate) async fn majority_unreachable(node: &Node) {
+    let mut reached_ms = node.host.clock.uptime_ms();
+    while node.host.clock.uptime_ms() - reached_ms < UNREACHABLE_MS_MAX {
+        sleep(STOP_INTERVAL).await;
+        let voters = node.quorum.other_voters().await.unwrap_or_default();
+        let probes = join_all(voters.nodes.iter().map(|(_, address)| probe(node, address))).await;
+        if probes.iter().filter(|probe| **probe == Probe::Ended).count() > voters.failures_max {
+            return;
+        }
+        if probes.iter().filter(|probe| **probe != Probe::Reached).count() <= voters.failures_max {
+            reached_ms = node.host.clock.uptime_ms();
         }
     }
 }

@@ -173,6 +173,20 @@ fn nodes_stop_promptly_one_after_the_other_and_all_at_once() {
 }
 
 #[test]
+fn a_stopping_node_does_not_wait_long_for_vanished_controllers() {
+    simulate(async |network| {
+        let machines = three_voters(network);
+        let servers = start_all(&machines).await;
+        assert_eq!(machines[0].client().await.create_topic("t", 3).await, 0);
+        for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
+            machines[from].set_cut(&machines[to], true);
+        }
+        let stopped = within(4 * SECOND, join_all(servers.into_iter().map(Server::stop))).await;
+        assert!(stopped.iter().all(Result::is_ok), "{stopped:?}");
+    });
+}
+
+#[test]
 fn heartbeats_ticks_and_a_small_change_read_no_other_partition_on_any_node() {
     const PARTITIONS: i32 = 60;
     simulate(async |network| {
