@@ -3,6 +3,7 @@
 mod output;
 
 use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -60,21 +61,21 @@ pub enum LogFormat {
     Json,
 }
 
-/// Starts the log. The server logs to standard output from INFO on, a tool to standard error from WARN on.
+/// Starts the log. The server logs to `server_log` from INFO on, a tool to standard error from WARN on.
 ///
 /// # Errors
 /// A message that says why the level is invalid.
-pub fn start(args: &LogArgs, is_server: bool) -> Result<Loggers, String> {
-    let default = if is_server { LevelFilter::INFO } else { LevelFilter::WARN };
+pub fn start(args: &LogArgs, server_log: Option<Box<dyn AsFd>>) -> Result<Loggers, String> {
+    let default = if server_log.is_some() { LevelFilter::INFO } else { LevelFilter::WARN };
     let directives = directives(args.log_level.as_deref(), default);
     let filter = filter(&directives, default)?;
     let colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let change = if is_server {
-        let output = Output::to_stdout().map_err(|error| format!("the log cannot be written: {error}"))?;
+    let change = if let Some(stream) = server_log {
+        let output = Output::to(stream.as_fd()).map_err(|error| format!("the log cannot be written: {error}"))?;
         let lines = Arc::clone(OUTPUT.get_or_init(|| output));
         std::panic::set_hook(Box::new(log_panic));
         let line = move || Line(Arc::clone(&lines));
-        write(args.log_format, filter, line, colour && io::stdout().is_terminal(), true)
+        write(args.log_format, filter, line, colour && stream.as_fd().is_terminal(), true)
     } else {
         if is_json() {
             std::panic::set_hook(Box::new(|panic| say_error(format_args!("{panic}"))));

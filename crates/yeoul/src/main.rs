@@ -12,6 +12,7 @@ mod private_files;
 mod profiles;
 mod stop_signals;
 mod target_cluster;
+mod temporary_directory;
 mod tips;
 
 use std::ffi::OsString;
@@ -96,7 +97,7 @@ fn main() -> ExitCode {
         commands::limit_arenas();
     }
     let imitates_kafka = cli.command.imitates_kafka();
-    let loggers = match logging::start(&cli.log, cli.command.is_server()) {
+    let loggers = match logging::start(&cli.log, cli.command.server_log()) {
         Ok(loggers) => loggers,
         Err(error) => {
             failure::say_error(format_args!("{error}"));

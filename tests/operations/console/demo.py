@@ -142,7 +142,7 @@ def vandalism(demo):
 def other_demos(first, home):
     with running_demo(home) as killed:
         killed.process.kill()
-    check(killed.directory.exists(), "kill -9 leaves the directory")
+    wait_until(lambda: not killed.directory.exists(), 60, "the directory of a killed demo is gone")
     with running_demo(home) as second:
         same(set(home.iterdir()), {first.directory, second.directory})
         commands(second)
@@ -206,7 +206,7 @@ def run(suite):
         suite.step("demo: the printed commands work", commands, demo)
         suite.step("demo: a taken port gives a clear error", taken_port, demo, home)
         suite.step("demo: the overview has charts of the measured traffic within 30 seconds", charts, demo)
-        suite.step("demo: a second demo cleans up after kill -9, survives a deleted topic, and ends with its pipe", other_demos, demo, home)
+        suite.step("demo: kill -9 leaves no directory; a second demo survives a deleted topic, and ends with its pipe", other_demos, demo, home)
         suite.step("demo: the console recognizes the four groups", groups, demo)
         suite.step("demo: lookups follow the sales", changed_stock, demo)
         suite.step("demo: the advice cures the stuck group", cure, demo)

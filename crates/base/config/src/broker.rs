@@ -193,9 +193,10 @@ impl BrokerConfig {
     }
 
     /// Like [`BrokerConfig::standalone`], with another port for clients. The controller listens on the next port.
+    /// With 0, both take free ports.
     pub fn standalone_on(port: u16, data: &Path) -> Properties {
         let data = data.to_string_lossy();
-        let controller = port + 1;
+        let controller = if port == 0 { 0 } else { port + 1 };
         Properties::from_iter([
             ("process.roles", "broker,controller"),
             ("node.id", "1"),

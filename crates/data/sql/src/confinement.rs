@@ -72,7 +72,7 @@ fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
     let mut program = PathBuf::from(program);
     let directory = Path::new(directory);
     // The signal follows the end of the parent's thread, which waits for this process.
-    os::end_with_parent_thread()?;
+    kernel::end_with_parent_thread()?;
     limit_resources()?;
     if !is_unconfined() {
         program = kernel::confine(&program, directory).map_err(|why| {

@@ -3,7 +3,6 @@
 //! The broker and its clients run in a single process, so nothing outlives it.
 //! The clients use the Kafka protocol like any other.
 
-mod directory;
 mod login;
 mod members;
 mod products;
@@ -35,8 +34,8 @@ use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
 use crate::stop_signals::StopSignals;
+use crate::temporary_directory::Directory;
 use config::shell_word;
-use directory::Directory;
 use login::Login;
 use shop::BEST_SELLER;
 use trade::Trade;
@@ -101,7 +100,7 @@ pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
     block_on(async {
         let mut signals = StopSignals::listen()?;
         let host = Host::real();
-        let directory = Directory::create(&std::env::temp_dir(), &*host.random)?;
+        let directory = Directory::create(&std::env::temp_dir(), "yeoul-demo-", &*host.random)?;
         let login = Login::in_container(&host);
         let server = start(args, directory.path(), login.as_ref(), host.clone(), loggers).await?;
         let ended = on_own_runtime(async {

@@ -99,6 +99,15 @@ impl Command {
         matches!(self, Command::Server(_))
     }
 
+    /// Returns the stream for the log of a server, and `None` for other commands.
+    pub fn server_log(&self) -> Option<Box<dyn std::os::fd::AsFd>> {
+        match self {
+            Command::Server(args) if args.temporary => Some(Box::new(std::io::stderr())),
+            Command::Server(_) => Some(Box::new(std::io::stdout())),
+            _ => None,
+        }
+    }
+
     /// Returns whether the command replaces a Kafka tool.
     pub fn imitates_kafka(&self) -> bool {
         matches!(self, Command::Tool(_))

@@ -3,8 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use ::server::monitoring::http::{DEFAULT_PORT, configured_address};
-use config::keys::broker::YEOUL_HTTP_LISTENER;
+use ::server::monitoring::http::configured_address;
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
 use yeoul_tools::java::kafka_syntax;
@@ -21,20 +20,28 @@ pub struct RunningBroker {
     pub settings: Properties,
     /// The log directories.
     pub log_dirs: Vec<PathBuf>,
+    /// The ports on which it listens now. The settings lack those that the operating system has chosen.
+    pub ports: Vec<u16>,
 }
 
 impl RunningBroker {
     /// Returns whether the broker listens on a port: for clients, controllers or HTTP.
     pub fn uses_port(&self, port: u16) -> bool {
+        if self.ports.contains(&port) {
+            return true;
+        }
         let Ok((config, _)) = BrokerConfig::new(&self.settings) else { return false };
         let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
         let http = configured_address(&config).map(|(_, port)| port);
-        listeners.map(|listener| listener.port).chain(http).any(|used| used == port)
+        listeners.map(|listener| listener.port).chain(http).any(|used| used == port && used != 0)
     }
 
     /// Returns the addresses for clients.
     fn addresses(&self) -> Vec<String> {
-        let address = |listener: &Listener| HostPort(&listener.host, listener.port).to_string();
+        let address = |listener: &Listener| match listener.port {
+            0 => format!("ports {:?}", self.ports),
+            port => HostPort(&listener.host, port).to_string(),
+        };
         BrokerConfig::new(&self.settings)
             .map(|(config, _)| config.network.listeners.iter().map(address).collect())
             .unwrap_or_default()
@@ -53,33 +60,24 @@ impl fmt::Display for RunningBroker {
 
 /// Returns all Yeoul brokers on this machine. Unless this process runs as root, the brokers of other users are omitted.
 pub fn running_brokers() -> Vec<RunningBroker> {
-    host::other_processes().iter().filter_map(broker_in).collect()
-}
-
-/// Explains that the console of another broker probably has a port.
-/// `None` for other ports than the default of the HTTP listener.
-pub fn console_conflict(port: u16) -> Option<String> {
-    let has_default = |broker: &RunningBroker| broker.settings.text(YEOUL_HTTP_LISTENER).is_none();
-    let broker = (port == DEFAULT_PORT).then(running_brokers)?.into_iter().find(has_default)?;
-    Some(format!(
-        "port {port} is in use, probably by the console of Yeoul's process {}. Restart that broker with another `yeoul.http.listener`",
-        broker.id
-    ))
+    let own = host::own_program().and_then(std::fs::canonicalize).unwrap_or_default();
+    host::other_processes(own.file_name().unwrap_or_default()).iter().filter_map(broker_in).collect()
 }
 
 /// Returns the broker that runs in a process, or `None` if the process is not a broker.
 fn broker_in(process: &OtherProcess) -> Option<RunningBroker> {
-    let own = std::env::current_exe().ok()?;
-    if process.program.file_name() != own.file_name() {
-        return None;
-    }
+    let log_dirs = locked_directories(process.open_files());
+    let ports = process.ports();
     let line = command_line::normalized(process.arguments.clone());
-    let settings = match kafka_syntax::parse::<Cli>(<Cli as clap::CommandFactory>::command(), &line).ok()?.command {
-        Command::Server(args) => server::settings_in(&process.directory, args).unwrap_or_default(),
-        Command::Demo(args) => args.settings(),
+    let parsed = kafka_syntax::parse::<Cli>(<Cli as clap::CommandFactory>::command(), &line);
+    let settings = match parsed.map(|cli| cli.command) {
+        Ok(Command::Server(args)) => server::settings_in(&process.directory, args).unwrap_or_default(),
+        Ok(Command::Demo(args)) => args.settings(),
+        // `ps` splits arguments at their spaces. Only a broker has both a log directory and a port.
+        Err(_) if !log_dirs.is_empty() && !ports.is_empty() => Properties::new(),
         _ => return None,
     };
-    Some(RunningBroker { id: process.id, settings, log_dirs: locked_directories(process.open_files()) })
+    Some(RunningBroker { id: process.id, settings, log_dirs, ports })
 }
 
 fn locked_directories(open_files: Vec<PathBuf>) -> Vec<PathBuf> {

@@ -8,6 +8,7 @@ mod environment;
 mod exposure;
 mod java;
 mod systemd;
+mod temporary;
 mod watchdog;
 
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use config::keys::broker::*;
 use config::{BrokerConfig, ConfigError, HostPort, Listener, Notice, Properties, SecurityProtocol};
-use host::{DeniedDirectory, DirEntry, Disk, Host};
+use host::{DeniedDirectory, DirEntry, Disk, Host, OsRandom, RealDisk};
 use net::TcpSockets;
 use protocol::Uuid;
 use quorum::{Formatting, VerifyError};
@@ -34,8 +35,9 @@ use yeoul_tools::terminal::json_log::is_json;
 
 pub use self::arenas::limit_arenas;
 use super::health::HealthSocket;
-use super::running_brokers::{console_conflict, running_brokers};
+use super::running_brokers::running_brokers;
 use crate::stop_signals::StopSignals;
+use crate::temporary_directory::Directory;
 
 const EXAMPLES: &str = "\
   yeoul server
@@ -79,9 +81,14 @@ pub struct ServerArgs {
     /// Data directory, if no properties file is given
     #[arg(long, value_name = "DIR", conflicts_with = "file")]
     data: Option<PathBuf>,
-    /// Client port, if no properties file is given; the controller uses the next port
+    /// Client port, if no properties file is given; the controller uses the next port. With 0, all listeners take free
+    /// ports
     #[arg(long, conflicts_with = "file", default_value_t = 9092, value_parser = client_port)]
+    #[arg(default_value_if("temporary", "true", "0"))]
     port: u16,
+    /// Run a broker for a test: take free ports, print them as JSON, stop when a piped input ends, and delete all data
+    #[arg(long, conflicts_with_all = ["file", "data", "environment", "daemon", "replace", "take_over"])]
+    pub temporary: bool,
     /// Another schema registry, with which the console decodes records; sets `yeoul.console.registry.url`
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
@@ -121,14 +128,18 @@ impl ServerArgs {
 }
 
 fn client_port(text: &str) -> Result<u16, &'static str> {
-    let port = text.parse().ok().filter(|port| (1..u16::MAX).contains(port));
-    port.ok_or("the port must be between 1 and 65534, because the controller uses the next port")
+    let port = text.parse().ok().filter(|port| *port < u16::MAX);
+    port.ok_or("the port must be between 0 and 65534, because the controller uses the next port")
 }
 
 /// Runs the broker until it receives a stop signal.
 pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
     // `command: server` must not ignore the variables and the volume of a container.
-    let args = &ServerArgs { environment: args.environment || (args.file.is_none() && container::is_inside()), ..args };
+    let is_of_image = args.file.is_none() && !args.temporary && container::is_inside();
+    let create = || Directory::create(&std::env::temp_dir(), "yeoul-temporary-", &OsRandom);
+    let directory = if args.temporary { Some(create()?) } else { None };
+    let data = directory.as_ref().map(|directory| directory.path().to_owned()).or(args.data);
+    let args = &ServerArgs { environment: args.environment || is_of_image, data, ..args };
     args.parent.map_or(Ok(()), host::end_with_parent)?;
     if args.daemon {
         // Errors in the settings are printed here, where somebody reads them.
@@ -150,7 +161,8 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     }
     let config = checked_config(args)?;
     log_open_files_limit(host::raise_open_files());
-    let host = Host::real();
+    let disk = if args.temporary { RealDisk::TEMPORARY } else { RealDisk::DURABLE };
+    let host = Host { disk: Arc::new(disk), ..Host::real() };
     let log_dirs = config.node.log_dirs.clone();
     let has_peers = config.has_peers();
     let is_standalone = args.file.is_none();
@@ -164,6 +176,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
     let served = runtime.block_on(async {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
+        if args.temporary {
+            temporary::stop_at_end_of_input().map_err(|error| format!("cannot watch standard input: {error}"))?;
+        }
         let health = HealthSocket::open();
         let (server, early_signal) = start(host, config, options(args, loggers), &mut signals).await;
         let server = match server {
@@ -174,10 +189,12 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         if container::is_inside() {
             container::announce(node_id);
         }
-        if is_standalone && !is_witness && early_signal.is_none() {
+        if args.temporary {
+            temporary::announce(&server, &listed(&log_dirs))?;
+        } else if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
-        run_until_stopped(server, health, signals, early_signal).await
+        run_until_stopped(server, health, signals, early_signal, args.temporary).await
     });
     // A thread that is blocked on a disk must not delay the exit.
     runtime.shutdown_timeout(RUNTIME_STOP_MAX);
@@ -191,6 +208,10 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
 fn checked_config(args: &ServerArgs) -> Result<BrokerConfig, String> {
     let properties = properties(args)?;
     let (config, notices) = read_config(&properties)?;
+    if args.temporary {
+        exposure::warn(&config);
+        return temporary::refuse_notices(&notices).map(|()| config);
+    }
     warn_of_utf8(&properties);
     log_notices(&notices);
     warn_of_setup(args, &config);
@@ -217,6 +238,7 @@ async fn run_until_stopped(
     health: HealthSocket,
     mut signals: StopSignals,
     early_signal: Option<&'static str>,
+    is_temporary: bool,
 ) -> Result<(), String> {
     if let Err(error) = report_ready() {
         tracing::warn!(%error, "cannot report the state to systemd");
@@ -241,6 +263,10 @@ async fn run_until_stopped(
     };
     let _ = systemd::notify(&[NotifyState::Stopping]);
     tokio::spawn(signals.explain());
+    if is_temporary {
+        let _ = stop_within(temporary::STOP_MAX, server.stop()).await;
+        return failure.map_or(Ok(()), Err);
+    }
     let stopped = stop_within(STOP_MAX, server.stop()).await;
     let stopped = stopped.map_err(|error| format!("the broker did not shut down cleanly: {error}"));
     failure.map_or(stopped, Err)
@@ -392,9 +418,7 @@ fn is_on_read_only_volume(dir: &Path) -> bool {
 fn already_running(error: &StartError) -> Option<String> {
     let error = error.bind_error()?;
     let port = error.port_in_use()?;
-    let Some(broker) = running_brokers().into_iter().find(|broker| broker.uses_port(port)) else {
-        return Some(format!("{}, or choose another port {}", console_conflict(port)?, error.settings()));
-    };
+    let broker = running_brokers().into_iter().find(|broker| broker.uses_port(port))?;
     Some(format!(
         "Yeoul already runs on port {port}, as process {}. Stop it with `{} stop --port {port}`, or choose another port {}",
         broker.id,
@@ -438,13 +462,20 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         let data = args.data.clone().or_else(of_image).map_or_else(default_data, Ok)?;
         if args.replaces_image() {
             container::complete(&mut properties, &data)?;
+        } else if args.temporary {
+            temporary::complete(&mut properties, args.port)?;
         } else {
             check_data(args, &properties)?;
         }
         if args.environment {
             add_defaults(&mut properties, &environment::defaults(args.port));
         }
-        add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
+        let port = if args.temporary { 0 } else { args.port };
+        add_defaults(&mut properties, &BrokerConfig::standalone_on(port, &data));
+        if port == 0 {
+            let free = [YEOUL_HTTP_LISTENER, YEOUL_REGISTRY_LISTENER].map(|key| (key.name, "127.0.0.1:0"));
+            add_defaults(&mut properties, &Properties::from_iter(free));
+        }
         if let Some(password) = container::console_password().filter(|_| args.replaces_image()) {
             container::listeners::add_console(&mut properties, &password);
             container::refuse_other_logins(&resolve_references(&properties)?)?;
@@ -685,6 +716,7 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
         );
     } else {
         let console = console.map(|url| format!("{url}{}", container::console_note(server.http_address())));
+        let registry = registry.map(|url| format!("{url}{}", container::registry_note(server.registry_address())));
         let other_address = other_address.as_deref();
         let console = console.as_deref();
         crate::logging::print(&greeting(
@@ -831,8 +863,8 @@ mod tests {
     #[test]
     fn the_controller_needs_a_port_after_the_port_for_clients() {
         assert_eq!(client_port("65534"), Ok(65534));
-        for invalid in ["0", "65535", "80000", "x"] {
-            assert!(client_port(invalid).is_err_and(|reason| reason.contains("between 1 and 65534")), "{invalid}");
+        for invalid in ["-1", "65535", "80000", "x"] {
+            assert!(client_port(invalid).is_err_and(|reason| reason.contains("between 0 and 65534")), "{invalid}");
         }
     }
 
@@ -867,7 +899,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("t-0")).unwrap();
         for (bytes, is_refused) in [("", false), ("a batch", true)] {
             std::fs::write(&segment, bytes).unwrap();
-            assert_eq!(refuse_lost_identity(&host::RealDisk::DURABLE, dir.path()).is_err(), is_refused);
+            assert_eq!(refuse_lost_identity(&RealDisk::DURABLE, dir.path()).is_err(), is_refused);
         }
     }
 

@@ -121,7 +121,7 @@ mod tests {
     use config::{BrokerConfig, Properties};
 
     fn broker(id: i32, settings: Properties) -> RunningBroker {
-        RunningBroker { id, settings, log_dirs: Vec::new() }
+        RunningBroker { id, settings, log_dirs: Vec::new(), ports: Vec::new() }
     }
 
     #[test]

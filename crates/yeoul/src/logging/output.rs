@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::os::fd::BorrowedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -72,10 +72,10 @@ impl Queue {
 }
 
 impl Output {
-    /// Starts to write lines to standard output.
-    pub fn to_stdout() -> io::Result<Arc<Output>> {
+    /// Starts to write lines to a stream.
+    pub fn to(stream: BorrowedFd<'_>) -> io::Result<Arc<Output>> {
         // Duplicate the descriptor: a blocked write would otherwise hold the lock of `io::stdout`.
-        let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let file = File::from(stream.try_clone_to_owned()?);
         let output = Arc::new(Output::default());
         let lines = Arc::clone(&output);
         thread::Builder::new().name("yeoul-log".to_owned()).spawn(move || lines.write_all_to(file))?;

@@ -7,3 +7,4 @@ mod repository;
 mod settings;
 mod simulated_crates;
 mod style;
+mod temporary;

@@ -101,12 +101,12 @@ fn is_ignored(status: &str, number: i32) -> bool {
     u32::try_from(number - 1).ok().and_then(|bit| mask.checked_shr(bit)).is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Makes the kernel kill this process when the thread that started it ends.
+/// Makes the kernel send SIGCONT to this process when the thread that started it ends.
 ///
 /// # Errors
 /// If a filter forbids the system call.
-pub fn end_with_parent_thread() -> io::Result<()> {
-    Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
+pub fn resume_after_parent() -> io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(Signal::CONT))?)
 }
 
 /// Adds to the niceness of this thread and of the threads that it starts later, if the system permits it.

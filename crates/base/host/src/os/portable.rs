@@ -58,7 +58,7 @@ pub fn ignores_signal(number: i32) -> bool {
 }
 
 /// Does nothing, and never fails.
-pub fn end_with_parent_thread() -> io::Result<()> {
+pub fn resume_after_parent() -> io::Result<()> {
     Ok(())
 }
 

@@ -114,9 +114,14 @@ impl Server {
         self.url(&config, address).filter(|_| is_shown && !config.node.roles.witness)
     }
 
+    /// Returns the bound address of the schema registry's listener.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        Some(self.registry.as_ref()?.address())
+    }
+
     /// Returns the address of the schema registry, if it has a listener.
     pub fn registry_url(&self) -> Option<String> {
-        let address = self.registry.as_ref()?.address();
+        let address = self.registry_address()?;
         self.url(&http::registry::as_http_listener(&self.broker.node.config()), address)
     }
 

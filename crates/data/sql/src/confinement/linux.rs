@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use landlock::{ABI, Access, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetStatus, path_beneath_rules};
-use rustix::process::Resource;
+use rustix::process::{Resource, Signal, set_parent_process_death_signal};
 
 use super::limit;
 use crate::program;
@@ -95,4 +95,8 @@ fn native(program: &Path) -> Option<PathBuf> {
     let pythons = ["lib", "lib64"].into_iter().flat_map(|name| fs::read_dir(prefix.join(name))).flatten().flatten();
     let packages = pythons.flat_map(|python| ["site-packages", "dist-packages"].map(|name| python.path().join(name)));
     packages.map(|packages| packages.join("duckdb_cli/duckdb")).find(|path| program::is_executable(path))
+}
+
+pub(super) fn end_with_parent_thread() -> std::io::Result<()> {
+    Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }

@@ -8,3 +8,7 @@ pub fn isolate_thread() {}
 pub(super) fn confine(_program: &Path, _directory: &Path) -> Result<PathBuf, String> {
     Err("only Linux can confine DuckDB".to_owned())
 }
+
+pub(super) fn end_with_parent_thread() -> std::io::Result<()> {
+    Ok(())
+}

@@ -15,7 +15,7 @@ use yeoul_tools::connection::read_properties;
 use yeoul_tools::terminal::failure::Failure;
 
 use super::StartArgs;
-use crate::commands::running_brokers::{console_conflict, running_brokers};
+use crate::commands::running_brokers::running_brokers;
 use crate::commands::server::{program, read_config};
 use config::shell_word;
 
@@ -189,10 +189,7 @@ fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternat
             broker.id,
             program()
         ),
-        None => {
-            let other = || format!("another program uses port {port}. Stop that program");
-            format!("{}, or {alternative}", console_conflict(port).unwrap_or_else(other))
-        }
+        None => format!("another program uses port {port}. Stop that program, or {alternative}"),
     }))
 }
 

@@ -157,7 +157,6 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    /// Linux kills the child when the calling thread ends, so only the main thread may call this function.
     fn spawn(&self, is_replacement: bool) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(self.root.log(self.status.id))?;
         Command::new(host::own_program()?)

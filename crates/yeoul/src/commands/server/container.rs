@@ -74,6 +74,16 @@ pub fn console_note(address: Option<SocketAddr>) -> &'static str {
     }
 }
 
+/// Like [`console_note`], for the schema registry.
+pub fn registry_note(address: Option<SocketAddr>) -> &'static str {
+    if is_inside() && address.is_some_and(|address| address.ip().is_loopback()) {
+        " (only inside the container. To open it without a login, add -p 127.0.0.1:8081:8081 \
+         -e KAFKA_YEOUL_REGISTRY_LISTENER=:8081 -e KAFKA_YEOUL_REGISTRY_ANONYMOUS_ENABLE=true)"
+    } else {
+        ""
+    }
+}
+
 /// Adds the listeners and the log directory to the settings of the user.
 /// `data` is the directory for a container without a volume.
 ///

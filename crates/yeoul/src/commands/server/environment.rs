@@ -139,7 +139,7 @@ pub fn defaults(port: u16) -> Properties {
 fn on_port(listeners: &str, port: u16) -> String {
     let moved = listeners.split(',').map(|listener| match listener.rsplit_once(':') {
         Some((start, "9092")) => format!("{start}:{port}"),
-        Some((start, "9093")) => format!("{start}:{}", port + 1),
+        Some((start, "9093")) => format!("{start}:{}", if port == 0 { 0 } else { port + 1 }),
         _ => listener.to_owned(),
     });
     moved.collect::<Vec<_>>().join(",")

@@ -1,0 +1,94 @@
+//! `yeoul server --temporary`: a broker for one test. `docs/commands.md` has its contract.
+
+use std::io::{self, ErrorKind, Write};
+use std::thread;
+use std::time::Duration;
+
+use config::keys::broker::*;
+use config::{Notice, Properties};
+use rustix::fs::{FileType, fstat};
+use server::Server;
+
+/// The records are deleted anyway, so a clean shutdown is not worth a long wait.
+pub const STOP_MAX: Duration = Duration::from_secs(1);
+/// The time from the end of standard input to the exit, even if the start hangs.
+const EXIT_MAX: Duration = Duration::from_secs(10);
+/// The pause between two reads of an input that does not block.
+const INPUT_INTERVAL: Duration = Duration::from_millis(50);
+
+const DEFAULTS: [(&str, &str); 7] = [
+    (GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS.name, "0"),
+    (GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS.name, "0"),
+    (GROUP_SHARE_ASSIGNMENT_INTERVAL_MS.name, "0"),
+    // The first group or transaction waits until all partitions exist.
+    (OFFSETS_TOPIC_NUM_PARTITIONS.name, "1"),
+    (TRANSACTION_STATE_LOG_NUM_PARTITIONS.name, "1"),
+    (SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS.name, "1"),
+    // A lake at the default address has the tables of another broker.
+    (YEOUL_CONSOLE_LAKE_URL.name, ""),
+];
+
+/// These settings lead to data that outlives the broker: in a directory, a store or a cluster.
+const REFUSED: [&str; 7] = [
+    LOG_DIRS.name,
+    LOG_DIR.name,
+    METADATA_LOG_DIR.name,
+    config::Tier::URL,
+    PROCESS_ROLES.name,
+    CONTROLLER_QUORUM_VOTERS.name,
+    CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name,
+];
+
+/// Adds the listeners and the defaults to the settings of the user. Fails if a setting leads to lasting data.
+pub fn complete(properties: &mut Properties, port: u16) -> Result<(), String> {
+    if let Some(key) = REFUSED.into_iter().find(|key| properties.get(key).is_some()) {
+        return Err(format!(
+            "cannot use `{key}` with --temporary: this broker runs alone, and deletes its data. Remove one of them"
+        ));
+    }
+    let mut listeners = properties.text(LISTENERS).map_or(format!("PLAINTEXT://127.0.0.1:{port}"), str::to_owned);
+    if properties.text(CONTROLLER_LISTENER_NAMES).is_none() && !listeners.to_uppercase().contains("CONTROLLER:") {
+        listeners.push_str(",CONTROLLER://127.0.0.1:0");
+    }
+    properties.set(LISTENERS.name, listeners);
+    super::add_defaults(properties, &Properties::from_iter(DEFAULTS));
+    Ok(())
+}
+
+/// Fails if a setting has no effect. Nobody reads the warnings of a test that passes.
+pub fn refuse_notices(notices: &[Notice]) -> Result<(), String> {
+    if notices.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<String> = notices.iter().map(Notice::to_string).collect();
+    Err(format!("{}\nWith --temporary, each setting must have its effect. Correct it or remove it", lines.join("\n")))
+}
+
+/// Sends SIGTERM to this process at the end of standard input, if that is a pipe or a socket.
+pub fn stop_at_end_of_input() -> io::Result<()> {
+    if !matches!(FileType::from_raw_mode(fstat(io::stdin())?.st_mode), FileType::Fifo | FileType::Socket) {
+        return Ok(());
+    }
+    let watch = || {
+        while io::copy(&mut io::stdin(), &mut io::sink()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+            thread::sleep(INPUT_INTERVAL);
+        }
+        tracing::info!("standard input has ended, which stops a temporary broker");
+        let _ = host::terminate(std::process::id().cast_signed());
+        thread::sleep(EXIT_MAX);
+        std::process::exit(1);
+    };
+    thread::Builder::new().name("yeoul-input".to_owned()).spawn::<_, ()>(watch).map(drop)
+}
+
+/// Prints the only line of standard output. Fails if its reader has left.
+pub fn announce(server: &Server, data: &str) -> Result<(), String> {
+    let line = serde_json::json!({
+        "address": server.advertised().first().map(super::host_port),
+        "console": server.console_url(),
+        "registry": server.registry_url(),
+        "data": data,
+        "pid": std::process::id(),
+    });
+    writeln!(io::stdout(), "{line}").map_err(|error| format!("cannot print the broker's address: {error}"))
+}
