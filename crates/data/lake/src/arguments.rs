@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Parser;
+use client::http::{Endpoint, Url};
 use client::{ClientOptions, LoginKeys, Security};
 use config::keys::client::{BOOTSTRAP_SERVERS, CLIENT_ID, SECURITY_PROTOCOL};
 use config::{Pattern, Properties, SecurityProtocol};
@@ -12,6 +13,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
 use crate::flags::{EXAMPLES, Flags, HELP};
+use crate::group::names::host_name;
+use crate::group::plan::Contact;
 use crate::settings::Settings;
 use crate::topics::Selection;
 
@@ -105,6 +108,22 @@ impl Flags {
     pub fn registry(&self, cluster: &client::Cluster) -> Result<remote::Client, String> {
         let properties = self.client_properties()?;
         remote::Client::select(self.schema_registry.as_deref(), |key| properties.get(key).map(str::to_owned), cluster)
+    }
+
+    /// Returns how other processes reach the catalog that listens at `url`, and a client for their catalogs.
+    pub fn contact(&self, url: &str) -> Result<(Contact, Endpoint), String> {
+        let host = format!("//{}:", host_name());
+        let default = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
+        let url = self.advertised_url.as_ref().unwrap_or(&default).trim_end_matches('/').to_owned();
+        let parsed =
+            Url::parse(&url).ok_or_else(|| format!("set --advertised-url to https://HOST:PORT, not `{url}`"))?;
+        let properties = self.client_properties()?;
+        let client = match parsed.is_https() {
+            true => Endpoint::external(parsed, |key| properties.get(key).map(str::to_owned)),
+            false => Ok(Endpoint::new(parsed)),
+        };
+        let token = getrandom::u64().map_err(|error| error.to_string())?;
+        Ok((Contact { url, token }, client.map_err(|error| error.to_string())?))
     }
 
     fn client_properties(&self) -> Result<Properties, String> {

@@ -1,6 +1,7 @@
 //! A read-only Iceberg REST catalog. It commits a topic's new records before it answers a request for the table.
 
 mod loading;
+mod owners;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -143,6 +144,9 @@ fn not_found(kind: &'static str, message: String) -> Refusal {
 }
 
 async fn route(request: &Parts, workers: &Workers) -> Result<Value, Refusal> {
+    if let Some(freshness) = owners::answer(request.uri.path(), workers).await {
+        return Ok(json!(freshness));
+    }
     check_host(request)?;
     check_origin(request)?;
     let path: Vec<&str> = request.uri.path().split('/').filter(|part| !part.is_empty()).collect();
@@ -178,7 +182,7 @@ fn only_namespace() -> String {
 
 async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, Refusal> {
     let peeks = request.uri.query() == Some("commit=false");
-    let table = if peeks { loading::peek(name, workers) } else { loading::load(name, workers).await? };
+    let table = if peeks { loading::peek(name, workers).await? } else { loading::load(name, workers).await? };
     let Some(mut table) = table else {
         let hint = "Give a topic a table with `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));

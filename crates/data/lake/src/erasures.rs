@@ -301,7 +301,7 @@ impl Finisher {
             }
             self.finished.extend((is_erased && reported.is_ok()).then_some(id));
         }
-        if needs_rewrite && self.workers.get(&topic.name).is_none() {
+        if needs_rewrite && self.workers.get(&topic.name).is_none() && self.workers.group.owns(&topic.name) {
             Tables::open(shared, topic).await?.erase_without_reader().await?;
         }
         reported

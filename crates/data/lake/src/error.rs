@@ -10,7 +10,10 @@ use thiserror::Error;
 /// No message contains the content of a record.
 #[derive(Debug, Error)]
 pub enum LakeError {
-    #[error("another lake process has taken over the table")]
+    #[error(
+        "another lake process has taken over the table. If this repeats, give all processes the same --group, \
+         and the permission Read on the groups with that prefix"
+    )]
     Conflict,
     #[error("the table was dropped")]
     Dropped,

@@ -23,6 +23,9 @@ pub struct Flags {
     /// Loopback address of the catalog
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8181", value_parser = loopback_address)]
     pub listen: SocketAddr,
+    /// Address at which other lake processes reach this catalog [default: that of --listen]
+    #[arg(long, value_name = "URL")]
+    pub advertised_url: Option<String>,
     /// Write the topics that match this regular expression, instead of those with yeoul.table.enable=true
     #[arg(long, value_name = "PATTERN")]
     pub topics: Option<String>,
@@ -38,7 +41,7 @@ pub struct Flags {
     /// Keys at which an upsert table pauses; each needs about 80 bytes of memory
     #[arg(long, value_name = "COUNT", default_value_t = 20_000_000)]
     pub upsert_keys_max: usize,
-    /// Group whose offsets show the lag of the tables
+    /// Group whose offsets show the lag of the tables. Processes share the topics in a group with this prefix
     #[arg(long, value_name = "ID", default_value = "yeoul-lake")]
     pub group: String,
     /// Brokers to connect to first

@@ -12,6 +12,7 @@ mod dropping;
 mod erasures;
 mod error;
 mod flags;
+mod group;
 mod iceberg;
 mod priority;
 mod reader;
@@ -32,6 +33,7 @@ use std::time::Duration;
 use clap::Parser;
 use clap::error::ErrorKind;
 use client::{ClientOptions, Cluster, REPORT_CLIENT_ID};
+use futures::FutureExt;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::net::TcpListener;
@@ -41,6 +43,7 @@ use tracing::{info, warn};
 use arguments::Arguments;
 use erasures::Finisher;
 use flags::{Action, Flags};
+use group::Member;
 use registration::Registrar;
 use store::Store;
 use topics::{Selection, Supervisor};
@@ -104,20 +107,25 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     }
     let registrar = Registrar::new(private.share_connections(), store.location());
     let group_cluster = lister.share_connections();
+    let (contact, peer_client) = flags.contact(&url)?;
+    let group_id = group::names::group(&flags.group, vec![registration::without_credentials(store.location())]);
+    let mut member = Member::new(&cluster, group_id, listener.local_addr()?, contact);
     let mut shared = Shared::new(store, flags.commit_interval(), cores);
     shared.keys_max = flags.upsert_keys_max;
     shared.registry = Some(registry);
-    let (supervisor, workers) = Supervisor::new(lister, cluster, registrar.share(), selection, shared);
+    let (supervisor, workers) =
+        Supervisor::new(lister, cluster, registrar.share(), selection, shared, member.group.clone(), peer_client);
     Finisher::spawn(private.share_connections(), workers.clone(), flags.erasure_grace_ms.into())?;
     tokio::select! {
         () = supervisor.run(private) => {}
         () = registrar.run() => {}
+        () = member.run() => {}
         () = catalog::serve(listener, workers.clone()) => {}
         () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
         () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),
     }
     tokio::select! {
-        () = workers.stop() => {}
+        () = workers.stop().then(|()| member.leave()) => {}
         () = stop_signal() => {}
     }
     Ok(())

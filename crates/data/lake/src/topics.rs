@@ -1,10 +1,11 @@
-//! Finds the topics that need a table, and keeps a worker running for each.
+//! Finds the topics that need a table, and keeps a worker running for each that this process owns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use client::http::Endpoint;
 use client::{ClientError, Cluster, ConfigResourceType, TopicPartition};
 use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
 use config::Pattern;
@@ -19,6 +20,8 @@ use tracing::{debug, warn};
 
 use crate::erasures::Listing;
 use crate::error::LakeError;
+use crate::group::Group;
+use crate::group::plan::{Contact, Offer, Plan};
 use crate::iceberg::metadata::Metadata;
 use crate::reader::Topic;
 use crate::registration::Registrar;
@@ -41,6 +44,11 @@ pub struct Workers {
     pub shared: Arc<Shared>,
     /// The erasures of the last discovery, after it has started its workers.
     pub listings: watch::Sender<Listing>,
+    pub group: Group,
+    /// Has the trusted certificates for requests to other processes.
+    pub peer_client: Endpoint,
+    /// The topics that this process leaves to others. `None` until the group has chosen an owner.
+    pub elsewhere: Mutex<BTreeMap<String, Option<Contact>>>,
     handles: Mutex<BTreeMap<String, Handle>>,
     discoveries: mpsc::Sender<oneshot::Sender<()>>,
 }
@@ -48,6 +56,11 @@ pub struct Workers {
 impl Workers {
     pub fn get(&self, topic: &str) -> Option<Handle> {
         self.handles.lock().get(topic).cloned()
+    }
+
+    /// Whether this process or another one fills the topic's table.
+    pub fn is_filled(&self, topic: &str) -> bool {
+        self.elsewhere.lock().contains_key(topic) || self.get(topic).is_some()
     }
 
     pub fn all(&self) -> Vec<Handle> {
@@ -122,11 +135,16 @@ impl Supervisor {
         registrar: Registrar,
         selection: Selection,
         shared: Shared,
+        group: Group,
+        peer_client: Endpoint,
     ) -> (Supervisor, Arc<Workers>) {
         let (discoveries, requests) = mpsc::channel(64);
         let workers = Arc::new(Workers {
             shared: Arc::new(shared),
             listings: Default::default(),
+            group,
+            peer_client,
+            elsewhere: Mutex::default(),
             handles: Mutex::default(),
             discoveries,
         });
@@ -137,7 +155,9 @@ impl Supervisor {
     /// Never returns. `private` has the client id for the requests that only Yeoul knows.
     pub async fn run(mut self, mut private: Cluster) {
         let mut waiting = Vec::new();
-        let mut has_resumed = false;
+        let mut plans = self.workers.group.plan.subscribe();
+        let mut resumed_with_peers = None;
+        let mut offer = Offer::default();
         loop {
             let mut problems = Vec::new();
             match self.find(&mut problems).await {
@@ -146,13 +166,20 @@ impl Supervisor {
                     let mut listing = Listing { cluster_id: cluster_id.clone(), ..Listing::default() };
                     let admits = |name: &str| self.selection.admits(name);
                     let listed = listing.fetch(&mut private, &self.workers.shared, admits, &mut problems).await;
+                    offer.fills = topics.iter().map(|(topic, _)| topic.name.clone()).collect();
+                    if listed.is_ok() {
+                        offer.erases = listing.by_topic.keys().cloned().collect();
+                    }
+                    let plan = self.workers.group.offer(offer.clone()).await;
+                    listing.by_topic.retain(|name, _| plan.owns(name));
                     topics.retain(|(topic, _)| {
                         listed.is_ok() || self.workers.get(&topic.name).is_some_and(|it| it.topic == *topic)
                     });
-                    self.apply(topics, &mut problems).await;
-                    if !has_resumed {
+                    self.apply(topics, &plan, &mut problems).await;
+                    // A process that has left can have interrupted a widening.
+                    if !plan.is_pending() && resumed_with_peers != Some(plan.peers.len()) {
                         let resumed = self.resume_tables(&cluster_id).await;
-                        has_resumed = resumed.is_ok();
+                        resumed_with_peers = resumed.is_ok().then_some(plan.peers.len());
                         problems.extend(resumed.err().map(|error| format!("cannot list the tables: {error}")));
                     }
                     match listed {
@@ -168,7 +195,10 @@ impl Supervisor {
             self.warned = problems;
             // Dropping a sender ends the wait of its request.
             waiting.clear();
-            let _ = timeout(DISCOVERY_INTERVAL, self.requests.recv_many(&mut waiting, 64)).await;
+            tokio::select! {
+                _ = timeout(DISCOVERY_INTERVAL, self.requests.recv_many(&mut waiting, 64)) => {}
+                _ = plans.changed() => {}
+            }
         }
     }
 
@@ -221,11 +251,19 @@ impl Supervisor {
         Ok(settings)
     }
 
-    async fn apply(&mut self, topics: Vec<(Topic, Settings)>, problems: &mut Vec<String>) {
+    async fn apply(&mut self, mut topics: Vec<(Topic, Settings)>, plan: &Plan, problems: &mut Vec<String>) {
+        let elsewhere = plan.elsewhere(topics.iter().map(|(topic, _)| &topic.name));
+        topics.retain(|(topic, _)| plan.owns(&topic.name));
+        // A query must find a moving table in at least one place.
+        self.workers.elsewhere.lock().extend(elsewhere.clone());
         for handle in self.workers.all() {
+            let is_moved = elsewhere.contains_key(&handle.topic.name);
+            if is_moved {
+                handle.control.send_modify(|control| control.is_moved = true);
+            }
             let is_ending = handle.control.borrow().is_stopping || handle.status.has_changed().is_err();
             if is_ending || !topics.iter().any(|(topic, _)| *topic == handle.topic) {
-                let has_successor = topics.iter().any(|(topic, _)| topic.name == handle.topic.name);
+                let has_successor = is_moved || topics.iter().any(|(topic, _)| topic.name == handle.topic.name);
                 self.retire(handle, has_successor).await;
             }
         }
@@ -239,11 +277,12 @@ impl Supervisor {
                 });
                 continue;
             }
-            let control = Control { settings, bytes_max, wanted: None, is_stopping: false, is_retired: false };
+            let control = Control { settings, bytes_max, ..Control::default() };
             if let Err(error) = self.spawn(topic, control) {
                 problems.push(format!("cannot start a thread for topic {name}: {error}"));
             }
         }
+        *self.workers.elsewhere.lock() = elsewhere;
     }
 
     fn spawn(&mut self, topic: Topic, control: Control) -> std::io::Result<()> {
@@ -268,7 +307,7 @@ impl Supervisor {
 
     async fn resume_table(&mut self, name: &str, cluster_id: &str) -> Result<(), LakeError> {
         // Another process can fill a table outside of the selection.
-        if !self.selection.admits(name) || self.workers.get(name).is_some() {
+        if !self.selection.admits(name) || self.workers.is_filled(name) {
             return Ok(());
         }
         let store = &self.workers.shared.store;
@@ -277,7 +316,7 @@ impl Supervisor {
             self.registrar.defer(name);
         }
         if let Some((topic, settings)) = version.and_then(|it| unfinished(name, cluster_id, &it.metadata)) {
-            self.spawn(topic, Control { settings, bytes_max: 0, wanted: None, is_stopping: true, is_retired: true })?;
+            self.spawn(topic, Control { settings, is_stopping: true, is_retired: true, ..Control::default() })?;
         }
         Ok(())
     }

@@ -27,16 +27,15 @@ use crate::registration::{Registrar, check_mounted};
 use crate::rows::erasure::Erasure;
 use crate::settings::Settings;
 use crate::store::Store;
-use crate::table::marks;
 use crate::upsert::audit::Audit;
-use crate::writer::{Version, newest_version};
+use crate::writer::Version;
 use tables::{Kind, Tables};
 
 /// The pause between fetches when the lake has read all records.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after an error, and while a merge runs.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
-/// The pause before a table is opened again after an error of the store.
+/// The pause before a table is opened again after an error. After a conflict, the group can move it meanwhile.
 const REOPEN_PAUSE: Duration = Duration::from_secs(5);
 /// A backfill commits at this interval. Each commit flushes five files, which delays the flushes of a broker on the
 /// same disk.
@@ -97,7 +96,7 @@ impl Shared {
 }
 
 /// The requests to a worker.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Control {
     pub settings: Settings,
     /// The memory for uncommitted records.
@@ -107,6 +106,8 @@ pub struct Control {
     pub is_stopping: bool,
     /// Whether the worker stops because the topic is deleted or disabled, while the process continues.
     pub is_retired: bool,
+    /// Whether another process gets the table. A last commit would conflict with that process.
+    pub is_moved: bool,
 }
 
 /// A time on both clocks.
@@ -251,11 +252,13 @@ impl Session {
 impl Worker {
     async fn run(mut self) {
         while let Err(error) = self.write().await {
+            if self.control.borrow().is_moved {
+                break;
+            }
             self.report(&error);
             match error {
                 // The next discovery knows whether the topic still needs a table.
                 LakeError::Dropped => break,
-                LakeError::Conflict => self.stand_by().await,
                 _ => self.pause(REOPEN_PAUSE).await,
             }
             if self.control.borrow().is_stopping {
@@ -301,39 +304,6 @@ impl Worker {
     fn is_awaited(&self, is_complete: bool) -> bool {
         let control = self.control.borrow();
         control.is_stopping || (self.is_wanted(&control) && (is_complete || !self.status.borrow().is_backfilling))
-    }
-
-    /// Leaves the tables to another process, until this process gets a query or the other process stops committing.
-    async fn stand_by(&mut self) {
-        let location = Kind::Records.location(&self.shared.store, &self.topic.name);
-        let mut behind_at = None;
-        loop {
-            let control = self.control.borrow_and_update().clone();
-            if control.is_stopping || self.is_wanted(&control) {
-                // The other process gets the time to finish its commit.
-                return sleep(SHORT_PAUSE).await;
-            }
-            let lagging = match (newest_version(&self.shared.store, &location).await, self.reader.ends().await) {
-                (Ok(None), _) => return,
-                (Ok(Some(version)), Ok(ends)) => {
-                    (is_behind(&version, &ends) || self.lacks_erasure(&version)).then_some(version.number)
-                }
-                _ => None,
-            };
-            if lagging.is_some() && lagging == behind_at {
-                return;
-            }
-            behind_at = lagging;
-            self.wait(2 * self.shared.commit_interval).await;
-        }
-    }
-
-    fn lacks_erasure(&self, version: &Version) -> bool {
-        let marks = marks::load(&version.metadata);
-        self.shared
-            .erasures_of(&self.topic.name)
-            .iter()
-            .any(|it| !marks.contains_key(&it.request.erasure_id.to_string()))
     }
 
     /// Commits the rows that were read so far, and applies new erasures. A damaged file must not stop the table.
@@ -391,6 +361,9 @@ impl Worker {
         self.publish(&session, |_| {});
         loop {
             let control = self.control.borrow_and_update().clone();
+            if control.is_moved {
+                return Ok(());
+            }
             if control.is_stopping {
                 session.stage(&control.settings).await?;
                 self.commit(&mut session, &control.settings, None).await?;
@@ -433,7 +406,7 @@ impl Worker {
         let before = session.cursor.progress.clone();
         let read = match session.tables.load_keys().await {
             Ok(true) => self.read(session, settings, is_due).await,
-            Ok(false) => return session.tables.keep_ownership().await,
+            Ok(false) => return Ok(()),
             Err(error) => Err(error),
         };
         match &read {
@@ -554,11 +527,4 @@ fn is_transient(error: LakeError) -> bool {
         LakeError::Client(error) => error.is_retriable(),
         error => matches!(error, LakeError::Truncated(_)),
     }
-}
-
-fn is_behind(version: &Version, ends: &Offsets) -> bool {
-    let positions = version.metadata.snapshot().map(|snapshot| &snapshot.summary.progress.partitions);
-    let offset =
-        |partition| positions.and_then(|positions| positions.get(partition)).map_or(0, |position| position.offset);
-    ends.iter().any(|(partition, end)| offset(partition) < *end)
 }

@@ -229,7 +229,6 @@ impl Writer {
     }
 
     /// A write fails if a successor deletes the unfinished file.
-    /// This writer must then stand by, instead of taking the table back.
     async fn explain<T>(&self, error: LakeError) -> Result<T> {
         let next = names::metadata_file(self.table.names.location(), self.versions.back().map_or(1, |last| last + 1));
         Err(if let Ok(true) = self.store.exists(&next).await { LakeError::Conflict } else { error })

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use columns::PARTITION_ALIAS;
 use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
-use tokio::time::timeout;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
 
+use super::owners;
 use crate::error::{LakeError, Result};
 use crate::iceberg::schema::id;
 use crate::table::names;
@@ -20,6 +22,46 @@ use crate::writer::{Version, newest_version};
 const ERRORS_SUFFIX: &str = ".errors";
 /// `true` if the table has all records that were acknowledged before the request.
 const COMPLETE: &str = "yeoul.complete";
+const MISSING: &str = "the owner of the table writes to another storage. Give each storage its own --group";
+const UNFILLED: &str =
+    "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable";
+
+/// What the process that fills a table knows about its missing records.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Freshness {
+    is_fresh: bool,
+    /// Whether the stored table belongs to another cluster.
+    is_foreign: bool,
+    reason: Option<String>,
+    complete_as_of: Option<String>,
+    missing_offsets: Option<i64>,
+}
+
+impl Freshness {
+    pub fn of(status: &Status, asked: Instant) -> Freshness {
+        Freshness {
+            is_fresh: status.covers(asked),
+            is_foreign: status.problem.as_ref().is_some_and(|problem| problem.is_foreign),
+            reason: (!status.covers(asked)).then(|| reason(status).to_owned()),
+            complete_as_of: status.complete_as_of.map(|moment| moment.text()),
+            missing_offsets: Some(status.missing_offsets),
+        }
+    }
+
+    /// Gives a reason only for a lasting delay.
+    pub fn without_commit(status: &Status) -> Freshness {
+        let freshness = Freshness::of(status, Instant::now());
+        if status.problem.is_some() || status.is_backfilling {
+            freshness
+        } else {
+            Freshness { reason: None, ..freshness }
+        }
+    }
+
+    fn unknown(reason: &str) -> Freshness {
+        Freshness { reason: Some(reason.to_owned()), ..Freshness::default() }
+    }
+}
 
 /// Returns the names of all tables, including the tables of deleted topics.
 pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
@@ -30,6 +72,7 @@ pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
 async fn known_names(workers: &Workers) -> Result<BTreeSet<String>> {
     let store = &workers.shared.store;
     let mut names = BTreeSet::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
+    names.extend(workers.elsewhere.lock().keys().cloned());
     names.extend(store.folders(&Kind::Records.folder(store)).await?);
     names.extend(store.folders(&Kind::Errors.folder(store)).await?.into_iter().map(|topic| topic + ERRORS_SUFFIX));
     Ok(names)
@@ -39,7 +82,7 @@ async fn known_names(workers: &Workers) -> Result<BTreeSet<String>> {
 /// The table of a topic hides an error table of the same name.
 pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
     let asked = Instant::now();
-    if workers.get(name).is_none() {
+    if !workers.is_filled(name) {
         workers.discover().await;
     }
     if let Some(table) = load_exactly(name, asked, workers).await? {
@@ -53,17 +96,16 @@ pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
     }
 }
 
-/// Returns the last commit of a table that this process fills, without causing a commit.
-/// It gives a reason only for a lasting delay.
-pub fn peek(topic: &str, workers: &Workers) -> Option<Version> {
-    let status = workers.get(topic)?.status.borrow().clone();
-    let mut table = status.records.as_deref()?.clone().with_status(Some(&status), Instant::now());
-    if status.problem.is_none() && !status.is_backfilling {
-        table.metadata.properties.remove(INCOMPLETE_REASON);
-        let stored = status.records?.metadata.properties.get(INCOMPLETE_REASON).cloned();
-        table.metadata.properties.extend(stored.map(|reason| (INCOMPLETE_REASON.to_owned(), reason)));
+/// Returns the last commit of a table that a process fills, without causing a commit.
+pub async fn peek(topic: &str, workers: &Workers) -> Result<Option<Version>> {
+    if let Some(worker) = workers.get(topic) {
+        let status = worker.status.borrow();
+        return Ok(status.records.as_deref().map(|table| table.clone().with(Freshness::without_commit(&status))));
     }
-    Some(table)
+    let Some(answer) = owners::ask(topic, true, workers).await else { return Ok(None) };
+    let freshness = answer.unwrap_or_else(|why| Freshness::unknown(&why));
+    let store = &workers.shared.store;
+    Ok(newest_version(store, &Kind::Records.location(store, topic)).await?.map(|table| table.with(freshness)))
 }
 
 async fn load_exactly(name: &str, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
@@ -77,10 +119,11 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
     if !is_topic_name(topic) {
         return Ok(None);
     }
-    let status = wait_for_commit(topic, asked, workers).await;
+    let (status, freshness) = refresh(topic, asked, workers).await;
     let store = &workers.shared.store;
-    if let Some(problem) = status.as_ref().and_then(|status| status.problem.as_ref()).filter(|it| it.is_foreign) {
-        return Err(io::Error::other(problem.text.clone()).into());
+    let failure = || Err(io::Error::other(freshness.reason.as_deref().unwrap_or(MISSING)).into());
+    if freshness.is_foreign {
+        return failure();
     }
     // After a problem, another process may have committed newer versions.
     let current =
@@ -92,14 +135,30 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
             version => version?,
         },
     };
-    match (table, &status) {
-        (None, Some(status)) if kind == Kind::Records => Err(io::Error::other(reason(Some(status))).into()),
-        (table, _) => Ok(table.map(|table| table.with_status(status.as_ref(), asked))),
+    if table.is_none() && kind == Kind::Records && workers.is_filled(topic) {
+        return failure();
+    }
+    Ok(table.map(|table| table.with(freshness)))
+}
+
+/// Requests a commit from the table's owner, which can change meanwhile. Only an own worker has a status.
+async fn refresh(topic: &str, asked: Instant, workers: &Workers) -> (Option<Status>, Freshness) {
+    loop {
+        if let Some(status) = wait_for_commit(topic, asked, workers).await {
+            let freshness = Freshness::of(&status, asked);
+            return (Some(status), freshness);
+        }
+        match owners::ask(topic, false, workers).await {
+            Some(Ok(freshness)) => return (None, freshness),
+            Some(Err(why)) if asked.elapsed() >= workers.shared.wait_max() => return (None, Freshness::unknown(&why)),
+            None if !workers.is_filled(topic) => return (None, Freshness::unknown(UNFILLED)),
+            _ => sleep(Duration::from_millis(100)).await,
+        }
     }
 }
 
 /// Asks the topic's worker for a commit, and returns its status afterwards. `None` if the topic has no worker.
-async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
+pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
     let wait_max = workers.shared.wait_max();
     // A small table widens while the query waits. A long rewrite must not delay the queries of the other columns.
     let widens = |status: &Status| status.widening_since.is_some_and(|since| since.elapsed() < wait_max);
@@ -127,13 +186,12 @@ async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Opti
     timeout(wait_max, wait).await.unwrap_or_else(|_| workers.get(topic).map(|handle| handle.status.borrow().clone()))
 }
 
-fn reason(status: Option<&Status>) -> &str {
+fn reason(status: &Status) -> &str {
     match status {
-        None => "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable",
-        Some(Status { problem: Some(problem), .. }) => &problem.text,
-        Some(Status { is_backfilling: true, .. }) => "the lake is filling the table with older records",
-        Some(Status { records: None, .. }) => "the lake is opening or upgrading the table",
-        Some(_) => "the commit took longer than the catalog waits",
+        Status { problem: Some(problem), .. } => &problem.text,
+        Status { is_backfilling: true, .. } => "the lake is filling the table with older records",
+        Status { records: None, .. } => "the lake is opening or upgrading the table",
+        _ => "the commit took longer than the catalog waits",
     }
 }
 
@@ -143,16 +201,15 @@ impl Version {
         names::metadata_file(&self.metadata.location, self.number)
     }
 
-    fn with_status(mut self, status: Option<&Status>, asked: Instant) -> Version {
+    fn with(mut self, freshness: Freshness) -> Version {
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
-        let is_fresh = status.is_some_and(|status| status.covers(asked));
         // A table stores a reason if it has missed records for good.
-        let is_complete = is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);
+        let is_complete = freshness.is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);
         let properties = [
             (COMPLETE, Some(is_complete.to_string())),
-            (INCOMPLETE_REASON, (!is_fresh).then(|| reason(status).to_owned())),
-            (COMPLETE_AS_OF, status.and_then(|status| status.complete_as_of).map(|moment| moment.text())),
-            (MISSING_OFFSETS, status.map(|status| status.missing_offsets.to_string())),
+            (INCOMPLETE_REASON, freshness.reason),
+            (COMPLETE_AS_OF, freshness.complete_as_of),
+            (MISSING_OFFSETS, freshness.missing_offsets.map(|count| count.to_string())),
         ];
         self.metadata
             .properties

@@ -50,7 +50,6 @@ impl Worker {
                 audit.add_record(row.partition, row.record.offset, row.record.timestamp);
             }
             self.erase(session, settings).await?;
-            session.tables.keep_ownership().await?;
             if cursor.progress == before {
                 sleep(SHORT_PAUSE).await;
             }

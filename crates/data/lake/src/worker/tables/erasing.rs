@@ -6,7 +6,6 @@ mod tests;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tracing::info;
 
 use super::{ERROR_ROWS, FINGERPRINTS, Maintained, Merges, Shared, Tables, now_ms};
@@ -109,7 +108,7 @@ impl Maintained {
         self.merges = Merges::default();
         for input in &affected {
             let _permit = shared.small_merges.acquire().await;
-            let content = self.read_as_owner(input, shared).await?;
+            let content = read_data_file(&shared.store, &input.path).await?;
             let kept = erased.kept(&content)?;
             let (content, file) = FileWriter::filtered(&content, &kept)?.finish(self.writer.table.names.data_file())?;
             if file.rows > 0 {
@@ -147,26 +146,12 @@ impl Maintained {
         let mut damage = None;
         for file in files.iter().filter(|file| erased.can_be_in(file)) {
             let _permit = shared.small_merges.acquire().await;
-            match self.read_as_owner(file, shared).await {
+            match read_data_file(&shared.store, &file.path).await {
                 Err(error @ LakeError::Damaged(_)) => damage = Some(error),
                 content => affected.extend(erased.kept(&content?)?.contains(&false).then(|| file.clone())),
             }
         }
         Ok((affected, damage))
-    }
-
-    /// Commits at the usual interval, so that no standby takes the table over during long work.
-    pub(super) async fn keep_ownership(&mut self, shared: &Shared) -> Result<()> {
-        let idle_ms = now_ms().abs_diff(self.writer.table.metadata.last_updated_ms);
-        if u128::from(idle_ms) >= shared.commit_interval.as_millis() {
-            self.writer.commit(now_ms()).await?;
-        }
-        Ok(())
-    }
-
-    async fn read_as_owner(&mut self, file: &DataFile, shared: &Shared) -> Result<Bytes> {
-        self.keep_ownership(shared).await?;
-        read_data_file(&shared.store, &file.path).await
     }
 
     /// The marks need a second commit: they allow the deletion of earlier versions, and a commit fails without its

@@ -324,11 +324,6 @@ impl Tables {
         Ok(false)
     }
 
-    /// Keeps a standby from taking over during long work. Call it only without staged rows.
-    pub async fn keep_ownership(&mut self) -> Result<()> {
-        self.records.keep_ownership(&self.shared).await
-    }
-
     /// Ends an audit, after the lake has read to the end of the topic again and has staged these records.
     /// Returns the next audit if the table can still lack a tombstone. Otherwise, the table is complete.
     pub fn settle(&mut self, done: Option<Audit>, progress: &Progress, settings: &Settings) -> Option<Audit> {

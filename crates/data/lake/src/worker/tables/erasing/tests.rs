@@ -18,7 +18,7 @@ const GRACE_MS: i64 = 300_000;
 const WRAPPED_KEY: &[u8] = br#"{"schema":{"type":"string","optional":false},"payload":"k"}"#;
 
 fn row(offset: i64, timestamp: i64, key: &[u8], value: &'static str) -> Row {
-    let key = Some(Bytes::copy_from_slice(key));
+    let key = Some(bytes::Bytes::copy_from_slice(key));
     let record = Record { offset, timestamp, key, value: Some(value.into()), headers: Vec::new() };
     Row::new(0, 0, record)
 }

@@ -1,0 +1,43 @@
+//! Requests a commit from the process that fills a table.
+//!
+//! Only the verdict passes between the processes. The caller's login stays here, and the table comes from the store.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use client::http::{Endpoint, Url};
+
+use super::loading::{Freshness, wait_for_commit};
+use crate::group::plan::Contact;
+use crate::topics::Workers;
+
+/// Returns the owner's verdict after a commit, or at once if it only `peeks`. `None` if no other process has the topic.
+pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<Freshness, String>> {
+    let owner = workers.elsewhere.lock().get(topic)?.clone();
+    let Some(owner) = owner else { return Some(Err("the lake processes are dividing the topics".to_owned())) };
+    let failed =
+        |why| format!("the process that fills the table does not answer at its --advertised-url {}: {why}", owner.url);
+    Some(request(&owner, topic, peeks, workers).await.map_err(failed))
+}
+
+async fn request(owner: &Contact, topic: &str, peeks: bool, workers: &Workers) -> io::Result<Freshness> {
+    let action = if peeks { "peek" } else { "commit" };
+    let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.token));
+    let url = url.ok_or(io::ErrorKind::InvalidInput)?;
+    let timeout = Duration::from_secs(1) + if peeks { Duration::ZERO } else { workers.shared.wait_max() };
+    let endpoint = Endpoint { url, timeout, ..workers.peer_client.clone() };
+    Ok(serde_json::from_slice(&endpoint.get().await?.success()?)?)
+}
+
+/// Answers [`ask`]. `None` for another path, a wrong token, or a table that this process does not fill.
+pub async fn answer(path: &str, workers: &Workers) -> Option<Freshness> {
+    let asked = Instant::now();
+    let ["", "owner", token, action, topic] = Vec::from_iter(path.split('/'))[..] else { return None };
+    if token.parse() != Ok(workers.group.contact.token) {
+        return None;
+    }
+    match action {
+        "peek" => workers.get(topic).map(|worker| Freshness::without_commit(&worker.status.borrow())),
+        _ => wait_for_commit(topic, asked, workers).await.map(|status| Freshness::of(&status, asked)),
+    }
+}
