@@ -15,8 +15,9 @@ pub const SCHEMA_GUID: &str = "_schema_guid";
 /// The column with the name of a value's type. A struct has this field if its other fields do not show its type.
 pub const SCHEMA_NAME: &str = "_schema_name";
 
-/// The record's own parts, and the metadata columns of Iceberg's Java library and of PyArrow.
+/// The record's own parts, the partition fields, and the metadata columns of Iceberg's Java library and of PyArrow.
 const RESERVED: &str = "_partition _kafka_partition _offset _timestamp _key _key:base64 _headers _value _value:base64 _rest _key_bytes \
+    _timestamp_day _timestamp_hour \
     _file _pos _deleted _spec_id _row_id _last_updated_sequence_number __filename __batch_index __fragment_index __last_in_fragment";
 
 pub(crate) fn is_reserved(name: &str) -> bool {

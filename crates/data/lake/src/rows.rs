@@ -8,6 +8,7 @@ pub mod erasure;
 pub mod evolution;
 pub mod file;
 mod node;
+pub mod partitioning;
 pub mod positions;
 mod rewrite;
 mod shredder;

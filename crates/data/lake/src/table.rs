@@ -8,7 +8,7 @@ pub mod names;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 
 use crate::iceberg::manifest::{DataFile, Manifest};
@@ -16,7 +16,7 @@ use crate::iceberg::metadata::{Metadata, Operation, Progress, Snapshot, Summary}
 use crate::iceberg::schema::{Schema, id};
 use names::Names;
 
-/// This many files of the final size get a manifest that later commits do not rewrite.
+/// This many files get a manifest that later appends do not rewrite.
 const SEALED_FILES: usize = 100;
 
 /// A change of the position delete files.
@@ -31,7 +31,7 @@ pub struct DeleteFiles {
 pub struct Table {
     pub metadata: Metadata,
     pub names: Names,
-    /// The manifests of the current snapshot. Only the last manifest changes with an append.
+    /// The manifests of the current snapshot. An append rewrites only those that are not full.
     pub manifests: Vec<Manifest>,
     /// The next snapshot includes this change.
     pub next_deletes: DeleteFiles,
@@ -144,7 +144,7 @@ impl Table {
         let timestamp_ms = parent.as_ref().map_or(now_ms, |parent| now_ms.max(parent.timestamp_ms + 1));
         let snapshot_id = self.names.snapshot_id(sequence_number);
         let added = added.into_iter().map(|file| Arc::new(DataFile { snapshot_id, sequence_number, ..file }));
-        let mut files = self.dissolve_manifests(removed, timestamp_ms);
+        let mut files = self.dissolve_manifests(operation, removed, timestamp_ms);
         files.extend(added);
         let listed = if operation == Operation::Overwrite { &[] } else { removed };
         self.add_manifests(files, listed, snapshot_id, sequence_number);
@@ -183,17 +183,24 @@ impl Table {
         self.garbage.extend(unused.chain(removed).map(|path| (now_ms, path)));
         if !files.is_empty() {
             let empty = Manifest { path: self.names.manifest(), lists_deletes: true, ..Manifest::default() };
-            self.manifests.push(Manifest { snapshot_id, sequence_number, files, ..empty });
+            let spec = self.metadata.specs.find_or_add(None);
+            self.manifests.push(Manifest { snapshot_id, sequence_number, spec, files, ..empty });
         }
     }
 
     /// Removes the manifests that the next snapshot must rewrite, and returns their remaining files.
-    fn dissolve_manifests(&mut self, removed: &[Arc<DataFile>], now_ms: i64) -> Vec<Arc<DataFile>> {
+    fn dissolve_manifests(
+        &mut self,
+        operation: Operation,
+        removed: &[Arc<DataFile>],
+        now_ms: i64,
+    ) -> Vec<Arc<DataFile>> {
         let removed: HashSet<*const DataFile> = removed.iter().map(Arc::as_ptr).collect();
         let stays = |file: &Arc<DataFile>| removed.is_empty() || !removed.contains(&Arc::as_ptr(file));
         let mut files = Vec::new();
-        for manifest in
-            self.manifests.extract_if(.., |it| !(it.lists_deletes || (is_sealed(it) && it.files.iter().all(stays))))
+        for manifest in self
+            .manifests
+            .extract_if(.., |it| !(it.lists_deletes || (is_sealed(it, operation) && it.files.iter().all(stays))))
         {
             self.garbage.push_back((now_ms, manifest.path));
             files.extend(manifest.files.into_iter().filter(stays));
@@ -208,21 +215,17 @@ impl Table {
         snapshot_id: i64,
         sequence_number: i64,
     ) {
-        let has_enough =
-            files.len() >= SEALED_FILES && files.iter().filter(|file| merging::is_final(file)).count() >= SEALED_FILES;
-        let sealed =
-            if has_enough { files.extract_if(.., |file| merging::is_final(file)).collect() } else { Vec::new() };
-        for (files, deleted) in [(sealed, Vec::new()), (files, removed.to_vec())] {
-            if !files.is_empty() || !deleted.is_empty() {
-                let path = self.names.manifest();
-                self.manifests.push(Manifest {
-                    path,
-                    snapshot_id,
-                    sequence_number,
-                    files,
-                    deleted,
-                    ..Manifest::default()
-                });
+        // The files that merges will soon replace come last, and a manifest gets a narrow range of partitions.
+        files.sort_by_key(|file| (!merging::is_final(file), file.partition));
+        for period in BTreeSet::from_iter(files.iter().chain(removed).map(|file| file.partition.period)) {
+            let spec = self.metadata.specs.find_or_add(period);
+            let empty = Manifest { snapshot_id, sequence_number, spec, ..Manifest::default() };
+            let mut files = files.iter().filter(|file| file.partition.period == period).cloned().peekable();
+            let mut deleted = Vec::from_iter(removed.iter().filter(|file| file.partition.period == period).cloned());
+            while files.peek().is_some() || !deleted.is_empty() {
+                let files = Vec::from_iter(files.by_ref().take(SEALED_FILES));
+                let deleted = if files.len() < SEALED_FILES { std::mem::take(&mut deleted) } else { Vec::new() };
+                self.manifests.push(Manifest { path: self.names.manifest(), files, deleted, ..empty.clone() });
             }
         }
     }
@@ -259,8 +262,11 @@ impl Table {
     }
 }
 
-fn is_sealed(manifest: &Manifest) -> bool {
-    manifest.files.len() >= SEALED_FILES
-        && manifest.deleted.is_empty()
-        && manifest.files.iter().all(|file| merging::is_final(file))
+/// Whether a snapshot keeps a manifest from which it removes no file.
+fn is_sealed(manifest: &Manifest, operation: Operation) -> bool {
+    // The manifests of other programs have statistics and partitions that a rewrite would lose.
+    if operation == Operation::Append && names::written_for(&manifest.path).is_none() {
+        return !manifest.files.is_empty();
+    }
+    manifest.files.len() >= SEALED_FILES && manifest.deleted.is_empty()
 }

@@ -1,128 +1,87 @@
-//! The part of Avro's container files and binary encoding that manifests need.
+//! Avro's container files, with limits for those that other programs have written.
 
-use std::io::{Read, Write};
-
-use flate2::Compression;
-use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::types::Value;
+use apache_avro::{AvroResult, Codec, DeflateSettings, Reader, Schema, Writer};
+use miniz_oxide::deflate::CompressionLevel;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
 
 const MAGIC: &[u8] = b"Obj\x01";
-/// The marker after each block. A file has one block, so no reader searches for the marker.
-const SYNC: &[u8; 16] = b"yeoul-lake-avro1";
-const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
+/// Each block starts a new compressor.
+const BLOCK_BYTES: usize = 1 << 20;
+/// The limit for a decompressed block, and for a decoded record.
+const ALLOCATION_BYTES_MAX: usize = 64 << 20;
+/// The limits for the [`weight`] of all records: in total, and for each byte of the file.
+const WEIGHT_MAX: usize = 128 << 20;
+const EXPANSION_MAX: usize = 1024;
 
-/// Encodes values.
-#[derive(Default)]
-pub struct Encoder(Vec<u8>);
-
-impl Encoder {
-    /// Adds an `int` or a `long`.
-    pub fn long(&mut self, value: impl Into<i64>) {
-        let value: i64 = value.into();
-        let mut zigzag = ((value << 1) ^ (value >> 63)).cast_unsigned();
-        while zigzag >= 0x80 {
-            self.0.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
+/// Returns a file with these records. They must fit the schema.
+pub fn write(schema: &Json, metadata: &[(&str, String)], records: impl Iterator<Item = impl Serialize>) -> Vec<u8> {
+    let encode = || -> AvroResult<Vec<u8>> {
+        let schema = Schema::parse_str(&schema.to_string())?;
+        let codec = Codec::Deflate(DeflateSettings::new(CompressionLevel::BestSpeed));
+        let mut writer =
+            Writer::builder().schema(&schema).writer(Vec::new()).codec(codec).block_size(BLOCK_BYTES).build()?;
+        for (key, value) in metadata {
+            writer.add_user_metadata((*key).to_owned(), value)?;
         }
-        self.0.push(zigzag as u8);
-    }
+        writer.extend_ser(records)?;
+        writer.into_inner()
+    };
+    encode().expect("the records fit their schema, and writing to memory cannot fail")
+}
 
-    pub fn count(&mut self, count: usize) {
-        self.long(count as i64);
-    }
+/// Returns an entry of a file's header that contains JSON.
+pub fn header<T: DeserializeOwned>(file: &[u8], key: &str) -> Option<T> {
+    apache_avro::util::max_allocation_bytes(ALLOCATION_BYTES_MAX);
+    let schema = Schema::map(Schema::Bytes).build();
+    let reader = GenericDatumReader::builder(&schema).build().ok()?;
+    let Value::Map(entries) = reader.read_value(&mut file.strip_prefix(MAGIC)?).ok()? else { return None };
+    let Value::Bytes(text) = entries.get(key)? else { return None };
+    serde_json::from_slice(text).ok()
+}
 
-    /// Adds a `string` or `bytes`.
-    pub fn bytes(&mut self, bytes: impl AsRef<[u8]>) {
-        self.count(bytes.as_ref().len());
-        self.0.extend_from_slice(bytes.as_ref());
+/// Returns the records of a file, without the fields that `T` lacks. `None` if it is damaged or exceeds a limit.
+pub fn read<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
+    if has_nested_default(&header(file, "avro.schema")?) {
+        return None;
     }
-
-    /// Selects the second branch of a union with null.
-    pub fn present(&mut self) -> &mut Encoder {
-        self.long(1);
-        self
+    let mut weight_left = file.len().saturating_mul(EXPANSION_MAX).min(WEIGHT_MAX);
+    let mut records = Vec::new();
+    // The library's direct deserializer has no limit for arrays of empty values.
+    for value in Reader::new(file).ok()? {
+        let value = value.ok()?;
+        weight_left = weight_left.checked_sub(weight(&value))?;
+        records.push(apache_avro::from_value(&value).ok()?);
     }
+    Some(records)
+}
 
-    /// Adds an `array` or a `map`.
-    pub fn array<T>(&mut self, items: impl Iterator<Item = T> + Clone, mut encode: impl FnMut(&mut Encoder, T)) {
-        let count = items.clone().count();
-        if count > 0 {
-            self.count(count);
-            for item in items {
-                encode(self, item);
-            }
+/// The library expands the defaults of records when it parses a schema. Each level can double their size.
+fn has_nested_default(schema: &Json) -> bool {
+    match schema {
+        Json::Array(items) => items.iter().any(has_nested_default),
+        Json::Object(members) => {
+            members.get("default").is_some_and(|it| it.is_object() || it.is_array())
+                || members.values().any(has_nested_default)
         }
-        self.long(0);
-    }
-
-    /// Returns a container file with the `count` records that were encoded.
-    pub fn into_file(self, schema: &str, metadata: &[(&str, &str)], count: usize) -> Vec<u8> {
-        let mut file = Encoder(MAGIC.to_vec());
-        let own = [("avro.schema", schema), ("avro.codec", "deflate")];
-        file.array(own.iter().chain(metadata), |file, (key, value)| {
-            file.bytes(key);
-            file.bytes(value);
-        });
-        file.0.extend(SYNC);
-        if count > 0 {
-            let mut block = DeflateEncoder::new(Vec::new(), Compression::fast());
-            file.count(count);
-            file.bytes(block.write_all(&self.0).and_then(|()| block.finish()).expect("writing to memory cannot fail"));
-            file.0.extend(SYNC);
-        }
-        file.0
+        _ => false,
     }
 }
 
-/// Decodes values. Each method returns `None` for invalid bytes.
-pub struct Decoder<'a>(&'a [u8]);
-
-impl<'a> Decoder<'a> {
-    pub fn long(&mut self) -> Option<i64> {
-        let mut zigzag = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = *self.0.split_off_first()?;
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
-            }
-        }
-        None
-    }
-
-    pub fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.long()?).ok()?;
-        self.0.split_off(..length)
-    }
-
-    pub fn string(&mut self) -> Option<String> {
-        String::from_utf8(self.bytes()?.to_vec()).ok()
-    }
-
-    /// Expects the second branch of a union with null.
-    pub fn present(&mut self) -> Option<&mut Decoder<'a>> {
-        (self.long()? == 1).then_some(self)
-    }
-
-    pub fn array<T>(&mut self, mut decode: impl FnMut(&mut Decoder<'a>) -> Option<T>) -> Option<Vec<T>> {
-        let count = self.long()?;
-        let items = (0..count).map(|_| decode(self)).collect::<Option<_>>()?;
-        (count == 0 || self.long()? == 0).then_some(items)
-    }
-}
-
-/// Decodes the records of a file from [`Encoder::into_file`]. `None` for damaged files and for files of other writers.
-pub fn read_file<T>(file: &[u8], mut decode: impl FnMut(&mut Decoder) -> Option<T>) -> Option<Vec<T>> {
-    let mut file = Decoder(file.strip_prefix(MAGIC)?);
-    file.array(|file| file.bytes().and(file.bytes()))?;
-    file.0 = file.0.strip_prefix(SYNC)?;
-    if file.0.is_empty() {
-        return Some(Vec::new());
-    }
-    let count = file.long()?;
-    let mut block = Vec::new();
-    DeflateDecoder::new(file.bytes()?).take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut block).ok()?;
-    let mut block = Decoder(&block);
-    let records = (0..count).map(|_| decode(&mut block)).collect::<Option<_>>()?;
-    (block.0.is_empty() && file.0 == SYNC).then_some(records)
+/// Counts the values and their bytes.
+fn weight(value: &Value) -> usize {
+    let named = |name: &String, value: &Value| name.len() + weight(value);
+    let content: usize = match value {
+        Value::Bytes(bytes) | Value::Fixed(_, bytes) => bytes.len(),
+        Value::String(text) | Value::Enum(_, text) => text.len(),
+        Value::Union(_, inner) => weight(inner),
+        Value::Array(items) => items.iter().map(weight).sum(),
+        Value::Map(entries) => entries.iter().map(|(key, value)| named(key, value)).sum(),
+        Value::Record(fields) => fields.iter().map(|(name, value)| named(name, value)).sum(),
+        _ => 0,
+    };
+    1 + content
 }

@@ -1,18 +1,27 @@
 //! Manifests, which list data files, and manifest lists, which list the manifests of a snapshot.
 
-use std::collections::BTreeMap;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::avro::{Decoder, Encoder, read_file};
+use super::avro;
 use super::metadata::Snapshot;
+use super::partition::{Partition, Spec};
 use super::schema::{Schema, id};
+use records::{Binary, ByField, Entry, FieldSummary, File, Listing, Pair, PartitionValue, entry_schema, list_schema};
 
 /// The status of a manifest entry.
-const EXISTING: i64 = 0;
-const ADDED: i64 = 1;
-const DELETED: i64 = 2;
+const EXISTING: i32 = 0;
+const ADDED: i32 = 1;
+const DELETED: i32 = 2;
+const FORMAT: &str = "PARQUET";
+/// No file has this many rows or bytes. Sums of larger numbers could overflow.
+const SIZE_MAX: i64 = 1 << 40;
 
 /// A Parquet file of a table.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -21,9 +30,12 @@ pub struct DataFile {
     pub rows: i64,
     pub bytes: i64,
     pub columns: Vec<ColumnStatistics>,
+    pub partition: Partition,
     /// The snapshot that added the file.
     pub snapshot_id: i64,
     pub sequence_number: i64,
+    /// The sequence number of that snapshot, if another program's compaction has given the rows an older number.
+    pub file_sequence_number: Option<i64>,
 }
 
 /// The statistics with which engines skip a file. The bounds contain values of records.
@@ -62,211 +74,170 @@ pub struct Manifest {
     pub sequence_number: i64,
     /// Whether the files are position delete files.
     pub lists_deletes: bool,
+    pub spec: Spec,
+    /// The record in the list from which the manifest was read. Later lists repeat it.
+    pub listing: Option<Listing>,
     pub files: Vec<Arc<DataFile>>,
     /// The files that this snapshot removed.
     pub deleted: Vec<Arc<DataFile>>,
 }
 
 impl Manifest {
-    fn entries(&self) -> impl Iterator<Item = (i64, &DataFile)> {
+    fn entries(&self) -> impl Iterator<Item = (i32, &DataFile)> {
         let status = |file: &DataFile| if file.snapshot_id == self.snapshot_id { ADDED } else { EXISTING };
         let files = self.files.iter().map(move |file| (status(file), &**file));
         files.chain(self.deleted.iter().map(|file| (DELETED, &**file)))
     }
 
     pub fn encode(&self, schema: &Schema) -> Vec<u8> {
-        let mut records = Encoder::default();
-        for (status, file) in self.entries() {
-            records.long(status);
-            records.present().long(if status == DELETED { self.snapshot_id } else { file.snapshot_id });
-            records.present().long(file.sequence_number);
-            records.present().long(file.sequence_number);
-            records.long(self.lists_deletes);
-            encode_file(&mut records, file);
-        }
         let metadata = [
-            ("schema", &*json!(schema).to_string()),
-            ("schema-id", &*schema.id.to_string()),
-            ("partition-spec", "[]"),
-            ("partition-spec-id", "0"),
-            ("format-version", "2"),
-            ("content", if self.lists_deletes { "deletes" } else { "data" }),
+            ("schema", json!(schema).to_string()),
+            ("schema-id", schema.id.to_string()),
+            ("partition-spec", json!(self.spec.fields).to_string()),
+            ("partition-spec-id", self.spec.spec_id.to_string()),
+            ("format-version", "2".to_owned()),
+            ("content", if self.lists_deletes { "deletes" } else { "data" }.to_owned()),
         ];
-        records.into_file(&entry_schema().to_string(), &metadata, self.entries().count())
+        avro::write(&entry_schema(&self.spec), &metadata, self.entries().map(|(status, file)| self.entry(status, file)))
     }
 
-    /// Fills a manifest from [`decode_list`] with its entries.
-    pub fn decode_entries(&mut self, file: &[u8]) -> Option<()> {
-        for (status, file) in read_file(file, decode_entry)? {
-            (if status == DELETED { &mut self.deleted } else { &mut self.files }).push(Arc::new(file));
+    fn entry(&self, status: i32, file: &DataFile) -> Entry {
+        let names = self.spec.fields.iter().map(|field| field.name.clone());
+        Entry {
+            status,
+            snapshot_id: Some(if status == DELETED { self.snapshot_id } else { file.snapshot_id }),
+            sequence_number: Some(file.sequence_number),
+            file_sequence_number: file.file_sequence_number.or(Some(file.sequence_number)),
+            data_file: File {
+                content: self.lists_deletes.into(),
+                file_path: file.path.clone(),
+                file_format: FORMAT.to_owned(),
+                partition: names.zip([PartitionValue::Number(file.partition.number)]).collect(),
+                record_count: file.rows,
+                file_size_in_bytes: file.bytes,
+                column_sizes: to_pairs(file, |column| Some(column.bytes)),
+                value_counts: to_pairs(file, |column| column.nulls.and(Some(file.rows))),
+                null_value_counts: to_pairs(file, |column| column.nulls),
+                lower_bounds: to_pairs(file, |column| column.lower.clone().map(Binary)),
+                upper_bounds: to_pairs(file, |column| column.upper.clone().map(Binary)),
+            },
         }
-        Some(())
+    }
+
+    /// Fills a manifest from [`decode_list`] with its entries. `None` if it is damaged, or a file is not Parquet.
+    pub fn decode_entries(&mut self, file: &[u8]) -> Option<()> {
+        self.spec.fields = avro::header(file, "partition-spec")?;
+        for entry in avro::read::<Entry>(file)? {
+            let is_deleted = entry.status == DELETED;
+            let file = Arc::new(self.data_file(entry)?);
+            if is_deleted { self.deleted.push(file) } else { self.files.push(file) }
+        }
+        // Avro does not notice missing blocks.
+        let listing = self.listing.as_ref()?;
+        let listed = listing.added_files_count.checked_add(listing.existing_files_count)?;
+        (usize::try_from(listed) == Ok(self.files.len())).then_some(())
+    }
+
+    fn data_file(&self, entry: Entry) -> Option<DataFile> {
+        let file = entry.data_file;
+        let has_valid_sizes = [file.record_count, file.file_size_in_bytes].iter().all(|it| (0..SIZE_MAX).contains(it));
+        if !has_valid_sizes || !file.file_format.eq_ignore_ascii_case(FORMAT) {
+            return None;
+        }
+        let partition = match (self.spec.period(), file.partition.into_values().next()) {
+            (None, _) => Partition::default(),
+            (period, Some(PartitionValue::Number(number))) => Partition { period, number },
+            _ => return None,
+        };
+        let nulls = from_pairs(file.null_value_counts);
+        let mut lower = from_pairs(file.lower_bounds);
+        let mut upper = from_pairs(file.upper_bounds);
+        let columns = file.column_sizes.into_iter().flatten().map(|Pair { key: id, value: bytes }| ColumnStatistics {
+            id,
+            bytes,
+            nulls: nulls.get(&id).copied().filter(|count| (0..=file.record_count).contains(count)),
+            lower: lower.remove(&id).map(|bound| bound.0),
+            upper: upper.remove(&id).map(|bound| bound.0),
+        });
+        let inherited = (entry.status == ADDED).then_some(self.sequence_number);
+        let sequence_number = entry.sequence_number.or(inherited)?;
+        Some(DataFile {
+            path: file.file_path,
+            rows: file.record_count,
+            bytes: file.file_size_in_bytes,
+            columns: columns.collect(),
+            partition,
+            snapshot_id: entry.snapshot_id.unwrap_or(self.snapshot_id),
+            sequence_number,
+            file_sequence_number: entry.file_sequence_number.or(inherited).filter(|it| *it != sequence_number),
+        })
+    }
+
+    fn new_listing(&self) -> Listing {
+        let rows = |wanted| self.entries().filter(move |(status, _)| *status == wanted).map(|(_, file)| file.rows);
+        let numbers = || self.entries().map(|(_, file)| file.partition.number);
+        let bound = |number: i32| Binary(number.to_le_bytes().to_vec());
+        let summaries = self.spec.fields.iter().map(|_| FieldSummary {
+            contains_null: numbers().any(|number| number.is_none()),
+            contains_nan: Some(false),
+            lower_bound: numbers().flatten().min().map(bound),
+            upper_bound: numbers().flatten().max().map(bound),
+        });
+        Listing {
+            manifest_path: self.path.clone(),
+            manifest_length: self.bytes,
+            partition_spec_id: self.spec.spec_id,
+            content: self.lists_deletes.into(),
+            sequence_number: self.sequence_number,
+            min_sequence_number: self.files.iter().map(|it| it.sequence_number).min().unwrap_or(self.sequence_number),
+            added_snapshot_id: self.snapshot_id,
+            added_files_count: rows(ADDED).count() as i32,
+            existing_files_count: rows(EXISTING).count() as i32,
+            deleted_files_count: rows(DELETED).count() as i32,
+            added_rows_count: rows(ADDED).sum(),
+            existing_rows_count: rows(EXISTING).sum(),
+            deleted_rows_count: rows(DELETED).sum(),
+            partitions: Some(summaries.collect()),
+        }
     }
 }
 
-fn encode_file(out: &mut Encoder, file: &DataFile) {
-    out.bytes(&file.path);
-    out.bytes("PARQUET");
-    out.long(file.rows);
-    out.long(file.bytes);
-    let columns = file.columns.iter();
-    let counts: [fn(&ColumnStatistics, i64) -> Option<i64>; 3] =
-        [|column, _| Some(column.bytes), |column, rows| column.nulls.and(Some(rows)), |column, _| column.nulls];
-    for count in counts {
-        let pairs = columns.clone().filter_map(|column| Some((column.id, count(column, file.rows)?)));
-        out.present().array(pairs, |out, (id, count)| {
-            out.long(id);
-            out.long(count);
-        });
-    }
-    for is_lower in [true, false] {
-        let pairs = columns.clone().filter_map(|c| Some((c.id, if is_lower { &c.lower } else { &c.upper }.as_ref()?)));
-        out.present().array(pairs, |out, (id, bound)| {
-            out.long(id);
-            out.bytes(bound);
-        });
-    }
+fn to_pairs<T>(file: &DataFile, value: impl Fn(&ColumnStatistics) -> Option<T>) -> ByField<T> {
+    Some(file.columns.iter().filter_map(|column| Some(Pair { key: column.id, value: value(column)? })).collect())
 }
 
-fn decode_entry(input: &mut Decoder) -> Option<(i64, DataFile)> {
-    let status = input.long()?;
-    let snapshot_id = input.present()?.long()?;
-    let sequence_number = input.present()?.long()?;
-    let _file_sequence_number = input.present()?.long()?;
-    let _content = input.long()?;
-    let path = input.string()?;
-    let _format = input.bytes()?;
-    let rows = input.long()?;
-    let bytes = input.long()?;
-    let mut counts = || input.present()?.array(|input| Some((input.long()?, input.long()?)));
-    let sizes = counts()?;
-    let _values = counts()?;
-    let nulls = BTreeMap::from_iter(counts()?);
-    let mut bounds = || input.present()?.array(|input| Some((input.long()?, input.bytes()?.to_vec())));
-    let mut lower = BTreeMap::from_iter(bounds()?);
-    let mut upper = BTreeMap::from_iter(bounds()?);
-    let column = |(id, bytes): (i64, i64)| {
-        let nulls = nulls.get(&id).copied();
-        let lower = lower.remove(&id);
-        let upper = upper.remove(&id);
-        Some(ColumnStatistics { id: id.try_into().ok()?, bytes, nulls, lower, upper })
-    };
-    let columns = sizes.into_iter().map(column).collect::<Option<_>>()?;
-    Some((status, DataFile { path, rows, bytes, columns, snapshot_id, sequence_number }))
+fn from_pairs<T>(pairs: ByField<T>) -> BTreeMap<i32, T> {
+    pairs.into_iter().flatten().map(|pair| (pair.key, pair.value)).collect()
 }
 
 /// Returns the manifest list of a snapshot.
 pub fn encode_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
-    let mut out = Encoder::default();
-    for manifest in manifests {
-        out.bytes(&manifest.path);
-        out.long(manifest.bytes);
-        out.long(0); // The only partition spec.
-        out.long(manifest.lists_deletes);
-        out.long(manifest.sequence_number);
-        out.long(manifest.files.iter().map(|file| file.sequence_number).min().unwrap_or(manifest.sequence_number));
-        out.long(manifest.snapshot_id);
-        let with = |wanted| manifest.entries().filter(move |(status, _)| *status == wanted);
-        for status in [ADDED, EXISTING, DELETED] {
-            out.count(with(status).count());
-        }
-        for status in [ADDED, EXISTING, DELETED] {
-            out.long(with(status).map(|(_, file)| file.rows).sum::<i64>());
-        }
-        out.present().long(0); // No summaries of partitions.
-    }
     let metadata = [
-        ("snapshot-id", &*snapshot.snapshot_id.to_string()),
-        ("parent-snapshot-id", &*json!(snapshot.parent_snapshot_id).to_string()),
-        ("sequence-number", &*snapshot.sequence_number.to_string()),
-        ("format-version", "2"),
+        ("snapshot-id", snapshot.snapshot_id.to_string()),
+        ("parent-snapshot-id", json!(snapshot.parent_snapshot_id).to_string()),
+        ("sequence-number", snapshot.sequence_number.to_string()),
+        ("format-version", "2".to_owned()),
     ];
-    out.into_file(&list_schema().to_string(), &metadata, manifests.len())
+    let listings = manifests.iter().map(|it| it.listing.clone().unwrap_or_else(|| it.new_listing()));
+    avro::write(&list_schema(), &metadata, listings)
 }
 
-/// Returns the manifests of a manifest list, without their entries.
+/// Returns the manifests of a manifest list, without their entries. `None` if the list is damaged.
 pub fn decode_list(file: &[u8]) -> Option<Vec<Manifest>> {
-    read_file(file, |input| {
-        let path = input.string()?;
-        let bytes = input.long()?;
-        let _spec = input.long()?;
-        let content = input.long()?;
-        let sequence_number = input.long()?;
-        let _oldest = input.long()?;
-        let snapshot_id = input.long()?;
-        // The six counts follow from the entries.
-        for _ in 0..6 {
-            input.long().map(drop)?;
-        }
-        input.present()?.long()?;
-        Some(Manifest { path, bytes, snapshot_id, sequence_number, lists_deletes: content == 1, ..Manifest::default() })
-    })
-}
-
-fn required(id: i32, name: &str, kind: impl Into<Value>) -> Value {
-    json!({"name": name, "type": kind.into(), "field-id": id})
-}
-
-fn optional(id: i32, name: &str, kind: impl Into<Value>) -> Value {
-    json!({"name": name, "type": ["null", kind.into()], "default": null, "field-id": id})
-}
-
-fn record(name: &str, fields: &[Value]) -> Value {
-    json!({"type": "record", "name": name, "fields": fields})
-}
-
-/// Returns Iceberg's form of a map from field ids to values.
-fn by_field(key_id: i32, kind: &str) -> Value {
-    let fields = [required(key_id, "key", "int"), required(key_id + 1, "value", kind)];
-    json!({"type": "array", "logicalType": "map", "items": record(&format!("k{key_id}_v{}", key_id + 1), &fields)})
-}
-
-fn entry_schema() -> Value {
-    let file = [
-        required(134, "content", "int"),
-        required(100, "file_path", "string"),
-        required(101, "file_format", "string"),
-        required(102, "partition", record("r102", &[])),
-        required(103, "record_count", "long"),
-        required(104, "file_size_in_bytes", "long"),
-        optional(108, "column_sizes", by_field(117, "long")),
-        optional(109, "value_counts", by_field(119, "long")),
-        optional(110, "null_value_counts", by_field(121, "long")),
-        optional(125, "lower_bounds", by_field(126, "bytes")),
-        optional(128, "upper_bounds", by_field(129, "bytes")),
-    ];
-    let entry = [
-        required(0, "status", "int"),
-        optional(1, "snapshot_id", "long"),
-        optional(3, "sequence_number", "long"),
-        optional(4, "file_sequence_number", "long"),
-        required(2, "data_file", record("r2", &file)),
-    ];
-    record("manifest_entry", &entry)
-}
-
-fn list_schema() -> Value {
-    let summary = [
-        required(509, "contains_null", "boolean"),
-        optional(518, "contains_nan", "boolean"),
-        optional(510, "lower_bound", "bytes"),
-        optional(511, "upper_bound", "bytes"),
-    ];
-    let manifest = [
-        required(500, "manifest_path", "string"),
-        required(501, "manifest_length", "long"),
-        required(502, "partition_spec_id", "int"),
-        required(517, "content", "int"),
-        required(515, "sequence_number", "long"),
-        required(516, "min_sequence_number", "long"),
-        required(503, "added_snapshot_id", "long"),
-        required(504, "added_files_count", "int"),
-        required(505, "existing_files_count", "int"),
-        required(506, "deleted_files_count", "int"),
-        required(512, "added_rows_count", "long"),
-        required(513, "existing_rows_count", "long"),
-        required(514, "deleted_rows_count", "long"),
-        optional(507, "partitions", json!({"type": "array", "element-id": 508, "items": record("r508", &summary)})),
-    ];
-    record("manifest_file", &manifest)
+    let listings: Vec<Listing> = avro::read(file)?;
+    let paths = BTreeSet::from_iter(listings.iter().map(|listing| &listing.manifest_path));
+    if paths.len() < listings.len() || listings.iter().any(|listing| listing.manifest_length <= 0) {
+        return None;
+    }
+    let manifests = listings.into_iter().map(|listing| Manifest {
+        path: listing.manifest_path.clone(),
+        bytes: listing.manifest_length,
+        snapshot_id: listing.added_snapshot_id,
+        sequence_number: listing.sequence_number,
+        lists_deletes: listing.content == 1,
+        spec: Spec { spec_id: listing.partition_spec_id, fields: Vec::new() },
+        listing: Some(listing),
+        ..Manifest::default()
+    });
+    Some(manifests.collect())
 }

@@ -22,6 +22,11 @@ impl Period {
         if self == Period::Day { "day" } else { "hour" }
     }
 
+    /// No column can have this name.
+    fn field_name(self) -> String {
+        format!("_timestamp_{}", self.transform())
+    }
+
     /// Returns the partition of a `_timestamp` in microseconds since 1970.
     pub fn partition(self, timestamp_us: Option<i64>) -> Partition {
         let length_us = if self == Period::Day { 24 * HOUR_US } else { HOUR_US };
@@ -56,10 +61,12 @@ pub struct SpecField {
 }
 
 impl Spec {
-    /// `None` unless the only field is a period of `_timestamp`.
+    /// `None` unless the only field is a period of `_timestamp`, with the name that the lake gives it.
     pub fn period(&self) -> Option<Period> {
         match &self.fields[..] {
-            [field] if field.source_id == id::TIMESTAMP => Period::of_transform(&field.transform),
+            [field] if field.source_id == id::TIMESTAMP => {
+                Period::of_transform(&field.transform).filter(|it| field.name == it.field_name())
+            }
             _ => None,
         }
     }
@@ -90,11 +97,11 @@ impl Specs {
         }
         let spec_id = self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0);
         let mut spec = Spec { spec_id, fields: Vec::new() };
-        if let Some(transform) = period.map(Period::transform) {
+        if let Some(period) = period {
             self.last_partition_id = self.last_partition_id.saturating_add(1);
             spec.fields.push(SpecField {
-                name: format!("_timestamp_{transform}"),
-                transform: transform.to_owned(),
+                name: period.field_name(),
+                transform: period.transform().to_owned(),
                 source_id: id::TIMESTAMP,
                 field_id: self.last_partition_id,
             });

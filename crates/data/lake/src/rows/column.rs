@@ -246,19 +246,44 @@ impl Column {
         }
     }
 
-    /// Removes the rows for which `kept` is false.
-    pub fn retain_rows(&mut self, leaf: &Leaf, kept: &[bool]) {
-        let mut rows = kept.iter();
-        let mut stays = true;
+    /// Repeats the mark of each row: for each of its values and nulls, and for each of its values.
+    fn spread<T: Copy + Default>(&self, leaf: &Leaf, marks: &[T]) -> (Vec<T>, Vec<T>) {
+        let mut rows = marks.iter();
+        let mut mark = T::default();
         let mut cells = Vec::new();
         let mut values = Vec::new();
         for (index, definition) in self.definitions.iter().enumerate() {
             if self.repetitions.get(index).is_none_or(|repetition| *repetition == 0) {
-                stays = rows.next() == Some(&true);
+                mark = rows.next().copied().unwrap_or_default();
             }
-            cells.push(stays);
-            values.extend((*definition == leaf.levels.definition).then_some(stays));
+            cells.push(mark);
+            values.extend((*definition == leaf.levels.definition).then_some(mark));
         }
+        (cells, values)
+    }
+
+    /// Moves each row to the part with the index in `targets`.
+    fn distribute(mut self, leaf: &Leaf, targets: &[usize], parts: &mut [&mut Column]) {
+        let (cells, values) = self.spread(leaf, targets);
+        self.move_items(&cells, parts, |it| &mut it.definitions);
+        self.move_items(&cells, parts, |it| &mut it.repetitions);
+        self.move_items(&values, parts, |it| &mut it.booleans);
+        self.move_items(&values, parts, |it| &mut it.ints);
+        self.move_items(&values, parts, |it| &mut it.longs);
+        self.move_items(&values, parts, |it| &mut it.doubles);
+        self.move_items(&values, parts, |it| &mut it.bytes);
+        self.move_items(&values, parts, |it| &mut it.decimals);
+    }
+
+    fn move_items<T>(&mut self, targets: &[usize], parts: &mut [&mut Column], list: fn(&mut Column) -> &mut Vec<T>) {
+        for (item, target) in list(self).drain(..).zip(targets) {
+            list(parts[*target]).push(item);
+        }
+    }
+
+    /// Removes the rows for which `kept` is false.
+    pub fn retain_rows(&mut self, leaf: &Leaf, kept: &[bool]) {
+        let (cells, values) = self.spread(leaf, kept);
         retain(&mut self.definitions, &cells);
         retain(&mut self.repetitions, &cells);
         retain(&mut self.booleans, &values);
@@ -437,6 +462,23 @@ impl RowGroup {
             column.retain_rows(&leaf, kept);
         }
         self.rows = kept.iter().filter(|stays| **stays).count();
+    }
+
+    /// Returns parts. `targets` has the index of each row's part.
+    pub fn split(self, leaves: &[Leaf], targets: &[usize]) -> Vec<RowGroup> {
+        let count = targets.iter().max().map_or(0, |last| last + 1);
+        let mut parts = Vec::from_iter((0..count).map(|_| RowGroup::new(leaves)));
+        for target in targets {
+            parts[*target].rows += 1;
+        }
+        for (at, column) in self.columns.into_iter().enumerate() {
+            column.distribute(
+                &leaves[at],
+                targets,
+                &mut Vec::from_iter(parts.iter_mut().map(|it| &mut it.columns[at])),
+            );
+        }
+        parts
     }
 
     pub fn append(&mut self, other: RowGroup) {

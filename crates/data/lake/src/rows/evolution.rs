@@ -185,7 +185,7 @@ impl Columns {
         !self.profile.stores_after && self.is_raw.filter(|_| is_frozen).unwrap_or(wants_raw)
     }
 
-    fn warn_once(&mut self, warning: String) {
+    pub fn warn_once(&mut self, warning: String) {
         if self.warned.insert(warning.clone()) {
             self.warnings.push(warning);
         }

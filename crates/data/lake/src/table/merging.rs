@@ -1,18 +1,23 @@
 //! Which data files to merge. Eight files of a size class become one file, so each row is rewritten only a few times.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::iceberg::manifest::DataFile;
+use crate::iceberg::partition::Partition;
 
 const FILES_MAX: usize = 8;
 /// A merge reads at most this many bytes.
 const MERGE_BYTES_MAX: i64 = 512 << 20;
 /// The sizes at which the classes end. Larger files are final.
 const CLASS_ENDS: [i64; 5] = [128 << 10, 1 << 20, 8 << 20, 64 << 20, MERGE_BYTES_MAX / 2];
+/// A partition is quiet if this many snapshots have added no file to it. It then merges even two files.
+const QUIET_SNAPSHOTS: i64 = 100;
 
-/// The files of a size class that become one file.
+/// The files of a partition and a size class that become one file.
 pub struct Merge {
     pub class: usize,
+    pub partition: Partition,
     pub inputs: Vec<Arc<DataFile>>,
 }
 
@@ -28,19 +33,32 @@ pub fn is_final(file: &DataFile) -> bool {
     file.bytes >= MERGE_BYTES_MAX / 2
 }
 
-/// Returns at most one merge for each class. It takes the oldest files, so that files keep narrow ranges of time.
+/// Returns at most one merge for each class of each partition.
+/// It takes the oldest files, so that files keep narrow ranges of time.
 /// In a class with files that need a rewrite, it takes only these, even a single or a final file.
 pub fn plan<'a>(
     files: impl Iterator<Item = &'a Arc<DataFile>>,
     needs_rewrite: impl Fn(&DataFile) -> bool,
 ) -> Vec<Merge> {
-    let mut classes: [[Vec<&Arc<DataFile>>; 2]; CLASS_ENDS.len() + 1] = Default::default();
+    let mut classes = BTreeMap::<(Partition, usize), [Vec<&Arc<DataFile>>; 2]>::new();
+    let mut last_changes = BTreeMap::new();
     for file in files {
-        let [outdated, current] = &mut classes[CLASS_ENDS.partition_point(|end| *end <= file.bytes)];
-        if needs_rewrite(file) { outdated.push(file) } else { current.extend((!is_final(file)).then_some(file)) }
+        let class = CLASS_ENDS.partition_point(|end| *end <= file.bytes);
+        let [outdated, current] = classes.entry((file.partition, class)).or_default();
+        if needs_rewrite(file) {
+            outdated.push(file)
+        } else {
+            current.extend((!is_final(file)).then_some(file))
+        }
+        let last_change = last_changes.entry(file.partition).or_insert(0_i64);
+        *last_change = file.sequence_number.max(*last_change);
     }
-    let chosen = classes.iter().map(|[outdated, current]| inputs(outdated, 1).or_else(|| inputs(current, FILES_MAX)));
-    chosen.enumerate().filter_map(|(class, inputs)| Some(Merge { class, inputs: inputs? })).collect()
+    let newest = last_changes.values().copied().max().unwrap_or(0);
+    let merges = classes.into_iter().filter_map(|((partition, class), [outdated, current])| {
+        let count_min = if newest - last_changes[&partition] >= QUIET_SNAPSHOTS { 2 } else { FILES_MAX };
+        Some(Merge { class, partition, inputs: inputs(&outdated, 1).or_else(|| inputs(&current, count_min))? })
+    });
+    merges.collect()
 }
 
 fn inputs(class: &[&Arc<DataFile>], count_min: usize) -> Option<Vec<Arc<DataFile>>> {

@@ -3,6 +3,7 @@ use std::collections::HashSet;
 use super::expiry::GRACE_MS;
 use super::*;
 use crate::iceberg::manifest::ColumnStatistics;
+use crate::iceberg::partition::{Partition, Period};
 
 const START_MS: i64 = 1_800_000_000_000;
 const MIB: i64 = 1 << 20;
@@ -12,16 +13,18 @@ struct Simulation {
     table: Table,
     now_ms: i64,
     merged_bytes: i64,
+    /// The partition of new rows.
+    partition: Partition,
 }
 
 impl Simulation {
     fn new() -> Simulation {
         let table = Table::new(Schema::of_records(), Names::new("/t".into(), 7, 0), String::new());
-        Simulation { table, now_ms: START_MS, merged_bytes: 0 }
+        Simulation { table, now_ms: START_MS, merged_bytes: 0, partition: Partition::default() }
     }
 
     fn file(&mut self, rows: i64, bytes: i64) -> DataFile {
-        DataFile { path: self.table.names.data_file(), rows, bytes, ..DataFile::default() }
+        DataFile { path: self.table.names.data_file(), rows, bytes, partition: self.partition, ..DataFile::default() }
     }
 
     /// Commits one row a second after the last commit. Returns the files that are deleted afterwards.
@@ -31,7 +34,8 @@ impl Simulation {
             let (rows, bytes) = merge.inputs.iter().fold((0, 0), |sum, file| (sum.0 + file.rows, sum.1 + file.bytes));
             assert!(merge.inputs.len() > 1 && bytes <= 512 * MIB);
             self.merged_bytes += bytes;
-            let merged = self.file(rows, bytes);
+            assert!(merge.inputs.iter().all(|input| input.partition == merge.partition));
+            let merged = DataFile { partition: merge.partition, ..self.file(rows, bytes) };
             assert!(self.table.replace(&merge.inputs, merged, self.now_ms));
         }
         let file = self.file(1, bytes);
@@ -105,6 +109,19 @@ fn a_commit_to_a_large_table_rewrites_only_a_small_manifest() {
     let written = table.table.manifests.iter().filter(|manifest| manifest.snapshot_id == current);
     assert_eq!(Vec::from_iter(written.map(|manifest| manifest.files.len())), [50]);
     assert_eq!(table.table.manifests.len(), 11);
+}
+
+#[test]
+fn quiet_partitions_end_with_one_file_and_an_append_keeps_their_manifests() {
+    let mut table = Simulation::new();
+    for commit in 0..900 {
+        table.partition = Partition { period: Some(Period::Hour), number: Some((commit / 3).min(250)) };
+        table.commit(100);
+    }
+    let quiet = table.table.files().filter(|file| file.partition != table.partition);
+    assert_eq!(Vec::from_iter(quiet.map(|file| file.rows)), [3; 250]);
+    let current = table.table.metadata.snapshot().unwrap().snapshot_id;
+    assert_eq!(table.table.manifests.iter().filter(|manifest| manifest.snapshot_id != current).count(), 2);
 }
 
 #[test]

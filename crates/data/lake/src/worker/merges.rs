@@ -12,6 +12,7 @@ use tracing::warn;
 use super::Shared;
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
+use crate::iceberg::partition::Partition;
 use crate::rows::Misfits;
 use crate::rows::evolution::Columns;
 use crate::table::Table;
@@ -20,6 +21,8 @@ use crate::upsert::deletes::Deletes;
 use crate::writer;
 
 const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The number of partitions in which the files of a size class merge at once.
+const PARTITIONS_MAX: usize = 8;
 /// A large merge adds this to the niceness of the process.
 const LARGE_MERGE_NICENESS: i32 = 5;
 
@@ -33,11 +36,11 @@ pub struct Merged {
     pub misfits: Misfits,
 }
 
-/// The merges of a table, by size class.
+/// The merges of a table, by size class and partition.
 #[derive(Default)]
 pub struct Merges {
-    running: BTreeMap<usize, JoinHandle<Result<Merged>>>,
-    failed: BTreeMap<usize, Instant>,
+    running: BTreeMap<(usize, Partition), JoinHandle<Result<Merged>>>,
+    failed: BTreeMap<(usize, Partition), Instant>,
     /// The paths of files that no merge can read.
     damaged: HashSet<String>,
     is_cancelled: watch::Sender<bool>,
@@ -73,12 +76,12 @@ impl Merges {
         // These come last, so that constant updates do not keep small files from merging.
         merges.extend(deletes.iter().flat_map(|it| merging::plan(intact(), |file| it.needs_rewrite(&file.path))));
         for merge in merges {
-            if !self.running.contains_key(&merge.class) && !self.failed.contains_key(&merge.class) {
+            let key = (merge.class, merge.partition);
+            let has_room = self.running.keys().filter(|(class, _)| *class == merge.class).count() < PARTITIONS_MAX;
+            if has_room && !self.running.contains_key(&key) && !self.failed.contains_key(&key) {
                 let kept = merge.inputs.iter().filter_map(|input| Some(deletes?.kept(&input.path))).collect();
-                self.running.insert(
-                    merge.class,
-                    spawn(merge, kept, table, columns, shared.clone(), self.is_cancelled.subscribe())?,
-                );
+                self.running
+                    .insert(key, spawn(merge, kept, table, columns, shared.clone(), self.is_cancelled.subscribe())?);
             }
         }
         Ok(())
@@ -94,7 +97,7 @@ impl Merges {
 
     pub fn take_finished(&mut self) -> Vec<Merged> {
         let mut finished = Vec::new();
-        for (class, thread) in self.running.extract_if(.., |_, thread| thread.is_finished()) {
+        for (key, thread) in self.running.extract_if(.., |_, thread| thread.is_finished()) {
             match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
                 Ok(merged) => finished.push(merged),
                 Err(ref error @ LakeError::Damaged(ref path)) => {
@@ -103,7 +106,7 @@ impl Merges {
                 }
                 Err(error) => {
                     warn!("cannot merge or rewrite files, and will try again in a minute: {error}");
-                    self.failed.insert(class, Instant::now());
+                    self.failed.insert(key, Instant::now());
                 }
             }
         }
@@ -136,7 +139,7 @@ fn spawn(
         let (file, misfits) =
             writer::merge(&shared.store, &schema, &columns, &merge.inputs, &kept, path, || *is_cancelled.borrow())
                 .await?;
-        Ok(Merged { inputs: merge.inputs, kept, file, misfits })
+        Ok(Merged { inputs: merge.inputs, kept, file: DataFile { partition: merge.partition, ..file }, misfits })
     };
     Ok(thread::Builder::new().name("merge".into()).spawn(move || runtime.block_on(run))?)
 }

@@ -5,6 +5,7 @@ mod erasing;
 mod tests;
 mod upserting;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,12 +17,13 @@ use super::merges::{Merged, Merges};
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::{Metadata, Position, Progress};
+use crate::iceberg::partition::{Partition, Period};
 use crate::iceberg::schema::Schema;
 use crate::reader::{Fingerprints, Topic};
 use crate::rows::admission::Admission;
 use crate::rows::evolution::{Columns, STATE};
 use crate::rows::file::FileWriter;
-use crate::rows::{self, Row};
+use crate::rows::{self, Converted, Row, partitioning};
 use crate::settings::{Format, Settings};
 use crate::store::Store;
 use crate::table::marks::{self, Marks};
@@ -31,6 +33,8 @@ use upserting::Upserts;
 
 /// The property with [`Fingerprints`] as JSON.
 pub const FINGERPRINTS: &str = "yeoul.fingerprints";
+/// The number of files that can take more rows. Each has buffers.
+const OPEN_FILES_MAX: usize = 32;
 
 /// The two tables of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,10 +69,10 @@ struct Maintained {
     ignores_mode: bool,
     /// Whether the declarations or the state of upserts have changed since the last commit.
     has_new_properties: bool,
-    /// The converted rows of the next commit: complete files, and a file with the current schema that can take more
+    /// The converted rows of the next commit: complete files, and files with the current schema that can take more
     /// rows.
     staged: Vec<DataFile>,
-    open: Option<FileWriter>,
+    open: BTreeMap<Partition, FileWriter>,
 }
 
 impl Maintained {
@@ -91,7 +95,7 @@ impl Maintained {
             columns,
             has_new_properties: false,
             staged: Vec::new(),
-            open: None,
+            open: BTreeMap::new(),
         })
     }
 
@@ -110,9 +114,27 @@ impl Maintained {
                 let may_be_debezium = !self.columns.profile.keeps_envelopes;
                 self.staged.extend(upserts.stage(converted, may_be_debezium, &mut self.writer).await?);
             } else if converted.group.rows > 0 {
-                let file = self.open.take().map_or_else(|| FileWriter::new(self.writer.table.metadata.schema()), Ok)?;
-                self.open.insert(file).write(&converted.group)?;
+                self.append(converted, settings.period)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Adds rows to the files of their partitions.
+    fn append(&mut self, new: Converted, period: Option<Period>) -> Result<()> {
+        let specs = &mut self.writer.table.metadata.specs;
+        specs.default_spec_id = specs.find_or_add(period).spec_id;
+        let files = self.writer.table.files().count() + self.staged.len();
+        for (partition, group) in partitioning::split(new.group, &new.schema, period, files) {
+            if partition.period != period {
+                self.columns.warn_once(partitioning::SCATTERED.to_owned());
+            }
+            let mut file = self.open.remove(&partition).map_or_else(|| FileWriter::new(&new.schema), Ok)?;
+            file.write(&group)?;
+            if self.open.len() >= OPEN_FILES_MAX {
+                self.close_files()?;
+            }
+            self.open.insert(partition, file);
         }
         Ok(())
     }
@@ -123,15 +145,17 @@ impl Maintained {
 
     fn set_schema(&mut self, schema: Schema) -> Result<()> {
         if schema.fields != self.writer.table.metadata.schema().fields {
-            self.close_file()?;
+            self.close_files()?;
         }
         self.writer.table.metadata.last_column_id = self.columns.last_id;
         self.writer.table.set_schema(schema);
         Ok(())
     }
 
-    fn close_file(&mut self) -> Result<()> {
-        self.staged.extend(self.open.take().map(|file| self.writer.add_file(file)).transpose()?);
+    fn close_files(&mut self) -> Result<()> {
+        for (partition, file) in std::mem::take(&mut self.open) {
+            self.staged.push(DataFile { partition, ..self.writer.add_file(file)? });
+        }
         Ok(())
     }
 
@@ -146,7 +170,7 @@ impl Maintained {
 
     /// Commits finished merges, retention and new files together.
     async fn commit(&mut self, progress: Progress, settings: &Settings) -> Result<()> {
-        self.close_file()?;
+        self.close_files()?;
         self.upsert(&progress, now_ms())?;
         let files = std::mem::take(&mut self.staged);
         let now_ms = now_ms();
@@ -394,12 +418,12 @@ impl Tables {
     /// Returns the size of the Parquet that waits for a commit.
     pub fn staged_bytes(&self) -> usize {
         let Maintained { staged, open, .. } = &self.records;
-        staged.iter().map(|file| file.bytes as usize).chain(open.as_ref().map(FileWriter::bytes)).sum()
+        staged.iter().map(|file| file.bytes as usize).chain(open.values().map(FileWriter::bytes)).sum()
     }
 
     /// Writes the staged rows before their commit, at a rate that suits a broker on the same disk.
     pub async fn write_throttled(&mut self) -> Result<()> {
-        self.records.close_file()?;
+        self.records.close_files()?;
         self.records.writer.write_throttled().await
     }
 

@@ -115,6 +115,7 @@ impl Maintained {
                 shared.store.put_throttled(&file.path, content).await?;
             }
             let kept = Vec::from_iter(self.upserts.is_some().then_some(kept));
+            let file = DataFile { partition: input.partition, ..file };
             rewritten.push(Merged { inputs: vec![input.clone()], kept, file, misfits: Default::default() });
         }
         if let Some(upserts) = self.upserts.as_mut().filter(|_| !affected.is_empty()) {
