@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,values,widening,erasure,access,engines,failover,page,spark,bucket,azure]
+    tests/run lake [--only=crashes,tables,values,widening,erasure,access,engines,failover,sharing,page,spark,bucket,azure]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.data.lake import access, azurite, bucket, erasure, failover, page, spark, values, widening
+from tests.data.lake import access, azurite, bucket, erasure, failover, page, sharing, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.tables import Tables
@@ -17,7 +17,7 @@ from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
 AREAS = ["crashes", "tables", "values", "widening", "erasure", "access"]
-LONG_AREAS = ["engines", "failover", "page", "spark", "bucket", "azure"]
+LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
 
@@ -43,6 +43,7 @@ def check_tables(suite, broker):
         suite.step("a table follows new partitions, and outlives its topic", tables.changes_of_the_topic)
         suite.step("a deleted table is filled again from the start of the log", tables.refill)
         suite.step("two processes on one table write no record twice", tables.two_processes)
+        suite.step("two processes share the topics, and each catalog has all rows", sharing.stopped, broker)
         suite.step("a lake of another cluster neither writes nor serves a table", tables.other_cluster)
         suite.step("merges continue without a damaged file", tables.damaged_file)
         suite.step("silent connections do not block the catalog", tables.silent_connections)
@@ -80,6 +81,8 @@ def main():
         access.run(suite)
     if "failover" in areas:
         failover.run(suite)
+    if "sharing" in areas:
+        sharing.run_at_night(suite)
     if "page" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker:
             suite.step("the page leads from a topic to a chart", page.notebook, broker)

@@ -111,7 +111,7 @@ class Tables:
 
     def two_processes(self):
         create_topic(self.broker, "t-two")
-        with Lake(self.broker, "--topics", "t-two") as other:
+        with Lake(self.broker, "--topics", "t-two", "--group", "other") as other:
             for number, lake in enumerate([self.lake, other, self.lake, other]):
                 send(self.producer, "t-two", {"n": number})
                 same(summary(lake.complete("t-two"))["total-records"], str(number + 1))
