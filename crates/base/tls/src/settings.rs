@@ -72,6 +72,11 @@ impl Settings {
         Settings { values, files: BTreeMap::new() }
     }
 
+    /// Whether a setting has an effect here, or names the type of a store, which its content also shows.
+    pub fn knows(name: &str) -> bool {
+        NAMES.contains(&name) || matches!(name, "ssl.keystore.type" | "ssl.truststore.type")
+    }
+
     /// Returns the entries of `ssl.enabled.protocols` and `ssl.cipher.suites` that Yeoul does not offer.
     pub fn omitted_algorithms(&self) -> Vec<&str> {
         let suites: Vec<String> = provider::DEFAULT_CIPHER_SUITES.iter().map(java_name).collect();

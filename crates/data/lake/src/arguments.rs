@@ -1,6 +1,8 @@
 //! Interprets the command line.
 
+use std::error::Error;
 use std::io::IsTerminal;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Parser;
@@ -12,6 +14,8 @@ use formats::remote;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
+use crate::catalog::listener::{Service, Tls};
+use crate::catalog::logins::Logins;
 use crate::flags::{EXAMPLES, Flags, HELP};
 use crate::group::names::host_name;
 use crate::group::plan::Contact;
@@ -126,14 +130,35 @@ impl Flags {
         Ok((Contact { url, token }, client.map_err(|error| error.to_string())?))
     }
 
+    /// Returns the service of `--listen`.
+    pub fn service(&self) -> Result<Service, Box<dyn Error>> {
+        let Some(file) = &self.listener_config else {
+            let refusal = "without TLS and logins, the catalog listens only on loopback. Set --listener-config for \
+                           engines on other machines, or --metrics-listen for probes and Prometheus";
+            return if self.listen.ip().is_loopback() { Ok(Service::OpenCatalog) } else { Err(refusal.into()) };
+        };
+        let listener = read_properties(file)?;
+        for (key, _) in listener.iter() {
+            if !tls::Settings::knows(key) && key != "sasl.mechanism" && !key.starts_with("config.providers") {
+                return Err(format!("--listener-config does not support `{key}`. Remove it").into());
+            }
+        }
+        let logins = Logins::new(&self.bootstrap_server, &self.client_properties()?, &listener)?;
+        Ok(Service::SecuredCatalog(Tls::start(listener)?, logins.into()))
+    }
+
     fn client_properties(&self) -> Result<Properties, String> {
         let Some(file) = &self.command_config else { return Ok(Properties::new()) };
-        let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
-        let content = std::fs::read(file).map_err(|error| fail(&error))?;
-        let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
-        let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
-        config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
+        read_properties(file)
     }
+}
+
+fn read_properties(file: &Path) -> Result<Properties, String> {
+    let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+    let content = std::fs::read(file).map_err(|error| fail(&error))?;
+    let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;
+    let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
+    config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
 }
 
 #[cfg(test)]

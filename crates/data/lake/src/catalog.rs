@@ -1,34 +1,31 @@
 //! A read-only Iceberg REST catalog. It commits a topic's new records before it answers a request for the table.
 
+pub mod listener;
 mod loading;
+pub mod logins;
+mod monitoring;
 mod owners;
 
-use std::convert::Infallible;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::StatusCode;
+use hyper::header::HOST;
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
+use sasl::http::Proof;
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::AbortHandle;
 
 use crate::error::LakeError;
-use crate::topics::Workers;
+use crate::topics::{Workers, is_topic_name};
+use listener::{JSON, Reply, reply};
+use logins::{Caller, Logins};
 
 /// The only namespace.
 pub const NAMESPACE: &str = "topics";
-const CONNECTIONS_MAX: usize = 512;
-/// The catalog closes a connection that sends no complete request for this long.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+const NO_LOGIN: &str = "The catalog needs the login of a Kafka user. Set credential=NAME:PASSWORD, or send a token";
 
 /// A transaction of DuckDB sees the newest snapshot if it began at most this long before the response.
 const BACKDATE_MS: i64 = 60_000;
@@ -51,54 +48,35 @@ impl From<LakeError> for Refusal {
     }
 }
 
-/// Since when a connection has had no request. `None` during a request.
-type IdleSince = Arc<Mutex<Option<Instant>>>;
-
-/// Accepts connections. Never returns.
-pub async fn serve(listener: TcpListener, workers: Arc<Workers>) {
-    let mut connections = Vec::new();
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            // The process has no free file descriptor.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        if make_room(&mut connections) {
-            let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
-            let task = tokio::spawn(serve_connection(stream, idle_since.clone(), workers.clone()));
-            connections.push((idle_since, task.abort_handle()));
-        }
+impl From<std::io::Error> for Refusal {
+    fn from(error: std::io::Error) -> Refusal {
+        LakeError::from(error).into()
     }
 }
 
-/// At the limit, closes the connection that has been idle longest. Returns false if all connections have a request.
-fn make_room(connections: &mut Vec<(IdleSince, AbortHandle)>) -> bool {
-    connections.retain(|(_, task)| !task.is_finished());
-    if connections.len() >= CONNECTIONS_MAX {
-        let idle = connections.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index)));
-        let Some((_, oldest)) = idle.min() else { return false };
-        connections.swap_remove(oldest).1.abort();
+/// A request with its whole body, and the address of its sender.
+struct Call {
+    head: Parts,
+    body: Bytes,
+    address: IpAddr,
+}
+
+async fn answer(call: &Call, logins: Option<&Arc<Logins>>, workers: &Workers) -> Reply {
+    let request = &call.head;
+    if let Some(freshness) = owners::answer(request.uri.path(), workers).await {
+        return response(request, Ok(json!(freshness)));
     }
-    true
+    if let Some(logins) = logins
+        && request.method == "POST"
+        && request.uri.path().ends_with("/v1/oauth/tokens")
+    {
+        return grant_token(call, logins).await;
+    }
+    let answer = async { route(request, &mut admit(call, logins).await?, workers).await };
+    response(request, answer.await)
 }
 
-async fn serve_connection(stream: TcpStream, idle_since: IdleSince, workers: Arc<Workers>) -> hyper::Result<()> {
-    let _ = stream.set_nodelay(true);
-    let idle_since = &*idle_since;
-    let workers = &*workers;
-    let service = service_fn(|request: Request<_>| async move {
-        let (request, _) = request.into_parts();
-        *idle_since.lock() = None;
-        let answer = route(&request, workers).await;
-        *idle_since.lock() = Some(Instant::now());
-        Ok::<_, Infallible>(response(&request, answer))
-    });
-    let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(64 << 10);
-    builder.serve_connection(TokioIo::new(stream), service).await
-}
-
-fn response(request: &Parts, answer: Result<Value, Refusal>) -> Response<Full<Bytes>> {
+fn response(request: &Parts, answer: Result<Value, Refusal>) -> Reply {
     let (status, body) = match answer {
         Ok(_) if request.method != "GET" => (StatusCode::NO_CONTENT, String::new()),
         Ok(body) => (StatusCode::OK, body.to_string()),
@@ -106,10 +84,40 @@ fn response(request: &Parts, answer: Result<Value, Refusal>) -> Response<Full<By
             (status, json!({"error": {"message": message, "type": kind, "code": status.as_u16()}}).to_string())
         }
     };
-    let mut response = Response::new(Full::from(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    reply(status, JSON, body)
+}
+
+async fn admit(call: &Call, logins: Option<&Arc<Logins>>) -> Result<Caller, Refusal> {
+    let Some(logins) = logins else {
+        check_host(&call.head)?;
+        check_origin(&call.head)?;
+        return Ok(Caller(None));
+    };
+    let proof = Proof::from_header(header(&call.head, "authorization")).ok_or_else(|| unauthorized(NO_LOGIN))?;
+    logins.log_in(proof, call.address).await
+}
+
+/// OAuth's client credentials (RFC 6749, section 4.4) are the name and the password of a Kafka user.
+/// The token contains both, so each process accepts it, and a new password revokes it.
+async fn grant_token(call: &Call, logins: &Arc<Logins>) -> Reply {
+    let refuse = |status, error: &str, why: &str| {
+        reply(status, JSON, json!({"error": error, "error_description": why}).to_string())
+    };
+    let mut form: BTreeMap<String, String> = serde_urlencoded::from_bytes(&call.body).unwrap_or_default();
+    if form.get("grant_type").is_none_or(|grant| grant != "client_credentials") {
+        return refuse(StatusCode::BAD_REQUEST, "unsupported_grant_type", "Use client_credentials");
+    }
+    let proof = match (form.remove("client_id"), form.remove("client_secret")) {
+        (Some(name), Some(password)) if !name.contains(':') => Some(Proof::Password(name, password.into())),
+        _ => Proof::from_header(header(&call.head, "authorization")),
+    };
+    let Some(proof) = proof else { return refuse(StatusCode::UNAUTHORIZED, "invalid_client", NO_LOGIN) };
+    let kind = "urn:ietf:params:oauth:token-type:access_token";
+    let grant = json!({"access_token": proof.token(), "token_type": "bearer", "issued_token_type": kind});
+    match logins.log_in(proof, call.address).await {
+        Ok(_) => reply(StatusCode::OK, JSON, grant.to_string()),
+        Err(Refusal(status, _, why)) => refuse(status, "invalid_client", &why),
+    }
 }
 
 fn header<'a>(request: &'a Parts, name: &str) -> &'a str {
@@ -135,6 +143,10 @@ fn check_origin(request: &Parts) -> Result<(), Refusal> {
     }
 }
 
+fn unauthorized(message: &str) -> Refusal {
+    Refusal(StatusCode::UNAUTHORIZED, "NotAuthorizedException", message.to_owned())
+}
+
 fn forbidden(message: &str) -> Refusal {
     Refusal(StatusCode::FORBIDDEN, "ForbiddenException", message.to_owned())
 }
@@ -143,12 +155,7 @@ fn not_found(kind: &'static str, message: String) -> Refusal {
     Refusal(StatusCode::NOT_FOUND, kind, message)
 }
 
-async fn route(request: &Parts, workers: &Workers) -> Result<Value, Refusal> {
-    if let Some(freshness) = owners::answer(request.uri.path(), workers).await {
-        return Ok(json!(freshness));
-    }
-    check_host(request)?;
-    check_origin(request)?;
+async fn route(request: &Parts, caller: &mut Caller, workers: &Workers) -> Result<Value, Refusal> {
     let path: Vec<&str> = request.uri.path().split('/').filter(|part| !part.is_empty()).collect();
     let has_parent =
         request.uri.query().unwrap_or_default().split('&').any(|pair| pair.starts_with("parent=") && pair != "parent=");
@@ -164,9 +171,11 @@ async fn route(request: &Parts, workers: &Workers) -> Result<Value, Refusal> {
         (_, ["v1", "namespaces", NAMESPACE]) => Ok(json!({"namespace": [NAMESPACE], "properties": {}})),
         (_, ["v1", "namespaces", NAMESPACE, "tables"]) => {
             let identifier = |name| json!({"namespace": [NAMESPACE], "name": name});
-            Ok(json!({"identifiers": Vec::from_iter(loading::list(workers).await?.into_iter().map(identifier))}))
+            Ok(
+                json!({"identifiers": Vec::from_iter(loading::list(caller, workers).await?.into_iter().map(identifier))}),
+            )
         }
-        (_, ["v1", "namespaces", NAMESPACE, "tables", name]) => load(request, name, workers).await,
+        (_, ["v1", "namespaces", NAMESPACE, "tables", name]) => load(request, name, caller, workers).await,
         (_, ["v1", "namespaces", _, "tables", _]) => Err(not_found("NoSuchTableException", only_namespace())),
         (_, ["v1", "namespaces", ..]) => Err(not_found("NoSuchNamespaceException", only_namespace())),
         _ => Err(not_found("NotFoundException", "This is an Iceberg REST catalog. See /v1/config".to_owned())),
@@ -180,10 +189,20 @@ fn only_namespace() -> String {
     )
 }
 
-async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, Refusal> {
+async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Workers) -> Result<Value, Refusal> {
     let peeks = request.uri.query() == Some("commit=false");
-    let table = if peeks { loading::peek(name, workers).await? } else { loading::load(name, workers).await? };
+    let table = match peeks {
+        true if caller.may_read(name).await? => loading::peek(name, workers).await?,
+        true => None,
+        false => loading::load(name, caller, workers).await?,
+    };
     let Some(mut table) = table else {
+        // The refusal is the same whether or not the table exists.
+        let topic = name.strip_suffix(loading::ERRORS_SUFFIX).unwrap_or(name);
+        if is_topic_name(topic) && !caller.may_read(topic).await? {
+            let grant = format!("yeoul acls --add --allow-principal User:NAME --operation Read --topic {topic}");
+            return Err(forbidden(&format!("You need Read on the topic. An administrator can run `{grant}`")));
+        }
         let hint = "Give a topic a table with `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));
     };

@@ -20,9 +20,15 @@ pub struct Flags {
     /// Directory, or s3://, gs://, az:// or abfss:// URL, for the tables [default: ~/.local/share/yeoul-lake]
     #[arg(long, global = true, value_name = "DIR|URL")]
     pub location: Option<String>,
-    /// Loopback address of the catalog
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8181", value_parser = loopback_address)]
+    /// Address of the catalog; only loopback without --listener-config
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8181", value_parser = address)]
     pub listen: SocketAddr,
+    /// Properties file with the catalog's ssl.* settings; it turns on TLS, and the logins and ACLs of the brokers
+    #[arg(long, value_name = "FILE")]
+    pub listener_config: Option<PathBuf>,
+    /// A further address with only /metrics and the health checks, without TLS and logins
+    #[arg(long, value_name = "IP:PORT", value_parser = address)]
+    pub metrics_listen: Option<SocketAddr>,
     /// Address at which other lake processes reach this catalog [default: that of --listen]
     #[arg(long, value_name = "URL")]
     pub advertised_url: Option<String>,
@@ -75,11 +81,6 @@ pub struct DropFlags {
     pub output: String,
 }
 
-fn loopback_address(text: &str) -> Result<SocketAddr, String> {
-    let address: SocketAddr = text.replace("localhost", "127.0.0.1").parse().map_err(|_| "expected IP:PORT")?;
-    let refusal = || {
-        "the catalog has no authentication, so it listens only on loopback. Use an SSH tunnel for other machines"
-            .to_owned()
-    };
-    address.ip().is_loopback().then_some(address).ok_or_else(refusal)
+fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.replace("localhost", "127.0.0.1").parse().map_err(|_| "expected IP:PORT")
 }

@@ -36,11 +36,11 @@ use client::{ClientOptions, Cluster, REPORT_CLIENT_ID};
 use futures::FutureExt;
 use rustix::fs::Mode;
 use rustix::process::umask;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
 use arguments::Arguments;
+use catalog::listener::{Service, bind, serve};
 use erasures::Finisher;
 use flags::{Action, Flags};
 use group::Member;
@@ -95,13 +95,15 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let private =
         lister.with_options(ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..lister.options().clone() });
     let registry = flags.registry(&cluster)?;
-    let listener = TcpListener::bind(flags.listen).await;
-    let listener = listener
-        .map_err(|error| format!("cannot listen on {}: {error}. Set another port with --listen", flags.listen))?;
+    let service = flags.service()?;
+    let listener = bind(flags.listen, "--listen").await?;
     let store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
-    let url = format!("http://{}", listener.local_addr()?);
+    let is_open = flags.listener_config.is_none();
+    let url = format!("{}://{}", if is_open { "http" } else { "https" }, listener.local_addr()?);
     info!("tables are in {}; the catalog listens on {url}", store.location());
-    info!("in DuckDB, run: attach 'yeoul' as lake (type iceberg, endpoint '{url}', authorization_type 'none')");
+    if is_open {
+        info!("in DuckDB, run: attach 'yeoul' as lake (type iceberg, endpoint '{url}', authorization_type 'none')");
+    }
     if store.is_bucket() {
         tokio::spawn(check_access(store.clone()));
     }
@@ -115,12 +117,15 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     shared.registry = Some(registry);
     let (supervisor, workers) =
         Supervisor::new(lister, cluster, registrar.share(), selection, shared, member.group.clone(), peer_client);
+    if let Some(address) = flags.metrics_listen {
+        tokio::spawn(serve(bind(address, "--metrics-listen").await?, Service::OnlyMonitoring, workers.clone()));
+    }
     Finisher::spawn(private.share_connections(), workers.clone(), flags.erasure_grace_ms.into())?;
     tokio::select! {
         () = supervisor.run(private) => {}
         () = registrar.run() => {}
         () = member.run() => {}
-        () = catalog::serve(listener, workers.clone()) => {}
+        () = serve(listener, service, workers.clone()) => {}
         () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
         () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::http::Endpoint;
 use client::{ClientError, Cluster, ConfigResourceType, TopicPartition};
@@ -49,6 +49,8 @@ pub struct Workers {
     pub peer_client: Endpoint,
     /// The topics that this process leaves to others. `None` until the group has chosen an owner.
     pub elsewhere: Mutex<BTreeMap<String, Option<Contact>>>,
+    /// The time of the last successful discovery, and the number of its problems.
+    pub discovered: Mutex<Option<(Instant, usize)>>,
     handles: Mutex<BTreeMap<String, Handle>>,
     discoveries: mpsc::Sender<oneshot::Sender<()>>,
 }
@@ -145,6 +147,7 @@ impl Supervisor {
             group,
             peer_client,
             elsewhere: Mutex::default(),
+            discovered: Mutex::default(),
             handles: Mutex::default(),
             discoveries,
         });
@@ -183,7 +186,11 @@ impl Supervisor {
                         problems.extend(resumed.err().map(|error| format!("cannot list the tables: {error}")));
                     }
                     match listed {
-                        Ok(()) => drop(self.workers.listings.send_replace(listing)),
+                        Ok(()) => {
+                            self.workers.listings.send_replace(listing);
+                            let count = problems.iter().filter(|problem| *problem != self.selection.advice()).count();
+                            *self.workers.discovered.lock() = Some((Instant::now(), count));
+                        }
                         Err(error) => problems.push(format!("cannot list the erasures: {error}")),
                     }
                 }

@@ -5,6 +5,7 @@
 
 mod decoding;
 mod duckdb;
+mod lake;
 mod output;
 mod reader;
 
@@ -19,7 +20,7 @@ use sql::query::Query;
 use sql::scratch::Scratch;
 use sql::{names, pitfalls, view};
 use yeoul_tools::HELP;
-use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::connection::{Brokers, Settings, block_on};
 use yeoul_tools::schema_registry::RegistryFlag;
 use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::interrupt::Interrupt;
@@ -60,7 +61,7 @@ pub struct SqlArgs {
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
     /// Catalog of `yeoul lake`; if it answers, topics get the types of their tables, and queries can use
-    /// lake.topics.NAME
+    /// lake.topics.NAME. With https://, it gets the login of --command-config
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8181")]
     catalog: String,
     /// DuckDB's program [default: duckdb in $PATH or in ~/.duckdb/cli/latest]
@@ -100,11 +101,20 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
         sql::scratch::remove_abandoned(SCRATCH_PREFIX, Duration::MAX);
         let scratch = Scratch::create(SCRATCH_PREFIX)?;
         let duckdb = DuckDb::new(program, &scratch);
+        let settings = Settings::read(args.brokers.command_config.as_deref(), &[])?;
+        let login = interruptible(&mut interrupt, lake::login(&args.catalog, &settings)).await?;
+        let catalog = Catalog { url: &args.catalog, login: login.as_ref() };
+        let trust = if login.is_some() { lake::trust(&settings, &scratch)? } else { String::new() };
+        let attach = trust + &catalog.attach();
+        let connect = Reader::connect(&args.brokers, &settings, &args.registry, catalog, &scratch);
+        let reader = interruptible(&mut interrupt, connect).await?;
         let Some(text) = text else {
-            let tables = interruptible(&mut interrupt, read_for_prompt(args, &scratch)).await?;
-            return duckdb.prompt(&views(&tables), args.output).await;
+            let tables = interruptible(&mut interrupt, read_for_prompt(args, reader)).await?;
+            // A statement with a token must not appear on the screen.
+            let attach = if login.is_some() { &attach } else { "" };
+            return duckdb.prompt(&(views(&tables) + attach), args.output).await;
         };
-        interruptible(&mut interrupt, answer(args, &text, &scratch, &duckdb)).await
+        interruptible(&mut interrupt, answer(args, &text, reader, catalog, &attach, &duckdb)).await
     })
 }
 
@@ -120,8 +130,14 @@ async fn interruptible<T>(
 }
 
 /// Reads the topics of a query, and prints its result.
-async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'_>) -> Result<(), Failure> {
-    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog::new(&args.catalog), scratch).await?;
+async fn answer(
+    args: &SqlArgs,
+    text: &str,
+    mut reader: Reader<'_>,
+    catalog: Catalog<'_>,
+    attach: &str,
+    duckdb: &DuckDb<'_>,
+) -> Result<(), Failure> {
     let existing = reader.topic_names();
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
@@ -138,10 +154,10 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
     }
     let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.topic, it.rows.layout.clone())).collect();
     for name in BTreeSet::from_iter(&query.lake_tables) {
-        let table = check_lake_table(&args.catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+        let table = check_lake_table(catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
         layouts.push(("Table", name, table.layout()));
     }
-    views.extend((!query.lake_tables.is_empty()).then(|| Catalog::new(&args.catalog).attach()));
+    views.extend((!query.lake_tables.is_empty()).then_some(attach));
     let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
     let has_failed = matches!(answered, Err(Failure::Failed(_)));
     for (kind, name, layout) in layouts {
@@ -153,11 +169,12 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
 }
 
 /// Says what a table of the lake lacks, because DuckDB gives no sign.
-async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
-    let table = match Catalog::new(url).load(name).await {
+async fn check_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
+    let url = catalog.url;
+    let table = match catalog.load(name).await {
         Ok(table) => table,
         Err(why) => {
-            let is_running = Catalog::new(url).check().await.is_ok();
+            let is_running = why.kind() == io::ErrorKind::InvalidData || catalog.check().await.is_ok();
             let advice = if is_running { "" } else { ". Start `yeoul lake`, or set --catalog" };
             return Err(format!("Cannot load the table `{name}` from the catalog at {url}: {why}{advice}"));
         }
@@ -177,8 +194,7 @@ async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<Lak
 }
 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
-async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>, Failure> {
-    let mut reader = Reader::connect(&args.brokers, &args.registry, Catalog::new(&args.catalog), scratch).await?;
+async fn read_for_prompt(args: &SqlArgs, mut reader: Reader<'_>) -> Result<Vec<Table>, Failure> {
     let mut tables = Vec::new();
     if args.topic.is_empty() {
         tables = read_user_topics(&mut reader, args.bytes_max()).await?;
@@ -197,7 +213,7 @@ async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>
         "Read {topics} ({bytes}). `show tables;` lists them. To see newer records, start the command again."
     ));
     // An automatic ATTACH would make DuckDB download three extensions before each first prompt.
-    if let Some(catalog) = reader.catalog {
+    if let Some(catalog) = reader.catalog.filter(|catalog| catalog.login.is_none()) {
         say(format_args!("For the tables lake.topics.NAME, enter: {}", catalog.attach().trim_end()));
     }
     Ok(tables)

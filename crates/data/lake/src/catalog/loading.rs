@@ -1,6 +1,6 @@
 //! Finds tables by name, and waits until they have the newest records.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,8 +10,8 @@ use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use super::owners;
-use crate::error::{LakeError, Result};
+use super::{Caller, Refusal, owners};
+use crate::error::LakeError;
 use crate::iceberg::schema::id;
 use crate::table::names;
 use crate::topics::{Workers, is_topic_name};
@@ -19,7 +19,7 @@ use crate::worker::tables::Kind;
 use crate::worker::{Problem, Status};
 use crate::writer::{Version, newest_version};
 
-const ERRORS_SUFFIX: &str = ".errors";
+pub const ERRORS_SUFFIX: &str = ".errors";
 /// `true` if the table has all records that were acknowledged before the request.
 const COMPLETE: &str = "yeoul.complete";
 const MISSING: &str = "the owner of the table writes to another storage. Give each storage its own --group";
@@ -63,41 +63,48 @@ impl Freshness {
     }
 }
 
-/// Returns the names of all tables, including the tables of deleted topics.
-pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
+type Result<T> = std::result::Result<T, Refusal>;
+
+/// Returns the names of the tables whose topics the caller may describe, including the tables of deleted topics.
+pub(super) async fn list(caller: &mut Caller, workers: &Workers) -> Result<Vec<String>> {
     workers.discover().await;
-    known_names(workers).await
+    let mut names = known_names(workers).await?;
+    let visible = caller.describable(names.values().cloned().collect()).await?;
+    names.retain(|_, topic| visible.contains(topic));
+    Ok(names.into_keys().collect())
 }
 
-async fn known_names(workers: &Workers) -> Result<BTreeSet<String>> {
+/// Returns the topic for the name of each table.
+async fn known_names(workers: &Workers) -> Result<BTreeMap<String, String>> {
     let store = &workers.shared.store;
-    let mut names = BTreeSet::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
-    names.extend(workers.elsewhere.lock().keys().cloned());
-    names.extend(store.folders(&Kind::Records.folder(store)).await?);
-    names.extend(store.folders(&Kind::Errors.folder(store)).await?.into_iter().map(|topic| topic + ERRORS_SUFFIX));
-    Ok(names)
+    let mut topics = Vec::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
+    topics.extend(workers.elsewhere.lock().keys().cloned());
+    topics.extend(store.folders(&Kind::Records.folder(store)).await?);
+    let errors = store.folders(&Kind::Errors.folder(store)).await?;
+    let errors = errors.into_iter().map(|topic| (format!("{topic}{ERRORS_SUFFIX}"), topic));
+    Ok(errors.chain(topics.into_iter().map(|topic| (topic.clone(), topic))).collect())
 }
 
-/// Returns a table with properties that say whether it is complete.
+/// Returns a table with properties that say whether it is complete. `None` if the caller may not read its topic.
 /// The table of a topic hides an error table of the same name.
-pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
+pub(super) async fn load(name: &str, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
     let asked = Instant::now();
     if !workers.is_filled(name) {
         workers.discover().await;
     }
-    if let Some(table) = load_exactly(name, asked, workers).await? {
+    if let Some(table) = load_exactly(name, asked, caller, workers).await? {
         return Ok(Some(table));
     }
     // SQL ignores the case of names, and Trino sends them in lower case.
-    let similar = Vec::from_iter(known_names(workers).await?.into_iter().filter(|it| it.eq_ignore_ascii_case(name)));
+    let similar = Vec::from_iter(known_names(workers).await?.into_keys().filter(|it| it.eq_ignore_ascii_case(name)));
     match &similar[..] {
-        [only] if only != name => load_exactly(only, asked, workers).await,
+        [only] if only != name => load_exactly(only, asked, caller, workers).await,
         _ => Ok(None),
     }
 }
 
 /// Returns the last commit of a table that a process fills, without causing a commit.
-pub async fn peek(topic: &str, workers: &Workers) -> Result<Option<Version>> {
+pub(super) async fn peek(topic: &str, workers: &Workers) -> Result<Option<Version>> {
     if let Some(worker) = workers.get(topic) {
         let status = worker.status.borrow();
         return Ok(status.records.as_deref().map(|table| table.clone().with(Freshness::without_commit(&status))));
@@ -108,15 +115,21 @@ pub async fn peek(topic: &str, workers: &Workers) -> Result<Option<Version>> {
     Ok(newest_version(store, &Kind::Records.location(store, topic)).await?.map(|table| table.with(freshness)))
 }
 
-async fn load_exactly(name: &str, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
-    match (load_kind(name, Kind::Records, asked, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
-        (None, Some(topic)) => load_kind(topic, Kind::Errors, asked, workers).await,
+async fn load_exactly(name: &str, asked: Instant, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
+    match (load_kind(name, Kind::Records, asked, caller, workers).await?, name.strip_suffix(ERRORS_SUFFIX)) {
+        (None, Some(topic)) => load_kind(topic, Kind::Errors, asked, caller, workers).await,
         (table, _) => Ok(table),
     }
 }
 
-async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
-    if !is_topic_name(topic) {
+async fn load_kind(
+    topic: &str,
+    kind: Kind,
+    asked: Instant,
+    caller: &mut Caller,
+    workers: &Workers,
+) -> Result<Option<Version>> {
+    if !is_topic_name(topic) || !caller.may_read(topic).await? {
         return Ok(None);
     }
     let (status, freshness) = refresh(topic, asked, workers).await;

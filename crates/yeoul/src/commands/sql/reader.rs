@@ -126,16 +126,16 @@ impl<'a> Reader<'a> {
     /// Connects to the cluster and lists its topics. Warns if each reachable broker may be outdated.
     pub async fn connect(
         brokers: &Brokers,
+        settings: &Settings,
         registry: &RegistryFlag,
         catalog: Catalog<'a>,
         scratch: &'a Scratch,
     ) -> Result<Reader<'a>, Failure> {
-        let settings = Settings::read(brokers.command_config.as_deref(), &[])?;
         let options = ConsumerOptions {
             read_committed: true,
             creates_topics: false,
             wait_max: FETCH_WAIT_MAX,
-            ..consumer_options(&settings, Start::Fail)?
+            ..consumer_options(settings, Start::Fail)?
         };
         let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         let catalog = catalog.check().await.ok().map(|()| catalog);
-        let registry = registry.client(&settings, &cluster)?;
+        let registry = registry.client(settings, &cluster)?;
         Ok(Reader { topics: topics.collect(), cluster, registry, options, scratch, cluster_id, catalog })
     }
 

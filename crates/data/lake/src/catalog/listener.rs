@@ -1,0 +1,169 @@
+//! The connections of the catalog and of the metrics, with their limits and their TLS.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use config::{ConfigError, Properties};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use net::Stream;
+use parking_lot::Mutex;
+use tls::{Acceptor, Handshakes, Settings};
+use tokio::net::TcpListener;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::logins::Logins;
+use super::{Call, monitoring};
+use crate::topics::Workers;
+
+pub const JSON: &str = "application/json";
+const CONNECTIONS_MAX: usize = 512;
+/// The catalog closes a connection that sends no complete request for this long.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+/// The limit for the head of a request, and for its body.
+const PART_BYTES_MAX: usize = 64 << 10;
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+pub type Reply = Response<Full<Bytes>>;
+/// Since when a connection has had no request. `None` during a request.
+type IdleSince = Arc<Mutex<Option<Instant>>>;
+
+/// What a port serves besides the metrics and the health checks.
+#[derive(Clone)]
+pub enum Service {
+    OnlyMonitoring,
+    /// Only for a loopback address.
+    OpenCatalog,
+    SecuredCatalog(Arc<Tls>, Arc<Logins>),
+}
+
+pub struct Tls {
+    acceptor: Mutex<Arc<Acceptor>>,
+    handshakes: Handshakes,
+}
+
+impl Tls {
+    /// Reads the `ssl.*` settings. A task reads their files again, for renewed certificates.
+    pub fn start(properties: Properties) -> Result<Arc<Tls>, Box<dyn Error>> {
+        let acceptor = Acceptor::load(&read_files(&properties)?)?;
+        let tls = Arc::new(Tls { acceptor: Mutex::new(Arc::new(acceptor)), handshakes: Handshakes::start()? });
+        let renewed = tls.clone();
+        tokio::spawn(async move {
+            loop {
+                sleep(RENEWAL_INTERVAL).await;
+                if let Err(error) = tokio::task::block_in_place(|| renewed.renew(&properties)) {
+                    warn!("the catalog keeps its previous certificate: {error}");
+                }
+            }
+        });
+        Ok(tls)
+    }
+
+    fn renew(&self, properties: &Properties) -> Result<(), ConfigError> {
+        let settings = read_files(properties)?;
+        let new = Acceptor::load(&settings)?;
+        let mut current = self.acceptor.lock();
+        current.check_replacement(&new, &settings)?;
+        *current = Arc::new(new);
+        Ok(())
+    }
+}
+
+fn read_files(properties: &Properties) -> Result<Settings, ConfigError> {
+    Settings::read(|key| properties.get(key).map(str::to_owned))
+}
+
+pub async fn bind(address: SocketAddr, flag: &str) -> Result<TcpListener, String> {
+    let listener = TcpListener::bind(address).await;
+    listener.map_err(|error| format!("cannot listen on {address}: {error}. Set another port with {flag}"))
+}
+
+/// Accepts connections. Never returns.
+pub async fn serve(listener: TcpListener, service: Service, workers: Arc<Workers>) {
+    let mut connections = Vec::new();
+    loop {
+        let Ok((stream, peer)) = listener.accept().await else {
+            // The process has no free file descriptor.
+            sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        if make_room(&mut connections) {
+            let _ = stream.set_nodelay(true);
+            let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
+            let connection =
+                Connection { service: service.clone(), workers: workers.clone(), address: peer.ip(), idle_since };
+            let idle_since = connection.idle_since.clone();
+            connections.push((idle_since, tokio::spawn(connection.serve(Stream::Tcp(stream))).abort_handle()));
+        }
+    }
+}
+
+/// At the limit, closes the connection that has been idle longest. Returns false if all connections have a request.
+fn make_room(connections: &mut Vec<(IdleSince, AbortHandle)>) -> bool {
+    connections.retain(|(_, task)| !task.is_finished());
+    if connections.len() >= CONNECTIONS_MAX {
+        let idle = connections.iter().enumerate().filter_map(|(index, (since, _))| Some(((*since.lock())?, index)));
+        let Some((_, oldest)) = idle.min() else { return false };
+        connections.swap_remove(oldest).1.abort();
+    }
+    true
+}
+
+struct Connection {
+    service: Service,
+    workers: Arc<Workers>,
+    address: IpAddr,
+    idle_since: IdleSince,
+}
+
+impl Connection {
+    async fn serve(self, mut stream: Stream) {
+        if let Service::SecuredCatalog(tls, _) = &self.service {
+            let acceptor = tls.acceptor.lock().clone();
+            let Ok(Ok(Some(accepted))) = timeout(IDLE_MAX, acceptor.accept(stream, &tls.handshakes)).await else {
+                return;
+            };
+            stream = accepted.stream;
+        }
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(PART_BYTES_MAX);
+        let _ = builder.serve_connection(TokioIo::new(stream), service_fn(|request| self.respond(request))).await;
+    }
+
+    async fn respond(&self, request: Request<Incoming>) -> Result<Reply, Infallible> {
+        let (head, body) = request.into_parts();
+        // The connection still counts as idle, so slow bodies keep nobody out.
+        let Ok(Ok(body)) = timeout(IDLE_MAX, Limited::new(body, PART_BYTES_MAX).collect()).await else {
+            return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow"));
+        };
+        let call = Call { head, body: body.to_bytes(), address: self.address };
+        *self.idle_since.lock() = None;
+        let answer = match (monitoring::answer(call.head.uri.path(), &self.workers), &self.service) {
+            (Some(answer), _) => answer,
+            (None, Service::OnlyMonitoring) => reply(StatusCode::NOT_FOUND, "text/plain", "See /metrics"),
+            (None, Service::OpenCatalog) => super::answer(&call, None, &self.workers).await,
+            (None, Service::SecuredCatalog(_, logins)) => super::answer(&call, Some(logins), &self.workers).await,
+        };
+        *self.idle_since.lock() = Some(Instant::now());
+        Ok(answer)
+    }
+}
+
+pub fn reply(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
