@@ -1,0 +1,57 @@
+"""The Python package, from its sources. The area `pip` installs it."""
+
+import sys
+
+from tests.onboarding.wrappers.project import SUGGESTION, WRONG_SETTING
+
+PYTEST = f"{sys.executable} -m pytest --disable-plugin-autoload -p yeoul.pytest_plugin -W error"
+HOLDER = """
+import sys, yeoul
+with yeoul.Broker({sys.argv[1]: 3}) as broker:
+    print(broker.pid, flush=True)
+    sys.stdin.read()
+"""
+TESTS = f"""
+import concurrent.futures, os, urllib.request
+import pytest, yeoul
+from confluent_kafka import Producer
+
+@pytest.mark.parametrize("yeoul_settings", [{{"num.partitions": 3, "auto.create.topics.enable": True, "log.cleanup.policy": ["delete"]}}])
+def test_settings_apply(yeoul_broker):
+    producer = Producer({{"bootstrap.servers": yeoul_broker.address}})
+    producer.produce("orders", b"tea")
+    producer.flush(30)
+    assert len(producer.list_topics("orders", 30).topics["orders"].partitions) == 3
+
+def test_a_broker_outlives_its_thread_until_it_stops():
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        broker = pool.submit(yeoul.Broker).result()
+    with broker:
+        assert urllib.request.urlopen(broker.registry + "/subjects").read() == b"[]"
+        assert urllib.request.urlopen(broker.console).read()
+    assert not os.path.exists(broker.data)
+    broker.stop()
+    assert broker.address in broker.log()
+
+def test_fails(yeoul_broker):
+    assert False
+
+@pytest.mark.parametrize("yeoul_settings", [{{"{WRONG_SETTING}": 3}}])
+def test_has_an_error(yeoul_broker):
+    pass
+"""
+
+
+def reports_failures(project):
+    project.write("test_fixture.py", TESTS)
+    project.prints(f"{PYTEST} test_fixture.py", "1 failed, 2 passed, 1 error", "Captured yeoul log", SUGGESTION, exit_code=1)
+
+
+def run(suite, project):
+    project.environment["PYTHONPATH"] = str(project.folder / "packaging" / "python")
+    project.write("holder.py", HOLDER)
+    suite.step("Python: the example", project.prints, f"{PYTEST} examples/python", "1 passed")
+    project.check_wrapper(suite, "Python", f"{sys.executable} holder.py")
+    suite.nightly_step("Python: the fixture applies settings, and shows the log of a failed test", reports_failures, project)
+    impatient = f"YEOUL={project.silent_program()} {sys.executable} -c 'import yeoul; yeoul.Broker(timeout=3)'"
+    suite.nightly_step("Python: a timeout shows the log", project.fails_at_once, impatient, "not ready within 3 s", "still loading")
