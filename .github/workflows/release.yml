@@ -46,8 +46,34 @@ jobs:
           name: ${{ runner.arch }}
           path: target/package
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - name: Install Rust, and the GNU tools that the scripts use
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          rustup default 1.95
+          brew install bash coreutils gnu-tar
+          printf '%s\n' "$(brew --prefix)"/opt/{bash/bin,coreutils/libexec/gnubin,gnu-tar/libexec/gnubin} >>"$GITHUB_PATH"
+      - run: packaging/archive
+      - name: Build and try the wheel, with the programs of the archive
+        run: |
+          tar --extract --directory "$RUNNER_TEMP" --file target/package/*-macos.tar.gz
+          packaging/wheel "$RUNNER_TEMP"/yeoul-*-macos/yeoul target/package
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: target/package
+
   publish:
-    needs: [checks, build]
+    needs: [checks, build, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

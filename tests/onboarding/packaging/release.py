@@ -16,7 +16,7 @@ IMAGE = "registry.example.com/team/yeoul"
 
 def check_release(suite, home):
     suite.step("a release refuses the tag of another version", refuses_another_tag)
-    if suite.nightly_step("one command builds the archive, the images and the chart", builds_all, home):
+    if suite.nightly_step("one command builds the archive, the wheel, the images and the chart", builds_all, home):
         suite.step("the workflow pushes both images with their health checks", pushes_images, home)
 
 
@@ -40,8 +40,8 @@ def builds_all(home):
     flags = " ".join(f"--build-context={name}={source}" for name, source in contexts.items())
     printed = run(RELEASE, yeoul_binary(), folder, env=environment(home, IMAGE=IMAGE, BUILD_FLAGS=flags))
     check("ok    README.md:" in printed, "the commands of the README did not run")
-    files = sorted(file.name for file in folder.glob("*gz"))
-    check(len(files) == 4 and sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}")
+    files = sorted(file.name for file in folder.iterdir() if file.suffix != ".sha256")
+    check(len(files) == 5 and sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}")
     (image,) = json.loads(run("tar", "-xOf", *folder.glob("*-image.tar.gz"), "manifest.json"))
     wanted = set(re.findall(r'image: "?([^"\s]+)', run("helm", "template", *folder.glob("*.tgz"))))
     check(wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}")
