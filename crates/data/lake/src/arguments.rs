@@ -20,6 +20,7 @@ use crate::flags::{EXAMPLES, Flags, HELP};
 use crate::group::names::host_name;
 use crate::group::plan::Contact;
 use crate::settings::Settings;
+use crate::store::{Catalog, Store};
 use crate::topics::Selection;
 
 /// The starts of the keys that the lake reads from `--command-config`.
@@ -55,7 +56,21 @@ impl Flags {
         Duration::from_millis(self.commit_interval_ms.into())
     }
 
-    pub fn location(&self) -> Result<String, &'static str> {
+    /// Opens the location, with its external catalog.
+    pub fn store(&self) -> Result<Store, Box<dyn std::error::Error>> {
+        if self.catalog.is_none() && (self.namespace.is_some() || self.catalog_config.is_some()) {
+            return Err("--namespace and --catalog-config need --catalog".into());
+        }
+        let namespace = self.namespace.as_deref().unwrap_or(crate::catalog::NAMESPACE).to_owned();
+        let catalog = self.catalog.as_ref().map(|url| Catalog::new(url, namespace, self.catalog_config.clone()));
+        let catalog = catalog.transpose()?.map(Into::into);
+        let location = self.location()?;
+        let mut store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
+        store.catalog = catalog;
+        Ok(store)
+    }
+
+    fn location(&self) -> Result<String, &'static str> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let share = variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")? + "/.local/share"));
         // A shell does not expand the tilde in `--location=~/lake`.
@@ -153,7 +168,7 @@ impl Flags {
     }
 }
 
-fn read_properties(file: &Path) -> Result<Properties, String> {
+pub fn read_properties(file: &Path) -> Result<Properties, String> {
     let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
     let content = std::fs::read(file).map_err(|error| fail(&error))?;
     let properties = Properties::read(file.display().to_string(), &content).map_err(|error| fail(&error))?;

@@ -216,5 +216,5 @@ async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Worker
         table.backdate(chrono::Utc::now().timestamp_millis() - BACKDATE_MS);
     }
     table.add_file_scheme();
-    Ok(json!({"metadata-location": table.path(), "metadata": table.metadata.to_json(), "config": {}}))
+    Ok(json!({"metadata-location": table.file, "metadata": table.metadata.to_json(), "config": {}}))
 }

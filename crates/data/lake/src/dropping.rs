@@ -11,36 +11,44 @@ use crate::store::Store;
 use crate::table::names;
 use crate::topics::is_topic_name;
 use crate::worker::tables::Kind;
-use crate::writer::{TOMBSTONE, newest_version, stored_versions};
+use crate::writer::{Entry, TOMBSTONE, newest_version, stored_versions};
 
 /// How often the command competes with a busy writer for the next version.
 const ATTEMPTS_MAX: usize = 100;
 
-pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), Box<dyn Error>> {
+pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Box<dyn Error>> {
     let topic = &flags.topic;
     if !is_topic_name(topic) {
         return Err(
             format!("`{topic}` is not the name of a topic. A name has only letters, digits, `.`, `_` and `-`").into()
         );
     }
-    let store = Store::open(location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
+    let location = store.location();
     let mut folders = Vec::new();
     let mut files = 0;
     let mut bytes = 0;
-    for folder in [Kind::Records, Kind::Errors].map(|kind| kind.location(&store, topic)) {
-        if let Err(error @ LakeError::OtherCase(_)) = newest_version(&store, &folder).await {
-            return Err(format!("the topic {topic} has no table: {error}").into());
+    for folder in [Kind::Records, Kind::Errors].map(|kind| kind.location(store, topic)) {
+        match newest_version(store, &folder).await {
+            Err(error @ LakeError::OtherCase(_)) => {
+                return Err(format!("the topic {topic} has no table: {error}").into());
+            }
+            Err(error @ LakeError::OtherCatalog(_)) => return Err(error.into()),
+            _ => {}
         }
+        let is_in_catalog = match Entry::at(store, &folder) {
+            Some(entry) => entry.exists().await?,
+            None => false,
+        };
         let stored = store.all_files(&folder).await?;
         files += stored.len();
         bytes += stored.values().sum::<u64>();
-        folders.extend((!stored.is_empty()).then_some(folder));
+        folders.extend((is_in_catalog || !stored.is_empty()).then_some(folder));
     }
     if folders.is_empty() {
         return Err(format!("the topic {topic} has no table in {location}. Check --topic and --location").into());
     }
     if flags.execute {
-        drop_tables(&store, topic).await.map_err(|error| format!("{error}. Run the command again"))?;
+        drop_tables(store, topic).await.map_err(|error| format!("{error}. Run the command again"))?;
     }
     let note = format!(
         "If the topic still has yeoul.table.enable=true or matches --topics, the lake fills a new table from the topic. To prevent \
@@ -81,6 +89,9 @@ pub async fn drop_tables(store: &Store, topic: &str) -> Result<()> {
 
 /// Takes the next version of a table, so that its writer cannot commit. Returns the path of that tombstone.
 pub async fn fence(store: &Store, location: &str) -> Result<String> {
+    if let Some(entry) = Entry::at(store, location) {
+        return entry.remove().await;
+    }
     for _ in 0..ATTEMPTS_MAX {
         let next = stored_versions(store, location).await?.last().map_or(1, |last| last.saturating_add(1));
         let path = names::metadata_file(location, next);

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::error::{LakeError, Result};
+use crate::iceberg::metadata::Maintenance;
 use crate::reader::Topic;
 use crate::registration::{check_all_present, without_credentials};
 use crate::rows::erasure::Erasure;
@@ -30,7 +31,7 @@ use crate::table::marks::{self, Marks};
 use crate::topics::Workers;
 use crate::worker::Shared;
 use crate::worker::tables::{Kind, Tables, check_cluster};
-use crate::writer::{delete_history, newest_version};
+use crate::writer::{check_own_files, delete_history, newest_version};
 
 const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str = "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --bootstrap-server BROKER --add --operation Alter`";
@@ -160,7 +161,16 @@ pub async fn purge(shared: &Shared, topic: &Topic, grace_ms: i64, now_ms: i64) -
             None if stored.values().all(|bytes| *bytes == 0) => continue,
             None => return Err(LakeError::PartlyDropped),
         };
-        if let Some((version, clean)) = version.zip(newest_due(&marks, grace_ms, now_ms)) {
+        let is_external = version.as_ref().is_some_and(|it| it.metadata.maintenance() == Maintenance::External);
+        let is_marked = |it: &Arc<Erasure>| marks.contains_key(&it.request.erasure_id.to_string());
+        if is_external && kind == Kind::Records && !shared.erasures_of(&topic.name).iter().all(is_marked) {
+            return Err(LakeError::Unerasable);
+        }
+        // A compaction that failed or was rolled back leaves copies of rows.
+        if store.catalog.is_some() && !is_external {
+            check_own_files(&stored)?;
+        }
+        if !is_external && let Some((version, clean)) = version.zip(newest_due(&marks, grace_ms, now_ms)) {
             delete_history(store, &version.metadata, stored.into_keys(), clean).await?;
         }
         let due = due.get_or_insert_default();

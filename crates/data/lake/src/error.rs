@@ -7,6 +7,8 @@ use parquet::errors::ParquetError;
 use protocol::records::BatchError;
 use thiserror::Error;
 
+use crate::iceberg::rest::Foreign;
+
 /// No message contains the content of a record.
 #[derive(Debug, Error)]
 pub enum LakeError {
@@ -15,6 +17,30 @@ pub enum LakeError {
          and the permission Read on the groups with that prefix"
     )]
     Conflict,
+    #[error("the table or its maintenance has changed, so the lake loads it again")]
+    Outdated,
+    #[error("cannot use the catalog: {why}")]
+    Catalog { status: Option<u16>, why: String },
+    #[error("the table is paused, because {0}")]
+    Foreign(#[from] Foreign),
+    #[error("another program has written `{0}` into the table's folder. Delete such files if no table needs them")]
+    ForeignFile(String),
+    #[error("the table belongs to {0} --catalog, or fill new tables in another --location")]
+    OtherCatalog(&'static str),
+    #[error(
+        "the catalog lacks the table whose files are in --location. Check --catalog and --namespace, or restore the \
+         table there. `yeoul lake drop` deletes the files, which loses the rows that the topic lacks"
+    )]
+    NotInCatalog,
+    #[error("the catalog has the table, but --location lacks its files. Restore them, or run `yeoul lake drop`")]
+    OnlyInCatalog,
+    #[error("the table is paused, because it has yeoul.table.maintenance=external, but {0}")]
+    NeedsMaintenance(String),
+    #[error(
+        "the lake cannot erase rows with yeoul.table.maintenance=external. `yeoul lake drop` deletes the whole table. \
+         `yeoul erase --status ID --skip-table` lists it as not covered"
+    )]
+    Unerasable,
     #[error("the table was dropped")]
     Dropped,
     #[error(
@@ -99,6 +125,18 @@ pub enum LakeError {
 }
 
 impl LakeError {
+    /// Returns the HTTP status with which an external catalog has refused a request.
+    pub fn catalog_status(&self) -> Option<u16> {
+        if let LakeError::Catalog { status, .. } = self { *status } else { None }
+    }
+
+    /// Whether the error probably lasts longer than a query waits.
+    pub fn is_pause(&self) -> bool {
+        use LakeError::*;
+        matches!(self, Registry(_) | TooManyKeys(_) | Unmounted(_) | NeedsMaintenance(_) | Catalog { .. })
+            || matches!(self, Foreign(_) | ForeignFile(_) | OtherCatalog(_) | NotInCatalog | OnlyInCatalog)
+    }
+
     /// Returns a function that adds the path of a local file to its error.
     pub fn writing(path: &Path) -> impl FnOnce(std::io::Error) -> LakeError {
         |why| LakeError::Write { path: path.display().to_string(), why }

@@ -20,6 +20,15 @@ pub struct Flags {
     /// Directory, or s3://, gs://, az:// or abfss:// URL, for the tables [default: ~/.local/share/yeoul-lake]
     #[arg(long, global = true, value_name = "DIR|URL")]
     pub location: Option<String>,
+    /// Iceberg REST catalog to commit to [default: the built-in catalog]
+    #[arg(long, global = true, value_name = "URL")]
+    pub catalog: Option<String>,
+    /// Namespace of the tables in --catalog [default: topics]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub namespace: Option<String>,
+    /// Properties file for --catalog: token, credential, oauth2-server-uri, scope, warehouse, ssl.* and proxy.*
+    #[arg(long, global = true, value_name = "FILE")]
+    pub catalog_config: Option<PathBuf>,
     /// Address of the catalog; only loopback without --listener-config
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8181", value_parser = address)]
     pub listen: SocketAddr,

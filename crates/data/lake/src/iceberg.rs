@@ -5,4 +5,5 @@ mod avro;
 pub mod manifest;
 pub mod metadata;
 pub mod partition;
+pub mod rest;
 pub mod schema;

@@ -82,9 +82,8 @@ fn main() -> ExitCode {
 }
 
 async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box<dyn Error>> {
-    let location = flags.location()?;
-    if let Some(Action::Drop(flags)) = &flags.action {
-        return dropping::run(&location, flags).await;
+    if let Some(Action::Drop(dropped)) = &flags.action {
+        return dropping::run(&flags.store()?, dropped).await;
     }
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -97,7 +96,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let registry = flags.registry(&cluster)?;
     let service = flags.service()?;
     let listener = bind(flags.listen, "--listen").await?;
-    let store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
+    let store = flags.store()?;
     let is_open = flags.listener_config.is_none();
     let url = format!("{}://{}", if is_open { "http" } else { "https" }, listener.local_addr()?);
     info!("tables are in {}; the catalog listens on {url}", store.location());

@@ -2,6 +2,7 @@
 
 use config::keys::topic::*;
 
+use crate::iceberg::metadata::Maintenance;
 use crate::iceberg::partition::Period;
 
 pub const ENABLE: &str = YEOUL_TABLE_ENABLE.name;
@@ -44,8 +45,7 @@ pub struct Settings {
     pub retention_ms: Option<i64>,
     /// The partitions of new rows.
     pub period: Option<Period>,
-    /// Whether another program merges and deletes the files.
-    pub has_external_maintenance: bool,
+    pub maintenance: Maintenance,
 }
 
 impl Settings {
@@ -67,7 +67,8 @@ impl Settings {
                 self.is_debezium = value == "debezium";
             }
             PARTITION_BY => self.period = value.strip_suffix("(_timestamp)").and_then(Period::of_transform),
-            MAINTENANCE => self.has_external_maintenance = value == "external",
+            MAINTENANCE if value == "external" => self.maintenance = Maintenance::External,
+            MAINTENANCE => self.maintenance = Maintenance::Lake,
             RETENTION => self.retention_ms = value.parse().ok().filter(|millis| *millis >= 0),
             _ => return Err(format!("`{key}` is not a setting of a table. The settings are {}", KEYS.join(", "))),
         }
@@ -77,7 +78,7 @@ impl Settings {
     /// Checks the combination of the settings. The broker cannot, because it does not know `--topic-config`.
     pub fn check(&self) -> Result<(), String> {
         if self.is_upsert {
-            config::validate_upsert_table(self.period.is_some(), self.has_external_maintenance)
+            config::validate_upsert_table(self.period.is_some(), self.maintenance == Maintenance::External)
         } else {
             Ok(())
         }

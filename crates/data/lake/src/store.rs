@@ -1,6 +1,7 @@
 //! The directory or bucket of the lake. Files are addressed by the absolute paths or URLs that Iceberg's metadata
 //! contains.
 
+mod catalog;
 mod deleting;
 mod upload;
 
@@ -17,6 +18,7 @@ use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, Retr
 use store::throttled::{self, ThrottledFile};
 
 use crate::error::{LakeError, Result};
+pub use catalog::Catalog;
 use upload::Upload;
 
 /// A directory, or a prefix in a bucket.
@@ -28,6 +30,8 @@ pub struct Store {
     location: Arc<str>,
     /// Whether this process has created the directory.
     was_missing: bool,
+    /// The external catalog that has the metadata of the tables. Without it, the store has that too.
+    pub catalog: Option<Arc<Catalog>>,
 }
 
 impl Store {
@@ -38,7 +42,13 @@ impl Store {
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
         let objects = store::connect(&base, RetryConfig::default()).map_err(io::Error::other)?;
-        Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into(), was_missing: false })
+        Ok(Store {
+            objects,
+            base: base.into(),
+            location: location.trim_end_matches('/').into(),
+            was_missing: false,
+            catalog: None,
+        })
     }
 
     fn open_directory(path: &str) -> Result<Store> {
@@ -47,7 +57,7 @@ impl Store {
         let path = std::fs::canonicalize(path)?;
         let location: Arc<str> = path.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?.into();
         let objects = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-        Ok(Store { objects, base: location.clone(), location, was_missing })
+        Ok(Store { objects, base: location.clone(), location, was_missing, catalog: None })
     }
 
     /// Whether this process has created the directory, and its parent has other files now. An absent volume leaves an

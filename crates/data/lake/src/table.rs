@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 
 use crate::iceberg::manifest::{DataFile, Manifest};
-use crate::iceberg::metadata::{Metadata, Operation, Progress, Snapshot, Summary};
+use crate::iceberg::metadata::{Maintenance, Metadata, Operation, Progress, Snapshot, Summary};
 use crate::iceberg::schema::{Schema, id};
 use names::Names;
 
@@ -47,6 +47,7 @@ impl Table {
             location: names.location().to_owned(),
             last_updated_ms: 0,
             last_column_id: id::RESERVED_MAX,
+            last_sequence_number: 0,
             schemas: vec![Arc::new(schema)],
             specs: Default::default(),
             snapshots: Vec::new(),
@@ -67,6 +68,12 @@ impl Table {
 
     pub fn delete_files(&self) -> impl Iterator<Item = &Arc<DataFile>> {
         self.manifests.iter().filter(|manifest| manifest.lists_deletes).flat_map(|manifest| &manifest.files)
+    }
+
+    /// Whether the current snapshot uses a file of another program. The lake cannot verify or merge such a file.
+    pub fn has_foreign_files(&self) -> bool {
+        let mut paths = self.manifests.iter().map(|it| &it.path).chain(self.files().map(|it| &it.path));
+        self.metadata.maintenance() == Maintenance::External && paths.any(|path| names::is_foreign(path))
     }
 
     pub fn progress(&self) -> Progress {
@@ -140,7 +147,8 @@ impl Table {
         now_ms: i64,
     ) {
         let parent = self.metadata.snapshots.last().cloned();
-        let sequence_number = parent.as_ref().map_or(1, |parent| parent.sequence_number + 1);
+        self.metadata.last_sequence_number += 1;
+        let sequence_number = self.metadata.last_sequence_number;
         let timestamp_ms = parent.as_ref().map_or(now_ms, |parent| now_ms.max(parent.timestamp_ms + 1));
         let snapshot_id = self.names.snapshot_id(sequence_number);
         let added = added.into_iter().map(|file| Arc::new(DataFile { snapshot_id, sequence_number, ..file }));

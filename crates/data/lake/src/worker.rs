@@ -28,7 +28,7 @@ use crate::rows::erasure::Erasure;
 use crate::settings::Settings;
 use crate::store::Store;
 use crate::upsert::audit::Audit;
-use crate::writer::Version;
+use crate::writer::{Version, newest_version};
 use tables::{Kind, Tables};
 
 /// The pause between fetches when the lake has read all records.
@@ -75,7 +75,7 @@ impl Shared {
         }
     }
 
-    fn erasures_of(&self, topic: &str) -> Vec<Arc<Erasure>> {
+    pub fn erasures_of(&self, topic: &str) -> Vec<Arc<Erasure>> {
         self.erasures.lock().get(topic).cloned().unwrap_or_default()
     }
 
@@ -153,7 +153,7 @@ pub struct Problem {
     pub text: String,
     /// Whether the stored table belongs to another cluster, so that its rows would mislead a query.
     pub is_foreign: bool,
-    /// Whether the table waits for the schema registry or its volume, or has too many keys.
+    /// See [`LakeError::is_pause`].
     pub is_paused: bool,
 }
 
@@ -259,12 +259,30 @@ impl Worker {
             match error {
                 // The next discovery knows whether the topic still needs a table.
                 LakeError::Dropped => break,
+                LakeError::Outdated => self.pause(SHORT_PAUSE).await,
+                LakeError::NeedsMaintenance(_) => self.wait_for_remedy(&error).await,
                 _ => self.pause(REOPEN_PAUSE).await,
             }
             if self.control.borrow().is_stopping {
                 break;
             }
         }
+    }
+
+    /// Waits for other settings or a drop. Each further attempt would only add an empty snapshot.
+    async fn wait_for_remedy(&mut self, error: &LakeError) {
+        let location = Kind::Records.location(&self.shared.store, &self.topic.name);
+        let refused = self.control.borrow().settings.clone();
+        // The settings can have changed during the attempt.
+        let mut is_over = self.control.has_changed().unwrap_or(true);
+        while !is_over {
+            self.pause(REOPEN_PAUSE).await;
+            let is_dropped = matches!(newest_version(&self.shared.store, &location).await, Ok(None));
+            let control = self.control.borrow().clone();
+            is_over = is_dropped || control.is_stopping || control.settings != refused;
+            self.report(error);
+        }
+        self.pause(SHORT_PAUSE).await;
     }
 
     /// Waits for this time or for a request, but long enough that repeated queries cause no flood of retries.
@@ -281,17 +299,12 @@ impl Worker {
         let text = error.to_string();
         let last = Instant::now();
         let first = self.status.borrow().problem.as_ref().map(|problem| problem.first);
-        if first.is_none() {
+        let is_new_pause = error.is_pause() && self.status.borrow().problem.as_ref().is_some_and(|it| !it.is_paused);
+        if first.is_none() || is_new_pause {
             warn!("{text}");
         }
         let is_foreign = matches!(error, LakeError::OtherCluster { .. });
-        let problem = Problem {
-            first: first.unwrap_or(last),
-            last,
-            text,
-            is_foreign,
-            is_paused: matches!(error, LakeError::Registry(_) | LakeError::TooManyKeys(_) | LakeError::Unmounted(_)),
-        };
+        let problem = Problem { first: first.unwrap_or(last), last, text, is_foreign, is_paused: error.is_pause() };
         self.status.send_modify(|status| status.problem = Some(problem));
     }
 
@@ -340,7 +353,8 @@ impl Worker {
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
         check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
-        let tables = Tables::open(self.shared.clone(), &self.topic).await?;
+        let maintenance = self.control.borrow().settings.maintenance;
+        let tables = Tables::open_with(self.shared.clone(), &self.topic, maintenance).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
         let mut cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
         cursor.fingerprints = tables.fingerprints();
@@ -363,6 +377,9 @@ impl Worker {
             let control = self.control.borrow_and_update().clone();
             if control.is_moved {
                 return Ok(());
+            }
+            if control.settings.maintenance != maintenance {
+                return Err(LakeError::Outdated);
             }
             if control.is_stopping {
                 session.stage(&control.settings).await?;

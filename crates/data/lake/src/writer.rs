@@ -1,75 +1,59 @@
 //! Reads a table from the store and commits to it.
 //!
-//! A commit creates the next metadata file, and fails if that file exists. A writer starts with an empty commit, so
-//! that the next commit of each earlier writer fails.
+//! A commit writes its files, and then passes the commit point: `files` or `external`. That step fails if another
+//! commit came first. A writer starts with an empty commit, so that the next commit of each earlier writer fails.
 
+mod external;
+mod files;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{TryFutureExt, try_join_all};
-use tracing::warn;
 
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
-use crate::iceberg::metadata::{Metadata, Snapshot};
+use crate::iceberg::metadata::{Maintenance, Metadata, Snapshot};
+use crate::iceberg::rest::Foreign;
 use crate::iceberg::schema::Schema;
 use crate::rows::Misfits;
 use crate::rows::evolution::Columns;
 use crate::rows::file::{FileWriter, is_intact};
 use crate::store::Store;
 use crate::table::Table;
+use crate::table::marks::{self, Marks};
 use crate::table::names::{self, Names};
+use external::External;
+pub use external::{Entry, check_own_files};
+use files::Files;
+pub use files::stored_versions;
 
-/// The number of metadata files that a table keeps, for engines that have just read the version hint.
-const VERSIONS_KEPT: usize = 100;
+/// The number of files that a commit writes at a time.
+const WRITES_MAX: usize = 32;
 /// The number of files that are deleted between two commits, at most.
 const DELETIONS_MAX: usize = 500;
-/// The content of the newest metadata file while a table is being dropped.
+/// The content of the newest metadata file, or of the claim, while a table is being dropped.
 pub const TOMBSTONE: &str = r#"{"yeoul.dropped":true}"#;
 
 /// A committed version of a table.
 #[derive(Clone)]
 pub struct Version {
     pub number: u64,
+    /// The path of the metadata file.
+    pub file: String,
     pub metadata: Metadata,
 }
 
 /// Returns the newest version of the table at a location, or `None` if there is no table.
 pub async fn newest_version(store: &Store, location: &str) -> Result<Option<Version>> {
-    match stored_versions(store, location).await?.last() {
-        Some(number) => read_version(store, location, *number).await.map(Some),
-        None => Ok(None),
+    match Entry::at(store, location) {
+        Some(entry) => entry.newest_version().await,
+        None => Files::list(store, location).await?.newest_version().await,
     }
-}
-
-/// Returns the numbers of the metadata files in ascending order.
-pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> {
-    let files = store.files(&format!("{location}/{}", names::METADATA)).await?;
-    let mut versions: Vec<u64> = files.iter().filter_map(|path| names::version_of(path)).collect();
-    versions.sort_unstable();
-    Ok(versions)
-}
-
-async fn read_version(store: &Store, location: &str, number: u64) -> Result<Version> {
-    let decode = |file: &[u8]| if file == TOMBSTONE.as_bytes() { Some(None) } else { Metadata::decode(file).map(Some) };
-    let metadata =
-        read(store, &names::metadata_file(location, number), decode).await?.ok_or(LakeError::PartlyDropped)?;
-    if metadata.location == location {
-        Ok(Version { number, metadata })
-    } else if metadata.location.eq_ignore_ascii_case(location) && !location.ends_with(topic_of(&metadata.location)) {
-        Err(LakeError::OtherCase(metadata.location))
-    } else {
-        Err(LakeError::Moved(metadata.location))
-    }
-}
-
-fn topic_of(location: &str) -> &str {
-    location.rsplit('/').next().unwrap_or(location)
 }
 
 async fn read<T>(store: &Store, path: &str, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<T> {
@@ -99,7 +83,7 @@ pub async fn delete_history(
     let files = manifests.iter().flat_map(|it| it.files.iter().map(|file| &file.path).chain([&it.path]));
     let used: HashSet<&String> = files.chain(oldest.map(|oldest| &oldest.manifest_list)).collect();
     let (mut versions, mut unused): (Vec<_>, Vec<_>) = stored.partition(|path| names::version_of(path).is_some());
-    // The check in `Writer::commit` requires this order.
+    // The check in `Files::commit` requires this order.
     versions.sort_by_key(|path| names::version_of(path));
     for path in versions.iter().filter(|path| names::version_of(path) < Some(marked)) {
         store.delete_durably([path]).await?;
@@ -108,49 +92,76 @@ pub async fn delete_history(
     store.delete_durably(&unused).await
 }
 
+/// The place that decides which commit is next.
+enum CommitPoint {
+    Files(Files),
+    External(Box<External>),
+}
+
+impl CommitPoint {
+    async fn open(store: &Store, location: &str, maintenance: Maintenance) -> Result<(CommitPoint, Option<Version>)> {
+        if let Some(entry) = Entry::at(store, location) {
+            let (external, version) = External::open(entry, maintenance).await?;
+            return Ok((CommitPoint::External(external.into()), Some(version)));
+        }
+        if maintenance == Maintenance::External {
+            return Err(LakeError::NeedsMaintenance("the built-in catalog is read-only. Set --catalog".to_owned()));
+        }
+        let files = Files::list(store, location).await?;
+        let version = files.newest_version().await?;
+        Ok((CommitPoint::Files(files), version))
+    }
+}
+
 /// The only writer of a table. After an error, drop it and open the table again.
 pub struct Writer {
     store: Store,
     pub table: Table,
-    /// The stored metadata files, in ascending order.
-    versions: VecDeque<u64>,
-    /// The ETag of the newest metadata file.
-    e_tag: Option<String>,
+    point: CommitPoint,
+    /// The path of the last commit's metadata file.
+    file: String,
     /// The files that the next commit writes before the metadata file.
     unwritten: Vec<(String, Bytes)>,
 }
 
 impl Writer {
     /// Takes over the table at a location, or creates it with this schema.
-    pub async fn open(store: &Store, location: String, schema: Schema, now_ms: i64) -> Result<Writer> {
-        let versions = stored_versions(store, &location).await?;
-        let names = Names::new(location, random()?, versions.last().copied().unwrap_or(0));
-        let table = match versions.last() {
+    pub async fn open(
+        store: &Store,
+        location: String,
+        schema: Schema,
+        maintenance: Maintenance,
+        now_ms: i64,
+    ) -> Result<Writer> {
+        let (point, version) = CommitPoint::open(store, &location, maintenance).await?;
+        let names = Names::new(location, random()?, version.as_ref().map_or(0, |it| it.number));
+        let mut table = match version {
             None => Table::new(schema, names, random_uuid()?),
-            Some(number) => {
-                let metadata = read_version(store, names.location(), *number).await?.metadata;
+            Some(Version { number: 0, metadata, .. }) => Table::new(schema, names, metadata.table_uuid),
+            Some(Version { metadata, .. }) => {
                 let manifests = read_manifests(store, metadata.snapshot()).await?;
                 Table::resume(metadata, names, manifests)
             }
         };
-        let mut writer =
-            Writer { store: store.clone(), table, versions: versions.into(), e_tag: None, unwritten: Vec::new() };
-        writer.commit(now_ms).await?;
-        writer.check_exclusion().await?;
-        writer.find_garbage().await?;
-        Ok(writer)
-    }
-
-    /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
-    async fn check_exclusion(&self) -> Result<()> {
-        let Version { number, metadata } = &*self.version();
-        let path = names::metadata_file(&metadata.location, *number);
-        match self.store.create(&path, metadata.to_json().to_string().into()).await {
-            Err(LakeError::Conflict) => Ok(()),
-            created => created.map(|_| {
-                warn!("the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process");
-            }),
+        if maintenance == Maintenance::Lake && table.has_foreign_files() {
+            return Err(Foreign::Files.into());
         }
+        if table.metadata.maintenance() != maintenance {
+            table.metadata.set_maintenance(maintenance);
+            // Only with the lake's maintenance does a mark lead to the deletion of old files.
+            marks::save(&Marks::new(), &mut table.metadata);
+        }
+        let mut writer = Writer { store: store.clone(), table, point, file: String::new(), unwritten: Vec::new() };
+        writer.commit(now_ms).await?;
+        if let CommitPoint::Files(files) = &writer.point {
+            files.check_exclusion(&writer.table.metadata).await?;
+        }
+        // A lake with the other kind of catalog can have created its table at the same time.
+        stored_versions(store, writer.table.names.location()).await?;
+        if maintenance == Maintenance::Lake {
+            writer.find_garbage().await?;
+        }
+        Ok(writer)
     }
 
     async fn find_garbage(&mut self) -> Result<()> {
@@ -166,21 +177,23 @@ impl Writer {
 
     /// Returns the table as the last commit left it. Call it only between commits.
     pub fn version(&self) -> Arc<Version> {
-        Arc::new(Version { number: self.versions.back().copied().unwrap_or(0), metadata: self.table.metadata.clone() })
+        let number = self.table.names.version();
+        Arc::new(Version { number, file: self.file.clone(), metadata: self.table.metadata.clone() })
     }
 
-    /// Fails if the table was dropped. A new table at the same location can have the same version.
+    /// Returns a time after which the table has got no rows.
+    pub fn changed_ms(&self) -> i64 {
+        match &self.point {
+            CommitPoint::Files(_) => self.table.metadata.snapshot().map_or(0, |snapshot| snapshot.timestamp_ms),
+            CommitPoint::External(external) => external.changed_ms,
+        }
+    }
+
+    /// Fails if the table was dropped, or has changed in an external catalog.
     pub async fn check_exists(&self) -> Result<()> {
-        let Metadata { location, table_uuid, .. } = &self.table.metadata;
-        let path = names::metadata_file(location, self.versions.back().copied().unwrap_or(0));
-        match self.store.get_changed(&path, self.e_tag.clone()).await {
-            Ok(None) => Ok(()),
-            Ok(Some(file)) if str::from_utf8(&file).is_ok_and(|text| text.contains(table_uuid)) => Ok(()),
-            Ok(_) | Err(LakeError::Storage(object_store::Error::NotFound { .. })) => {
-                let is_gone = stored_versions(&self.store, location).await?.is_empty();
-                Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
-            }
-            Err(error) => Err(error),
+        match &self.point {
+            CommitPoint::Files(files) => files.check(&self.table.metadata.table_uuid).await,
+            CommitPoint::External(external) => external.check().await,
         }
     }
 
@@ -230,39 +243,44 @@ impl Writer {
 
     /// A write fails if a successor deletes the unfinished file.
     async fn explain<T>(&self, error: LakeError) -> Result<T> {
-        let next = names::metadata_file(self.table.names.location(), self.versions.back().map_or(1, |last| last + 1));
-        Err(if let Ok(true) = self.store.exists(&next).await { LakeError::Conflict } else { error })
+        let has_successor = match &self.point {
+            CommitPoint::Files(files) => files.has_successor().await,
+            CommitPoint::External(external) => matches!(external.check().await, Err(LakeError::Conflict)),
+        };
+        Err(if has_successor { LakeError::Conflict } else { error })
     }
 
     /// Makes all changes since the last commit visible, atomically.
     pub async fn commit(&mut self, now_ms: i64) -> Result<()> {
-        let store = &self.store;
-        let unwritten = std::mem::take(&mut self.unwritten);
-        let written = try_join_all(unwritten.iter().map(|(path, content)| store.put(path, content.clone())));
-        written.or_else(|error| self.explain(error)).await?;
-        let version = self.table.finish_commit(now_ms);
-        let location = self.table.names.location();
-        let path = names::metadata_file(location, version);
-        self.e_tag = store.create(&path, self.table.metadata.to_json().to_string().into()).await?;
-        // A writer that was suspended for long can create a version that its successor has already deleted.
-        if version > 1 && !store.exists(&names::metadata_file(location, version - 1)).await? {
-            store.delete(&[path]).await?;
-            return Err(LakeError::Conflict);
+        if let CommitPoint::External(external) = &mut self.point {
+            match self.table.metadata.snapshot().filter(|head| external.lacks(head)) {
+                Some(new) => external.changed_ms = new.timestamp_ms,
+                // Only a new snapshot makes a catalog refuse the commits of other writers.
+                None => self.change(|table| table.append(Vec::new(), table.progress(), now_ms)),
+            }
         }
-        self.versions.push_back(version);
-        store.put(&names::version_hint(location), version.to_string().into()).await
+        for files in std::mem::take(&mut self.unwritten).chunks(WRITES_MAX) {
+            let written = try_join_all(files.iter().map(|(path, content)| self.store.put(path, content.clone())));
+            written.or_else(|error| self.explain(error)).await?;
+        }
+        let version = self.table.finish_commit(now_ms);
+        self.file = match &mut self.point {
+            CommitPoint::Files(files) => files.commit(version, &self.table.metadata).await?,
+            CommitPoint::External(external) => external.commit(version, &self.table.metadata).await?,
+        };
+        Ok(())
     }
 
     /// Deletes some of the files that are no longer needed. Call it only between commits.
     pub async fn collect_garbage(&mut self, now_ms: i64) -> Result<()> {
-        // The check in `commit` requires that versions are deleted in ascending order.
-        while self.versions.len() > VERSIONS_KEPT {
-            let oldest =
-                self.versions.pop_front().map(|oldest| names::metadata_file(self.table.names.location(), oldest));
-            self.store.delete(oldest.as_slice()).await?;
+        if let CommitPoint::Files(files) = &mut self.point {
+            files.delete_old().await?;
         }
         let garbage = self.table.take_garbage(now_ms, DELETIONS_MAX);
-        if garbage.is_empty() { Ok(()) } else { self.store.delete(&garbage).await }
+        if garbage.is_empty() || self.table.metadata.maintenance() == Maintenance::External {
+            return Ok(());
+        }
+        self.store.delete(&garbage).await
     }
 }
 

@@ -13,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use super::{Caller, Refusal, owners};
 use crate::error::LakeError;
 use crate::iceberg::schema::id;
-use crate::table::names;
 use crate::topics::{Workers, is_topic_name};
 use crate::worker::tables::Kind;
 use crate::worker::{Problem, Status};
@@ -209,11 +208,6 @@ fn reason(status: &Status) -> &str {
 }
 
 impl Version {
-    /// Returns the path of the metadata file.
-    pub fn path(&self) -> String {
-        names::metadata_file(&self.metadata.location, self.number)
-    }
-
     fn with(mut self, freshness: Freshness) -> Version {
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
         // A table stores a reason if it has missed records for good.
@@ -248,6 +242,9 @@ impl Version {
         // In a URL, these characters would end the path. Engines do not decode `%23`.
         if location.starts_with('/') && !location.contains(['#', '?']) {
             location.insert_str(0, "file://");
+            if self.file.starts_with('/') {
+                self.file.insert_str(0, "file://");
+            }
         }
     }
 

@@ -11,6 +11,17 @@ use super::partition::Specs;
 use super::schema::Schema;
 use crate::table::losses::Losses;
 
+/// The property that marks [`Maintenance::External`].
+const MAINTENANCE: &str = "yeoul.maintenance";
+
+/// The program that merges a table's files, expires its snapshots and deletes unused files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Maintenance {
+    #[default]
+    Lake,
+    External,
+}
+
 /// The variable part of a metadata file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -20,6 +31,8 @@ pub struct Metadata {
     pub last_updated_ms: i64,
     /// The highest field id that any schema has used or reserved.
     pub last_column_id: i32,
+    /// It can belong to a foreign snapshot that was rolled back.
+    pub last_sequence_number: i64,
     /// The last schema is the current schema. The list is never empty.
     pub schemas: Vec<Arc<Schema>>,
     #[serde(flatten)]
@@ -43,6 +56,17 @@ impl Metadata {
         self.snapshots.last().map(|snapshot| &**snapshot)
     }
 
+    pub fn maintenance(&self) -> Maintenance {
+        if self.properties.contains_key(MAINTENANCE) { Maintenance::External } else { Maintenance::Lake }
+    }
+
+    pub fn set_maintenance(&mut self, maintenance: Maintenance) {
+        match maintenance {
+            Maintenance::Lake => self.properties.remove(MAINTENANCE),
+            Maintenance::External => self.properties.insert(MAINTENANCE.to_owned(), "external".to_owned()),
+        };
+    }
+
     /// Returns the content of the metadata file.
     pub fn to_json(&self) -> Value {
         let current = self.snapshot();
@@ -50,7 +74,6 @@ impl Metadata {
         let main = |current: &Snapshot| json!({"main": {"snapshot-id": current.snapshot_id, "type": "branch"}});
         let derived = [
             ("format-version", json!(2)),
-            ("last-sequence-number", json!(current.map_or(0, |current| current.sequence_number))),
             ("current-schema-id", json!(self.schema().id)),
             ("current-snapshot-id", json!(current.map_or(-1, |current| current.snapshot_id))),
             ("refs", current.map_or(json!({}), main)),

@@ -110,7 +110,8 @@ impl Schema {
         Schema::with([Field::raw_value(), Field::primitive(id::ERROR, "_error", Primitive::String)])
     }
 
-    fn with(first: impl IntoIterator<Item = Field>) -> Schema {
+    /// Returns these columns, followed by those that all tables have.
+    pub fn with(first: impl IntoIterator<Item = Field>) -> Schema {
         let header = vec![
             Field::primitive(id::HEADER_KEY, "key", Primitive::String),
             Field::primitive(id::HEADER_VALUE, "value", Primitive::String),

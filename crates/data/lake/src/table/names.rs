@@ -4,6 +4,8 @@ pub const DATA: &str = "data";
 pub const METADATA: &str = "metadata";
 /// A separate folder keeps the listing of metadata files short.
 pub const MANIFESTS: &str = "metadata/manifests";
+/// Iceberg's removal of orphan files skips names with a leading underscore.
+const CLAIM: &str = "_external-catalog";
 
 /// Creates the names for one writer of a table.
 pub struct Names {
@@ -22,6 +24,10 @@ impl Names {
 
     pub fn location(&self) -> &str {
         &self.location
+    }
+
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     pub fn next_version(&mut self) -> u64 {
@@ -69,6 +75,17 @@ pub fn written_for(path: &str) -> Option<u64> {
         name.split_once('-').filter(|(version, _)| version.len() >= 10).and_then(|(version, _)| version.parse().ok());
     let staged = || version_of(name.split_once('#')?.0);
     numbered.or_else(staged)
+}
+
+/// Whether neither the lake nor an external catalog gives a file this name.
+pub fn is_foreign(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    written_for(name).is_none() && !name.starts_with(CLAIM) && !name.contains(".metadata.json")
+}
+
+/// Returns the file that reserves a folder for a table of an external catalog.
+pub fn claim(location: &str) -> String {
+    format!("{location}/{METADATA}/{CLAIM}")
 }
 
 pub fn metadata_file(location: &str, version: u64) -> String {

@@ -16,7 +16,7 @@ use super::Shared;
 use super::merges::{Merged, Merges};
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
-use crate::iceberg::metadata::{Metadata, Position, Progress};
+use crate::iceberg::metadata::{Maintenance, Metadata, Position, Progress};
 use crate::iceberg::partition::{Partition, Period};
 use crate::iceberg::schema::Schema;
 use crate::reader::{Fingerprints, Topic};
@@ -28,7 +28,7 @@ use crate::settings::{Format, Settings};
 use crate::store::Store;
 use crate::table::marks::{self, Marks};
 use crate::table::{Table, expiry};
-use crate::writer::{Version, Writer, newest_version, read_data_file, stored_versions};
+use crate::writer::{Version, Writer, newest_version, read_data_file};
 use upserting::Upserts;
 
 /// The property with [`Fingerprints`] as JSON.
@@ -76,14 +76,13 @@ struct Maintained {
 }
 
 impl Maintained {
-    async fn open(store: &Store, kind: Kind, topic: &str) -> Result<Maintained> {
+    async fn open(store: &Store, kind: Kind, topic: &str, maintenance: Maintenance) -> Result<Maintained> {
         let schema = if kind == Kind::Records { Schema::of_records() } else { Schema::of_errors() };
-        let writer = Writer::open(store, kind.location(store, topic), schema, now_ms()).await?;
+        let writer = Writer::open(store, kind.location(store, topic), schema, maintenance, now_ms()).await?;
         let metadata = &writer.table.metadata;
         let columns = match metadata.properties.contains_key(STATE) {
-            true => {
-                Columns::load(&metadata.properties).ok_or_else(|| LakeError::Unreadable(writer.version().path()))?
-            }
+            true => Columns::load(&metadata.properties)
+                .ok_or_else(|| LakeError::Unreadable(writer.version().file.clone()))?,
             false => Columns { last_id: metadata.last_column_id, ..Columns::default() },
         };
         Ok(Maintained {
@@ -97,6 +96,25 @@ impl Maintained {
             staged: Vec::new(),
             open: BTreeMap::new(),
         })
+    }
+
+    /// Whether the lake maintains the table.
+    fn is_own(&self) -> bool {
+        self.writer.table.metadata.maintenance() == Maintenance::Lake
+    }
+
+    /// Fails if the next commit needs maintenance that the lake must leave to another program.
+    fn check_maintenance(&self, settings: &Settings) -> Result<()> {
+        let why = match self.columns.hidden().next() {
+            _ if self.is_own() => return Ok(()),
+            Some(it) => {
+                format!("the column `{}` must widen. Declare its present type in yeoul.table.columns", it.column.name)
+            }
+            None if self.columns.is_upsert => "it is an upsert table. Remove the setting".to_owned(),
+            None if settings.retention_ms.is_some() => "also yeoul.table.retention.ms. Remove one of them".to_owned(),
+            None => return Ok(()),
+        };
+        Err(LakeError::NeedsMaintenance(why))
     }
 
     /// Applies the declarations, and converts rows for the next commit.
@@ -164,7 +182,7 @@ impl Maintained {
         let now_ms = now_ms();
         self.merges.has_finished()
             || self.has_new_properties
-            || expiry::is_due(&table.metadata.snapshots, now_ms)
+            || (self.is_own() && expiry::is_due(&table.metadata.snapshots, now_ms))
             || !self.outdated_files(settings, now_ms).is_empty()
     }
 
@@ -290,8 +308,12 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Takes over the tables of a topic.
+    /// Takes over the tables of a topic, and their maintenance.
     pub async fn open(shared: Arc<Shared>, source: &Topic) -> Result<Tables> {
+        Tables::open_with(shared, source, Maintenance::Lake).await
+    }
+
+    pub async fn open_with(shared: Arc<Shared>, source: &Topic, maintenance: Maintenance) -> Result<Tables> {
         let store = &shared.store;
         let topic = &source.name;
         // The first check leaves the other cluster's writer undisturbed. The second check sees a commit in between.
@@ -300,12 +322,12 @@ impl Tables {
             check_profile(&stored.metadata, topic)?;
             check_progress(&stored.metadata, topic)?;
         }
-        let mut records = Maintained::open(store, Kind::Records, topic).await?;
+        let mut records = Maintained::open(store, Kind::Records, topic, maintenance).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;
         records.writer.table.metadata.properties.insert(CLUSTER_ID.to_owned(), source.cluster_id.clone());
-        let errors = match stored_versions(store, &Kind::Errors.location(store, topic)).await?.is_empty() {
+        let errors = match newest_version(store, &Kind::Errors.location(store, topic)).await?.is_none() {
             true => None,
-            false => Some(Maintained::open(store, Kind::Errors, topic).await?),
+            false => Some(Maintained::open(store, Kind::Errors, topic, maintenance).await?),
         };
         Ok(Tables { shared, topic: topic.to_owned(), records, errors, has_erased: false })
     }
@@ -384,9 +406,12 @@ impl Tables {
             || self.each().any(|table| table.needs_upkeep(settings))
     }
 
-    /// Fails if the tables were dropped.
+    /// Fails if the tables were dropped, or have changed in an external catalog.
     pub async fn check_exist(&self) -> Result<()> {
-        self.records.writer.check_exists().await
+        for table in self.each() {
+            table.writer.check_exists().await?;
+        }
+        Ok(())
     }
 
     /// Lets the process end without waiting for the merges.
@@ -411,6 +436,7 @@ impl Tables {
         let permit = if rows.is_empty() { None } else { Some(self.shared.conversions.acquire().await) };
         self.records.stage(&mut rows, settings, self.errors.is_some()).await?;
         drop(permit);
+        self.records.check_maintenance(settings)?;
         rows.retain(|row| row.error.is_some());
         self.commit_errors(rows, topic_id, settings).await
     }
@@ -438,7 +464,8 @@ impl Tables {
     async fn commit_errors(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         if self.errors.is_none() && !rows.is_empty() {
             warn!("some records cannot become rows. The table `{}.errors` has these records", self.topic);
-            self.errors = Some(Maintained::open(&self.shared.store, Kind::Errors, &self.topic).await?);
+            self.errors =
+                Some(Maintained::open(&self.shared.store, Kind::Errors, &self.topic, settings.maintenance).await?);
         }
         let Some(errors) = &mut self.errors else { return Ok(()) };
         let mut progress = errors.writer.table.progress();
@@ -455,7 +482,9 @@ impl Tables {
     pub async fn maintain(&mut self) -> Result<()> {
         for table in std::iter::once(&mut self.records).chain(&mut self.errors) {
             let deletes = table.upserts.as_ref().map(|upserts| &upserts.deletes);
-            table.merges.start(&mut table.writer.table, &table.columns, deletes, &self.shared)?;
+            if table.is_own() {
+                table.merges.start(&mut table.writer.table, &table.columns, deletes, &self.shared)?;
+            }
             table.writer.collect_garbage(now_ms()).await?;
         }
         Ok(())

@@ -14,7 +14,14 @@ impl Directory {
     }
 
     async fn open(&self, name: &str) -> Result<Writer> {
-        Writer::open(&self.store, format!("{}/{name}", self.store.location()), Schema::of_records(), 0).await
+        Writer::open(
+            &self.store,
+            format!("{}/{name}", self.store.location()),
+            Schema::of_records(),
+            Maintenance::Lake,
+            0,
+        )
+        .await
     }
 }
 
@@ -84,6 +91,6 @@ async fn a_topic_neither_opens_nor_drops_the_table_of_a_name_with_another_case()
     std::os::unix::fs::symlink("orders", directory.folder.path().join("topics/Orders")).unwrap();
     assert!(matches!(directory.open("topics/Orders").await, Err(LakeError::OtherCase(_))));
     let flags = crate::flags::DropFlags { topic: "Orders".into(), execute: true, output: "json".into() };
-    crate::dropping::run(directory.store.location(), &flags).await.unwrap_err();
+    crate::dropping::run(&directory.store, &flags).await.unwrap_err();
     append(&mut writer, 1).await.unwrap();
 }

@@ -27,8 +27,13 @@ impl Tables {
         self.records.marks.contains_key(&erasure.request.erasure_id.to_string())
     }
 
+    /// With external maintenance, the lake can vouch only for a table that has never had rows.
+    fn can_erase(&self) -> bool {
+        self.records.is_own() || (!self.records.columns.has_rows && self.errors.is_none())
+    }
+
     pub fn needs_erasing(&self) -> bool {
-        !self.shared.erasures_of(&self.topic).iter().all(|erasure| self.has_applied(erasure))
+        self.can_erase() && !self.shared.erasures_of(&self.topic).iter().all(|erasure| self.has_applied(erasure))
     }
 
     /// Whether a new erasure names a key, so that its rows depend on the known losses.
@@ -58,11 +63,14 @@ impl Tables {
     /// Like [`erase`](Self::erase), if no reader has asked the leaders for lost records.
     /// Their rows can have any offset.
     pub async fn erase_without_reader(&mut self) -> Result<()> {
-        let idle_ms = self.records.writer.table.metadata.snapshot().map_or(0, |snapshot| snapshot.timestamp_ms);
+        let idle_ms = self.records.writer.changed_ms();
         self.apply_erasures(Some(idle_ms)).await
     }
 
     async fn apply_erasures(&mut self, idle_ms: Option<i64>) -> Result<()> {
+        if !self.can_erase() {
+            return Ok(());
+        }
         let all = self.shared.erasures_of(&self.topic);
         let progress = self.progress();
         let new = Vec::from_iter(all.iter().filter(|erasure| !self.has_applied(erasure)).map(|it| &it.request));

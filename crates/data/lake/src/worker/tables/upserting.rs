@@ -124,7 +124,7 @@ impl Upserts {
     /// Reads the delete files.
     pub async fn open(writer: &Writer) -> Result<Upserts> {
         let saved = writer.table.metadata.properties.get(STATE).and_then(|text| serde_json::from_str(text).ok());
-        let saved = saved.ok_or_else(|| LakeError::Unreadable(writer.version().path()))?;
+        let saved = saved.ok_or_else(|| LakeError::Unreadable(writer.version().file.clone()))?;
         let mut it = Upserts { saved, ..Upserts::default() };
         it.keys.truncation = it.saved.truncation;
         it.keys.has_tie = it.saved.has_tie;

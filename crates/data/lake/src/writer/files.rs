@@ -1,0 +1,123 @@
+//! The commit point of the built-in catalog. A commit creates the next metadata file, and fails if that file exists.
+
+use std::collections::VecDeque;
+
+use tracing::warn;
+
+use super::{TOMBSTONE, Version, read};
+use crate::error::{LakeError, Result};
+use crate::iceberg::metadata::Metadata;
+use crate::store::Store;
+use crate::table::names;
+
+/// The number of metadata files that a table keeps, for engines that have just read the version hint.
+const VERSIONS_KEPT: usize = 100;
+
+/// Returns the numbers of the metadata files in ascending order. Fails for a table of the other kind of catalog.
+pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> {
+    let files = store.files(&format!("{location}/{}", names::METADATA)).await?;
+    let mut versions: Vec<u64> = files.iter().filter_map(|path| names::version_of(path)).collect();
+    versions.sort_unstable();
+    match store.catalog {
+        Some(_) if !versions.is_empty() => Err(LakeError::OtherCatalog("the built-in catalog. Omit")),
+        None if files.contains(&names::claim(location)) => Err(LakeError::OtherCatalog("an external catalog. Set")),
+        _ => Ok(versions),
+    }
+}
+
+/// Fails if a table was written at another location.
+pub fn check_location(stored: &str, location: &str) -> Result<()> {
+    let topic = stored.rsplit('/').next().unwrap_or(stored);
+    if stored == location {
+        Ok(())
+    } else if stored.eq_ignore_ascii_case(location) && !location.ends_with(topic) {
+        Err(LakeError::OtherCase(stored.to_owned()))
+    } else {
+        Err(LakeError::Moved(stored.to_owned()))
+    }
+}
+
+/// The metadata files of a table.
+pub struct Files {
+    store: Store,
+    location: String,
+    /// In ascending order.
+    versions: VecDeque<u64>,
+    /// The ETag of the newest file.
+    e_tag: Option<String>,
+}
+
+impl Files {
+    pub async fn list(store: &Store, location: &str) -> Result<Files> {
+        let versions = stored_versions(store, location).await?.into();
+        Ok(Files { store: store.clone(), location: location.to_owned(), versions, e_tag: None })
+    }
+
+    fn path(&self, version: u64) -> String {
+        names::metadata_file(&self.location, version)
+    }
+
+    fn newest(&self) -> u64 {
+        self.versions.back().copied().unwrap_or(0)
+    }
+
+    pub async fn newest_version(&self) -> Result<Option<Version>> {
+        let Some(&number) = self.versions.back() else { return Ok(None) };
+        let decode =
+            |file: &[u8]| if file == TOMBSTONE.as_bytes() { Some(None) } else { Metadata::decode(file).map(Some) };
+        let file = self.path(number);
+        let metadata = read(&self.store, &file, decode).await?.ok_or(LakeError::PartlyDropped)?;
+        check_location(&metadata.location, &self.location)?;
+        Ok(Some(Version { number, file, metadata }))
+    }
+
+    /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
+    pub async fn check_exclusion(&self, newest: &Metadata) -> Result<()> {
+        match self.store.create(&self.path(self.newest()), newest.to_json().to_string().into()).await {
+            Err(LakeError::Conflict) => Ok(()),
+            created => created.map(|_| {
+                warn!("the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process");
+            }),
+        }
+    }
+
+    /// Fails if the table was dropped. A new table at the same location can have the same version.
+    pub async fn check(&self, table_uuid: &str) -> Result<()> {
+        match self.store.get_changed(&self.path(self.newest()), self.e_tag.clone()).await {
+            Ok(None) => Ok(()),
+            Ok(Some(file)) if str::from_utf8(&file).is_ok_and(|text| text.contains(table_uuid)) => Ok(()),
+            Ok(_) | Err(LakeError::Storage(object_store::Error::NotFound { .. })) => {
+                let is_gone = stored_versions(&self.store, &self.location).await?.is_empty();
+                Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub async fn has_successor(&self) -> bool {
+        matches!(self.store.exists(&self.path(self.newest() + 1)).await, Ok(true))
+    }
+
+    /// Returns the path of the new metadata file.
+    pub async fn commit(&mut self, version: u64, next: &Metadata) -> Result<String> {
+        let path = self.path(version);
+        self.e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
+        // A writer that was suspended for long can create a version that its successor has already deleted.
+        if version > 1 && !self.store.exists(&self.path(version - 1)).await? {
+            self.store.delete(&[path]).await?;
+            return Err(LakeError::Conflict);
+        }
+        self.versions.push_back(version);
+        self.store.put(&names::version_hint(&self.location), version.to_string().into()).await?;
+        Ok(path)
+    }
+
+    /// The check in `commit` requires that versions are deleted in ascending order.
+    pub async fn delete_old(&mut self) -> Result<()> {
+        while self.versions.len() > VERSIONS_KEPT {
+            let oldest = self.versions.pop_front().map(|oldest| self.path(oldest));
+            self.store.delete(oldest.as_slice()).await?;
+        }
+        Ok(())
+    }
+}
