@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,values,widening,erasure,access,engines,failover,sharing,page,spark,bucket,azure]
+    tests/run lake [--only=crashes,tables,values,widening,erasure,external,access,engines,failover,sharing,page,spark,bucket,azure]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -12,11 +12,12 @@ from pathlib import Path
 from tests.data.lake import access, azurite, bucket, erasure, failover, page, sharing, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
+from tests.data.lake.servlet import commits
 from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
-AREAS = ["crashes", "tables", "values", "widening", "erasure", "access"]
+AREAS = ["crashes", "tables", "values", "widening", "erasure", "external", "access"]
 LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
@@ -77,6 +78,8 @@ def main():
         values.run(suite)
     if "erasure" in areas:
         erasure.run(suite)
+    if "external" in areas:
+        commits.run(suite)
     if "access" in areas:
         access.run(suite)
     if "failover" in areas:

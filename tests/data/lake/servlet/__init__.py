@@ -64,7 +64,9 @@ class Servlet(Runner):
 
     def duckdb(self):
         """A DuckDB connection with the catalog as `lake`."""
-        return duckdb_with_iceberg().execute(f"attach '' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')")
+        # After a commit during a query, DuckDB would look for a metadata file, which this catalog does not write.
+        connection = duckdb_with_iceberg().execute("set iceberg_use_metadata_log = false")
+        return connection.execute(f"attach '' as lake (type iceberg, endpoint '{self.url}', authorization_type 'none')")
 
     def catalog(self, **properties):
         from pyiceberg.catalog.rest import RestCatalog

@@ -322,6 +322,8 @@ impl Tables {
             check_profile(&stored.metadata, topic)?;
             check_progress(&stored.metadata, topic)?;
         }
+        // Otherwise, each attempt would add a commit to the topic's table while the error table is paused.
+        newest_version(store, &Kind::Errors.location(store, topic)).await?;
         let mut records = Maintained::open(store, Kind::Records, topic, maintenance).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;
         records.writer.table.metadata.properties.insert(CLUSTER_ID.to_owned(), source.cluster_id.clone());
