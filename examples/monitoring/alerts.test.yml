@@ -595,3 +595,56 @@ tests:
             exp_annotations:
               summary: "Lookups of keys fail on a:9095"
               description: "`yeoul get TOPIC KEY` prints the reason."
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lake",instance="a:8181"}', values: 1x9 0x50}
+      - {series: 'yeoul_lake_ready{job="lake",instance="a:8181"}', values: 1x9 stale}
+    alert_rule_test:
+      - {alertname: YeoulLakeDown, eval_time: 11m}
+      - alertname: YeoulLakeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
+            exp_annotations:
+              summary: "The lake at a:8181 does not answer"
+              description: "Check whether the process runs, and read its log."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_lake_discovery_problems{job="lake",instance="a:8181"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulLakeMissesTopics, eval_time: 14m}
+      - alertname: YeoulLakeMissesTopics
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
+            exp_annotations:
+              summary: "The lake at a:8181 cannot read topics or their settings"
+              description: "Its log has the reason."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_lake_failing_tables{job="lake",instance="a:8181"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulLakeTablesFail, eval_time: 14m}
+      - alertname: YeoulLakeTablesFail
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
+            exp_annotations:
+              summary: "Tables of the lake at a:8181 get no new rows"
+              description: "Its log names the topics and the reasons."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_lake_table_age_seconds{job="lake",instance="a:8181"}', values: 0x9 601x50}
+    alert_rule_test:
+      - {alertname: YeoulLakeBehind, eval_time: 39m}
+      - alertname: YeoulLakeBehind
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
+            exp_annotations:
+              summary: "A table of the lake at a:8181 lacks records"
+              description: "A backfill runs, or the lake or its storage is too slow. `yeoul lag yeoul-lake` shows the topics."

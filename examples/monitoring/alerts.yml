@@ -354,3 +354,36 @@ groups:
         annotations:
           summary: "Lookups of keys fail on {{ $labels.instance }}"
           description: "`yeoul get TOPIC KEY` prints the reason."
+
+      - alert: YeoulLakeDown
+        expr: up == 0 and on (job, instance) last_over_time(yeoul_lake_ready[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lake at {{ $labels.instance }} does not answer"
+          description: "Check whether the process runs, and read its log."
+
+      - alert: YeoulLakeMissesTopics
+        expr: yeoul_lake_ready == 0 or yeoul_lake_discovery_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lake at {{ $labels.instance }} cannot read topics or their settings"
+          description: "Its log has the reason."
+
+      - alert: YeoulLakeTablesFail
+        # Each new attempt clears the failure for a moment.
+        expr: max_over_time(yeoul_lake_failing_tables[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tables of the lake at {{ $labels.instance }} get no new rows"
+          description: "Its log names the topics and the reasons."
+
+      - alert: YeoulLakeBehind
+        expr: yeoul_lake_table_age_seconds > 600 or yeoul_lake_filling_tables > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "A table of the lake at {{ $labels.instance }} lacks records"
+          description: "A backfill runs, or the lake or its storage is too slow. `yeoul lag yeoul-lake` shows the topics."

@@ -8,3 +8,6 @@ scrape_configs:
     # basic_auth: {username: prometheus, password_file: /etc/prometheus/yeoul.password}
     static_configs:
       - targets: ["127.0.0.1:9095"]
+  # - job_name: yeoul-lake
+  #   static_configs:
+  #     - targets: ["127.0.0.1:8181"]

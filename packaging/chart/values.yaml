@@ -64,6 +64,28 @@ zones:
 schemaRegistry:
   enabled: true
 
+# Writes topics to Iceberg tables. Other pods can use its catalog only with `tls` and `auth`.
+lake:
+  enabled: false
+  # A bucket, such as s3://bucket/lake.
+  location: ""
+  replicas: 1
+  # With logins: the lake's own user, which is one of auth.users.
+  user: lake
+  # How the catalog checks passwords: PLAIN for auth.users, or SCRAM-SHA-512.
+  mechanism: PLAIN
+  resources:
+    requests: {cpu: 250m, memory: 2Gi}
+  serviceAccountName: ""
+  nodeSelector: {}
+  tolerations: []
+  # Further flags of `yeoul lake`, such as --catalog.
+  extraArgs: []
+  # For the credentials of the bucket.
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 metrics:
   # Needs the Prometheus operator.
   serviceMonitor:

@@ -17,6 +17,16 @@ app.kubernetes.io/name: yeoul
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
+{{/* No selector of the nodes matches these labels. */}}
+{{- define "yeoul.lakeLabels" -}}
+app.kubernetes.io/name: yeoul-lake
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{- define "yeoul.image" -}}
+"{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}"
+{{- end }}
+
 {{- define "yeoul.metadata" -}}
 namespace: {{ quote .Release.Namespace }}
 labels: {{- include "yeoul.labels" . | nindent 2 }}

@@ -48,7 +48,7 @@ spec:
         {{- end }}
       containers:
         - name: yeoul
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}"
+          image: {{ include "yeoul.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- if .Values.maintenance }}
           command: [sleep, infinity]

@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,values,widening,erasure,external,access,engines,failover,sharing,page,spark,bucket,azure]
+    tests/run lake [--only=crashes,tables,values,widening,erasure,external,logins,access,engines,failover,sharing,page,spark,bucket,azure]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.data.lake import access, azurite, bucket, erasure, failover, page, sharing, spark, values, widening
+from tests.data.lake import access, azurite, bucket, erasure, failover, logins, page, sharing, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.servlet import commits
@@ -17,7 +17,7 @@ from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
-AREAS = ["crashes", "tables", "values", "widening", "erasure", "external", "access"]
+AREAS = ["crashes", "tables", "values", "widening", "erasure", "external", "logins", "access"]
 LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
@@ -80,6 +80,8 @@ def main():
         erasure.run(suite)
     if "external" in areas:
         commits.run(suite)
+    if "logins" in areas:
+        logins.run(suite)
     if "access" in areas:
         access.run(suite)
     if "failover" in areas:

@@ -17,7 +17,7 @@ from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.checks import check_images
 from tests.onboarding.packaging.release import check_release
 
-UNIT = REPOSITORY / "packaging" / "yeoul.service"
+UNITS = [REPOSITORY / "packaging" / name for name in ("yeoul.service", "yeoul-lake.service")]
 # `systemd-analyze security` rates a service from 0 (best) to 100.
 EXPOSURE_MAX = 20
 
@@ -29,12 +29,13 @@ class Packages:
         self.home = Path(home)
 
     def unit(self):
-        """systemd must accept the unit without a warning, and rate its isolation as good."""
-        unit = self.home / "yeoul.service"
-        unit.write_text(UNIT.read_text().replace("/usr/local/bin/yeoul", str(Path(yeoul_binary()).resolve())))
-        done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, timeout=60)
-        check(done.returncode == 0 and not done.stderr, f"systemd-analyze verify printed {done.stderr}")
-        run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
+        """systemd must accept each unit without a warning, and rate its isolation as good."""
+        for source in UNITS:
+            unit = self.home / source.name
+            unit.write_text(source.read_text().replace("/usr/local/bin/yeoul", str(Path(yeoul_binary()).resolve())))
+            done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, timeout=60)
+            check(done.returncode == 0 and not done.stderr, f"systemd-analyze verify printed {done.stderr}")
+            run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", "--no-pager", unit)
 
     def notify(self, address):
         """The broker reports to systemd when it serves clients, and when it stops. An address with `@` is abstract."""
@@ -68,7 +69,7 @@ class Packages:
             archive.extractall(self.home)
         (program,) = self.home.glob("yeoul-*/yeoul")
         there = sorted(file.name for file in program.parent.iterdir())
-        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul-lake", "yeoul.service"]
+        expected = ["LICENSE", "README.md", "docs", "examples", "yeoul", "yeoul-lake", "yeoul-lake.service", "yeoul.service"]
         check(there == expected, f"the archive contains {there}")
         for page in program.parent.rglob("*.md"):
             for target in re.findall(r"\]\(([^)#:\s]+)[^):\s]*\)", page.read_text()):

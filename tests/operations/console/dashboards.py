@@ -150,7 +150,8 @@ def names_exist(broker):
     check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
         # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` checks those of the backup.
-        unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith(("yeoul_witness_", "yeoul_backup_"))]
+        # The suite `lake` checks those of the lake.
+        unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))]
         check(not unknown, f"the broker does not have {unknown}, in {expression}")
 
 

@@ -86,6 +86,16 @@ def ports():
     same(scraped, ["Service/yeoul-nodes"])
 
 
+def lake():
+    """the lake's pods are no nodes, get only their own password, and serve other pods only with TLS and logins"""
+    values = {"enabled": True, "location": "s3://bucket/lake", "user": "shop"}
+    plain, secured = (rendered(lake=values, **more)["StatefulSet/yeoul-lake"]["spec"]["template"] for more in ({}, SECURED))
+    same(["--listen=0.0.0.0:8181" in it["spec"]["containers"][0]["args"] for it in (plain, secured)], [False, True])
+    same(secured["metadata"]["labels"]["app.kubernetes.io/name"], "yeoul-lake")
+    same(secured["spec"]["volumes"][-1]["secret"]["items"], [{"key": "shop", "path": "shop"}])
+    refused("lake.location", rendered, lake={"enabled": True})
+
+
 def mistakes():
     """the chart refuses values that cannot work, and names the remedy"""
     for reason, values in [("replicas", {"replicas": 3}), ("Raise brokers", {"controllers": 5}), ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
@@ -107,5 +117,5 @@ def page():
 
 
 def run(suite):
-    for rule in (versions, shapes, stable, restarts, settings, super_users, ports, mistakes, page):
+    for rule in (versions, shapes, stable, restarts, settings, super_users, ports, lake, mistakes, page):
         suite.step(rule.__doc__, rule)
