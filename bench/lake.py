@@ -1,7 +1,7 @@
 """The lake against DuckDB: conversion of JSON, queries, the time until a query sees a record, and producers during a backfill.
 
     cargo build --release -p yeoul && cargo build --release -p yeoul-lake
-    YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.lake [--megabytes 1000] [--queries 300]
+    YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.lake [--megabytes 1000] [--queries 300] [--catalogs]
 
 `--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.5 times that space. The exit code is 1 if a goal is missed.
 It needs the packages of tests/requirements.txt and tests/data/lake/requirements.txt. DuckDB uses one thread, as the lake does for one topic.
@@ -20,6 +20,7 @@ from pathlib import Path
 
 from tests.data.lake.crashes import flight_objects
 from tests.data.lake.lakes import Lake, duckdb_with_iceberg, producer_for, send, summary
+from tests.data.lake.servlet import Servlet
 from tests.harness.broker import Broker
 from tests.harness.checks import same, wait_until
 from tests.storage.flights.flights import FLIGHTS, PARTITIONS
@@ -169,13 +170,36 @@ def measure(broker, flags):
         yield report("seconds from acknowledgement to query, p99", p99(list(delays(broker, connection, flags.queries))), 1)
 
 
+def fill_seconds(broker, records, *flags):
+    with tempfile.TemporaryDirectory(dir=broker.home) as location:
+        os.sync()
+        begin = time.perf_counter()
+        with Lake(broker, "--topics", "flights", *flags, location=location) as lake:
+            wait_until(lambda: lake.metadata("flights")["properties"]["yeoul.complete"] == "true", BACKFILL_SECONDS_MAX, "a full table", pause=0.1)
+            seconds = time.perf_counter() - begin
+            same(summary(lake.metadata("flights"))["total-records"], str(records))
+    return seconds
+
+
+def compare_catalogs(broker, flags):
+    """The catalogs take turns. The first round warms the servlet and the page cache."""
+    source = broker.home / "flights.json"
+    records = write_flights(broker, source, flags.megabytes)
+    with Servlet(broker.home) as servlet:
+        rounds = [(fill_seconds(broker, records), fill_seconds(broker, records, "--catalog", servlet.url, "--namespace", f"round{number}"))
+                  for number in range(4)]
+    own, external = (source.stat().st_size / 1e6 / statistics.median(seconds) for seconds in zip(*rounds[1:]))
+    yield report(f"external against built-in fill rate, {external:.1f} and {own:.1f} MB/s", external / own, 0.9, is_minimum=True)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--queries", type=int, default=300)
+    parser.add_argument("--catalogs", action="store_true", help="only compare the fill rates with an external and the built-in catalog")
     flags = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home, properties={"num.partitions": PARTITIONS}) as broker:
-        return 0 if all(list(measure(broker, flags))) else 1
+        return 0 if all(list((compare_catalogs if flags.catalogs else measure)(broker, flags))) else 1
 
 
 if __name__ == "__main__":
