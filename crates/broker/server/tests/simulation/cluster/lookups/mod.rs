@@ -1,5 +1,5 @@
-//! Clients that ask for the values of keys. Each broker has its own client, so a former leader is asked while it is cut
-//! off.
+//! Clients that ask for the values of keys.
+//! Each broker has its own client, so that an isolated former leader also gets lookups.
 
 mod growth;
 mod oracle;
@@ -43,7 +43,8 @@ impl Lookups {
         }
     }
 
-    /// A consumer has read all records, and nobody writes. So the history permits only the consumer's value.
+    /// A consumer has read all records, and the producers have stopped.
+    /// So the history permits only the consumer's value.
     pub async fn ask_all_brokers(&self, connections: &mut Connections<'_>) {
         let clients = connections.clients;
         for broker in clients.layout.staying_brokers() {

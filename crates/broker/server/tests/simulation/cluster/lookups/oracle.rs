@@ -89,7 +89,7 @@ impl Answer {
             (record.offset, record.timestamp, &record.value) == (winner.offset, winner.timestamp, &winner.value)
         };
         let written = records.iter().find(is_same).filter(|it| it.record.key.as_ref() == Some(&winner.key));
-        let written = written.unwrap_or_else(|| panic!("{}: nobody has written it", self.describe()));
+        let written = written.unwrap_or_else(|| panic!("{}: no producer has written this value", self.describe()));
         assert!(clients.is_committed(partition, written), "{}: it is aborted", self.describe());
         assert!(!self.must_hide(clients, partition, written), "{}: it is erased", self.describe());
         assert!(!self.response.conflicts.contains(&partition), "{}: it conflicts with itself", self.describe());
