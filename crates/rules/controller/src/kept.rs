@@ -90,7 +90,7 @@ fn is_awaited(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTopic) ->
 }
 
 /// Whether an ended backup can have had records of a partition, so that an empty replica may have missed its load.
-/// After a purge, only the deletion of a restored folder tells that. It stays for at least an hour.
+/// After a purge, only the deletion of a restored folder tells that. It stays while the topic exists.
 pub fn may_have_missed_load(image: &Image, topic_id: Uuid, partition: i32) -> bool {
     image.tiers.deletions().filter(|it| it.topic_id == topic_id).any(|deletion| match &deletion.kept {
         Some(kept) if !kept.is_purged => {
@@ -104,9 +104,26 @@ fn was_restored(image: &Image, deletion: &TierDeletionRecord) -> bool {
     image.tiers.id().map(restored_generation) == Some(deletion.generation)
 }
 
-/// Whether the record of a deleted folder must stay, for a replica that left the ISR only after the purge.
-pub(crate) fn is_record_awaited(image: &Image, deletion: &TierDeletionRecord) -> bool {
-    was_restored(image, deletion) && image.topics.by_id(deletion.topic_id).is_some_and(|it| has_absent_candidate(it))
+/// Returns the topic that was restored from a deleted folder, and therefore still needs the folder's record.
+/// Neither a time nor the ISR proves that each replica has loaded its copy.
+pub(crate) fn restored_topic<'a>(image: &'a Image, deletion: &TierDeletionRecord) -> Option<&'a Topic> {
+    let topic: &Topic = image.topics.by_id(deletion.topic_id)?;
+    was_restored(image, deletion).then_some(topic)
+}
+
+/// Returns why the records of restored folders must stay. With `is_unsafe`, the operator vouches for the ISR.
+pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<String> {
+    let restored = || image.tiers.deletions().filter_map(|deletion| restored_topic(image, deletion));
+    if restored().any(has_absent_candidate) {
+        return Some("An eligible replica of a restored topic is out of sync. See `yeoul status`.".to_owned());
+    }
+    let name = &restored().next()?.name;
+    let advice = format!(
+        "Topic {name} was restored, and only this feature keeps an empty replica from leading it. Check that \
+         `yeoul log-dirs --bootstrap-server BROKER --describe` shows the records of each restored topic on all its \
+         replicas. Then add `--unsafe`."
+    );
+    (!is_unsafe).then_some(advice)
 }
 
 fn contents(image: &Image, topic: &Topic) -> KeptTopic {

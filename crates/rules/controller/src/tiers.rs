@@ -175,12 +175,12 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     if let Some(obstacle) = backups::obstacle_to_lowering(image) {
         return Some(obstacle);
     }
-    if image.tiers.deletions().any(|it| crate::kept::is_record_awaited(image, it)) {
-        return Some("An eligible replica of a restored topic is out of sync. See `yeoul status`.".to_owned());
-    }
     let pending =
         "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
-    (!is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0)).then(|| pending.to_owned())
+    if !is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0) {
+        return Some(pending.to_owned());
+    }
+    crate::kept::obstacle_to_lowering(image, is_unsafe)
 }
 
 /// Returns the folders to delete at this time, each in the state to commit afterwards.
@@ -188,8 +188,12 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
 pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
     let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
     let due = due.filter(|it| it.kept.as_ref().is_none_or(|kept| kept.is_purged));
-    let due = due.filter(move |it| it.swept_ms < 0 || !crate::kept::is_record_awaited(image, it));
-    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, kept: None, ..*it })
+    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: is_last_sweep(image, it), kept: None, ..*it })
+}
+
+/// Whether the next sweep of a folder also removes its record.
+fn is_last_sweep(image: &Image, deletion: &TierDeletionRecord) -> bool {
+    deletion.swept_ms >= 0 && crate::kept::restored_topic(image, deletion).is_none()
 }
 
 /// Decides CommitTier. A repeated request succeeds without records. A request has one of these kinds:
@@ -233,7 +237,9 @@ fn commit_deletions(image: &Image, deletions: &[TierDeletionRecord]) -> Vec<Meta
         let old = image.tiers.deletion(new.topic_id, new.generation)?;
         match (old.kept.as_ref().filter(|kept| !kept.is_purged), &new.kept) {
             (Some(kept), Some(_)) if new.swept_ms >= kept.deadline_ms => Some(crate::kept::purge(image, old, kept)),
-            (None, None) if new.is_complete == (old.swept_ms >= 0) => Some(vec![new.clone().into()]),
+            (None, None) if new != old && new.is_complete == is_last_sweep(image, old) => {
+                Some(vec![new.clone().into()])
+            }
             _ => None,
         }
     };

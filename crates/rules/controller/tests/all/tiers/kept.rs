@@ -156,7 +156,12 @@ fn a_replica_that_is_fenced_after_the_purge_still_learns_of_its_missed_load() {
         assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
         assert!(generation != restored || !lowers(cluster, 3));
         set_elr(cluster, Vec::new());
-        sweep(cluster, DEADLINE_MS);
+        // After a power failure of all nodes, an absent replica is still in the ISR.
+        sweep(cluster, 2 * DEADLINE_MS);
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        assert!(generation != restored || !lowers(cluster, 2));
+        delete(cluster);
+        sweep(cluster, 3 * DEADLINE_MS);
         assert!(!may_have_missed_load(cluster.image(), TOPIC, 0));
     }
 }
