@@ -1,4 +1,4 @@
-# Runs .ci/run in three parallel jobs: for each pull request, for main, and before a release.
+# Runs .ci/run in three parallel jobs, and a short check on a Mac: for each pull request, for main, and before a release.
 name: checks
 on:
   pull_request:
@@ -38,3 +38,32 @@ jobs:
             /usr/local/cargo/registry
           key: ${{ matrix.job }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run ${{ matrix.job }}
+
+  # The end-to-end suites need Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo build --locked -p yeoul -p yeoul-lake
+      - run: cargo test --locked -p yeoul-host -p yeoul-store
+      - name: A record survives kill -9
+        timeout-minutes: 5
+        run: |
+          export PATH="$PWD/target/debug:$PATH"
+          yeoul server --data "$RUNNER_TEMP/data" &
+          yeoul wait
+          yeoul topics --create --topic lines
+          echo first | yeoul produce --topic lines
+          kill -9 $!
+          wait
+          yeoul server --data "$RUNNER_TEMP/data" &
+          yeoul wait
+          test "$(yeoul consume --topic lines --from-beginning --max-messages 1)" = first
+          yeoul stop
+          wait $!

@@ -19,6 +19,7 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, ask, frame, receive
 from tests.harness.checks import Failure, check, wait_until
 from tests.harness.suite import Suite
+from tests.storage.crash import flushes
 
 PRODUCE, FETCH, CREATE_TOPICS = 0, 1, 19  # keys of the APIs
 TOPIC = b"crash"
@@ -191,6 +192,7 @@ def main():
                 break
         if broker.kind == "yeoul":
             suite.step("a start leaves no segment open", start_leaves_no_segment_open, broker)
+            suite.nightly_step("a flush precedes each acknowledgement", flushes.precede_acknowledgements)
         suite.step("the broker stops cleanly", broker.stop)
         suite.last_words_of(broker)
     return suite.end()
