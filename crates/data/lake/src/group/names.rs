@@ -50,7 +50,7 @@ fn client_prefix() -> String {
 
 /// Cloned machines can have the same host name.
 fn machine() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_else(|_| host_name())
+    host::os::read_proc("sys/kernel/random/boot_id").unwrap_or_else(host_name)
 }
 
 pub fn host_name() -> String {
