@@ -40,13 +40,13 @@ class SeaweedFs(Server):
 
     KEY, SECRET = "yeoul-key-id", "yeoul-bucket-secret"
 
-    def __init__(self, home, bucket):
+    def __init__(self, home, bucket, bind="127.0.0.1"):
         names = [f"-{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
         ports = reserve_ports(len(names))
         self.bucket, self.url, self.address = bucket, f"s3://{bucket}", f"127.0.0.1:{ports[0]}"
         program = shutil.which("weed", path=f"{cache() / 'seaweedfs' / 'bin'}:{os.environ['PATH']}")
         check(program, "SeaweedFS is missing: `tests/run tiering` installs it")
-        command = [program, "server", f"-dir={home}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3", "-s3.port.iceberg=0",
+        command = [program, "server", f"-dir={home}", "-ip=127.0.0.1", f"-ip.bind={bind}", "-s3", "-s3.port.iceberg=0",
                    "-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=256", "-volume.max=64",
                    *(f"{name}={port}" for name, port in zip(names, ports))]
         self.run(home, command, {"AWS_ACCESS_KEY_ID": self.KEY, "AWS_SECRET_ACCESS_KEY": self.SECRET})

@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,values,widening,erasure,external,logins,access,engines,failover,sharing,page,spark,bucket,azure]
+    tests/run lake [--only=crashes,tables,values,widening,erasure,partitions,external,logins,access,engines,failover,sharing,page,spark,bucket,azure,standalone]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -9,16 +9,17 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.data.lake import access, azurite, bucket, erasure, failover, logins, page, sharing, spark, values, widening
+from tests.data.lake import access, azurite, bucket, erasure, failover, logins, page, partitions, sharing, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.servlet import commits
+from tests.data.lake.spark import standalone
 from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
-AREAS = ["crashes", "tables", "values", "widening", "erasure", "external", "logins", "access"]
-LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure"]
+AREAS = ["crashes", "tables", "values", "widening", "erasure", "partitions", "external", "logins", "access"]
+LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure", "standalone"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
 
@@ -78,6 +79,8 @@ def main():
         values.run(suite)
     if "erasure" in areas:
         erasure.run(suite)
+    if "partitions" in areas:
+        partitions.run(suite)
     if "external" in areas:
         commits.run(suite)
     if "logins" in areas:
@@ -91,6 +94,9 @@ def main():
     if "page" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker:
             suite.step("the page leads from a topic to a chart", page.notebook, broker)
+    # It comes last, because it leaves the network.
+    if "standalone" in areas:
+        standalone.run(suite)
     return suite.end()
 
 

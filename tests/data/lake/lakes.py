@@ -21,12 +21,12 @@ PATIENCE_SECONDS = 120
 class Lake(Runner):
     """A lake process. Its tables are in `home/lake` unless a location is given."""
 
-    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None, port=None):
+    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None, port=None, bind="127.0.0.1", scheme="http"):
         self.location = location or str(broker.home.resolve() / "lake")
         port = port or reserve_port()
-        self.url, self.log = f"http://127.0.0.1:{port}", broker.home / "lake.log"
+        self.url, self.log = f"{scheme}://127.0.0.1:{port}", broker.home / "lake.log"
         self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
-                        "--listen", f"127.0.0.1:{port}", *flags]
+                        "--listen", f"{bind}:{port}", *flags]
         if default_kind() != "yeoul" and "--topics" not in flags:
             self.command += ["--topics", "(?:t-|flights).*"]
         self.environment = {**os.environ, **(environment or {})}

@@ -8,16 +8,16 @@ from pathlib import Path
 from tests.data.lake.crashes import TOTALS
 from tests.harness.checks import same
 
-RUNTIME = ("iceberg-spark-runtime-4.1_2.13", "1.12.0")
+VERSION = "1.12.0"
 
 
-def runtime_jar():
-    """Iceberg's library for Spark. Maven downloads it once."""
+def runtime_jar(name="iceberg-spark-runtime-4.1_2.13"):
+    """One of Iceberg's libraries for Spark. Maven downloads it once."""
     folder = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul")) / "iceberg"
-    jar = folder / f"{'-'.join(RUNTIME)}.jar"
+    jar = folder / f"{name}-{VERSION}.jar"
     if not jar.exists():
         folder.mkdir(exist_ok=True)
-        subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact=org.apache.iceberg:{':'.join(RUNTIME)}",
+        subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact=org.apache.iceberg:{name}:{VERSION}",
                         f"-DoutputDirectory={folder}"], check=True, cwd=folder)
     return jar
 
