@@ -273,7 +273,7 @@ impl Table {
 /// Whether a snapshot keeps a manifest from which it removes no file.
 fn is_sealed(manifest: &Manifest, operation: Operation) -> bool {
     // The manifests of other programs have statistics and partitions that a rewrite would lose.
-    if operation == Operation::Append && names::written_for(&manifest.path).is_none() {
+    if operation == Operation::Append && names::is_foreign(&manifest.path) {
         return !manifest.files.is_empty();
     }
     manifest.files.len() >= SEALED_FILES && manifest.deleted.is_empty()

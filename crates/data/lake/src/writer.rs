@@ -66,6 +66,11 @@ async fn read_manifests(store: &Store, snapshot: Option<&Snapshot>) -> Result<Ve
     for manifest in &mut manifests {
         read(store, &manifest.path.clone(), |file| manifest.decode_entries(file)).await?;
     }
+    // Avro does not notice missing blocks, and the next commit would lose their files.
+    let data_files = manifests.iter().filter(|it| !it.lists_deletes).flat_map(|it| &it.files);
+    if data_files.map(|file| file.rows).sum::<i64>() < snapshot.summary.total_records {
+        return Err(LakeError::Unreadable(snapshot.manifest_list.clone()));
+    }
     Ok(manifests)
 }
 

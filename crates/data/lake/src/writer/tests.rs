@@ -64,6 +64,9 @@ async fn a_moved_table_and_a_damaged_manifest_are_refused() {
     let manifest = std::fs::read(path).unwrap();
     std::fs::write(path, &manifest[..manifest.len() - 1]).unwrap();
     assert!(matches!(directory.open("t").await, Err(LakeError::Unreadable(_))));
+    let snapshot = writer.table.metadata.snapshot().unwrap();
+    std::fs::write(&snapshot.manifest_list, encode_list(snapshot, &[])).unwrap();
+    assert!(matches!(directory.open("t").await, Err(LakeError::Unreadable(path)) if path == snapshot.manifest_list));
     std::fs::rename(directory.folder.path().join("t"), directory.folder.path().join("u")).unwrap();
     assert!(matches!(directory.open("u").await, Err(LakeError::Moved(_))));
 }
