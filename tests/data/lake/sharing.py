@@ -11,9 +11,11 @@ from pathlib import Path
 
 from tests.data.lake.erasure import DISABLE, NO_GRACE, Erasures, yeoul
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
+from tests.data.lake.logins import TABLES, SecuredLake
 from tests.harness.broker import Broker
 from tests.harness.checks import Failure, check, same, wait_until
 from tests.harness.ports import reserve_port
+from tests.operations.security.secured import PASSWORD, USER, SecuredBroker
 
 OFTEN = ("--commit-interval-ms", "300")
 
@@ -196,6 +198,17 @@ def erasures(broker):
         check("yeoul-lake-" not in status, status)
 
 
+def secured(broker):
+    create_topic(broker, "t-secured")
+    with SecuredLake(broker) as first, SecuredLake(broker) as second:
+        wait_until(lambda: first.last_words().count("sharing the topics") >= 2, PATIENCE_SECONDS, "the processes meet")
+        for rows, lake in enumerate([first, second], 1):
+            send(producer_for(broker), "t-secured", {"n": rows})
+            metadata = lake.ask(f"{TABLES}/t-secured", (USER, PASSWORD)).json()["metadata"]
+            same((metadata["properties"]["yeoul.complete"], summary(metadata)["total-records"]), ("true", str(rows)))
+            same(lake.ask(f"{TABLES}/t-secured", None).status_code, 401)
+
+
 def without_coordinator(broker):
     with sharing(broker, "alone", 1) as case:
         lake = case.start()
@@ -218,5 +231,7 @@ def run_at_night(suite):
         suite.step("a table is incomplete if its owner is unreachable", wrong_address, broker)
     with new_broker("yeoul") as broker:
         suite.step("two processes erase rows, also of deleted and disabled topics", erasures, broker)
+    with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, SecuredBroker(home) as broker:
+        suite.step("with TLS and logins, each catalog has the newest rows", secured, broker)
     with new_broker(properties={"offsets.topic.replication.factor": "3"}) as broker:
         suite.step("a lake works without a coordinator, and warns", without_coordinator, broker)

@@ -17,7 +17,7 @@ use tracing_subscriber::prelude::*;
 use crate::catalog::listener::{Service, Tls};
 use crate::catalog::logins::Logins;
 use crate::flags::{EXAMPLES, Flags, HELP};
-use crate::group::names::host_name;
+use crate::group::names::{self, host_name};
 use crate::group::plan::Contact;
 use crate::settings::Settings;
 use crate::store::{Catalog, Store};
@@ -127,6 +127,13 @@ impl Flags {
     pub fn registry(&self, cluster: &client::Cluster) -> Result<remote::Client, String> {
         let properties = self.client_properties()?;
         remote::Client::select(self.schema_registry.as_deref(), |key| properties.get(key).map(str::to_owned), cluster)
+    }
+
+    /// Returns the group of the processes that write the same tables.
+    pub fn sharing_group(&self, store: &Store) -> String {
+        let mut place = vec![crate::registration::without_credentials(store.location())];
+        place.extend(self.catalog.iter().chain(&self.namespace).cloned());
+        names::group(&self.group, place)
     }
 
     /// Returns how other processes reach the catalog that listens at `url`, and a client for their catalogs.
