@@ -16,6 +16,7 @@ from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, duckdb_w
 from tests.data.sql.shell import Shell
 from tests.harness.broker import Broker
 from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Connection
 
 
@@ -130,7 +131,11 @@ class Tables:
                     raise Failure("the catalog served the table of another cluster")
                 except urllib.error.HTTPError as error:
                     check("Set another --location" in json.load(error)["error"]["message"], other.last_words())
-                Shell(broker).fails("from lake.topics.t-raw", f"--catalog={other.url}", says="Set another --location")
+                shell = Shell(broker)
+                shell.fails("from lake.topics.t-raw", f"--catalog={other.url}", says="Set another --location")
+                if NIGHTLY:
+                    wait_until(lambda: b"t-raw" in shell.yeoul("consumer-groups", "--describe", "--group", "yeoul-lake").stdout,
+                               PATIENCE_SECONDS, "the group shows the lag of the failed table", pause=1)
         same(self.lake.complete("t-raw")["snapshots"], before["snapshots"])
 
     def damaged_file(self):

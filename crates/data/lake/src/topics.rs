@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use client::http::Endpoint;
-use client::{ClientError, Cluster, ConfigResourceType, TopicPartition};
+use client::{ClientError, Cluster, ConfigResourceType, OffsetSpec, TopicPartition};
 use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
 use config::Pattern;
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ use crate::reader::Topic;
 use crate::registration::Registrar;
 use crate::settings::{self, Settings};
 use crate::worker::tables::{Kind, check_cluster};
-use crate::worker::{self, Control, Handle, Shared};
+use crate::worker::{self, Control, Handle, Shared, Status};
 use crate::writer::newest_version;
 
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -382,7 +382,29 @@ pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers
                 Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
             }
         }
+        if let Err(error) = report_failed_starts(&mut cluster, group, workers).await {
+            debug!("cannot add the failed tables to group {group}: {error}");
+        }
     }
+}
+
+/// Gives a table that has never worked the first offsets of its topic, so that `yeoul status` sees its lag.
+async fn report_failed_starts(cluster: &mut Cluster, group: &str, workers: &Workers) -> Result<(), ClientError> {
+    let mut failed = workers.all();
+    failed.retain(|handle| matches!(*handle.status.borrow(), Status { problem: Some(_), complete_as_of: None, .. }));
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let known = cluster.group_offsets(group).await?;
+    failed.retain(|handle| known.keys().all(|(name, _)| *name != handle.topic.name));
+    for Handle { topic, .. } in failed {
+        let partitions = cluster.partitions(&topic.name, false).await?;
+        let wanted = partitions.iter().map(|it| ((topic.name.clone(), it.partition), OffsetSpec::Earliest)).collect();
+        let found = cluster.list_offsets(wanted, false).await?.into_iter();
+        let starts = Vec::from_iter(found.filter_map(|(partition, start)| Some((partition, start.ok()?.offset))));
+        cluster.alter_group_offsets(group, &starts).await?;
+    }
+    Ok(())
 }
 
 fn committed_offsets(handle: &Handle) -> Vec<(TopicPartition, i64)> {
