@@ -180,7 +180,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             temporary::stop_at_end_of_input().map_err(|error| format!("cannot watch standard input: {error}"))?;
         }
         let health = HealthSocket::open();
-        let (server, early_signal) = start(host, config, options(args, loggers), &mut signals).await;
+        let (server, early_signal) = start(host, config.clone(), options(args, loggers), &mut signals).await;
         let server = match server {
             Err(StartError::Interrupted) => return Ok(()),
             started => started.map_err(|error| explain_start(&error, has_peers, &log_dirs))?,
@@ -190,7 +190,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             container::announce(node_id);
         }
         if args.temporary {
-            temporary::announce(&server, &listed(&log_dirs))?;
+            temporary::announce(&server, &config, &listed(&log_dirs))?;
         } else if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }

@@ -88,6 +88,12 @@ fn no_directory_outlives_a_killed_process_group() {
 #[test]
 fn a_wrong_setting_or_a_way_to_lasting_data_fails_the_start() {
     let home = tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = yeoul(&home, "server --temporary --override");
+    command.arg(format!("yeoul.http.listener={}", taken.local_addr().unwrap()));
+    let mut broker = command.spawn().unwrap();
+    wait_until(|| broker.try_wait().unwrap().is_some());
+    assert!(io::read_to_string(broker.stderr.unwrap()).unwrap().contains("address in `yeoul.http.listener`"));
     for (words, reason) in [
         ("--override num.partition=3", "did you mean `num.partitions`?"),
         ("--override num.partitions=many", "num.partitions"),

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use config::keys::broker::*;
-use config::{Notice, Properties};
+use config::{BrokerConfig, Notice, Properties};
 use rustix::fs::{FileType, fstat};
 use server::Server;
 
@@ -81,8 +81,15 @@ pub fn stop_at_end_of_input() -> io::Result<()> {
     thread::Builder::new().name("yeoul-input".to_owned()).spawn::<_, ()>(watch).map(drop)
 }
 
-/// Prints the only line of standard output. Fails if its reader has left.
-pub fn announce(server: &Server, data: &str) -> Result<(), String> {
+/// Prints the only line of standard output. Fails if its reader has left, or a listener is missing.
+pub fn announce(server: &Server, config: &BrokerConfig, data: &str) -> Result<(), String> {
+    // Other brokers continue without these listeners.
+    let bound = [(YEOUL_HTTP_LISTENER, server.http_address()), (YEOUL_REGISTRY_LISTENER, server.registry_address())];
+    for (key, address) in bound {
+        if address.is_none() && config.values().text(key).is_some_and(|text| !text.trim().is_empty()) {
+            return Err(format!("cannot listen on the address in `{key}`. Remove the setting to get a free port"));
+        }
+    }
     let line = serde_json::json!({
         "address": server.advertised().first().map(super::host_port),
         "console": server.console_url(),
