@@ -107,15 +107,28 @@ impl Table {
         self.add_snapshot(operation, files, &[], progress, now_ms);
     }
 
-    /// Adds a snapshot in which a merged file replaces its inputs. Returns false if retention has deleted an input.
-    pub fn replace(&mut self, inputs: &[Arc<DataFile>], merged: DataFile, now_ms: i64) -> bool {
-        let is_current = inputs.iter().all(|input| self.files().any(|file| Arc::ptr_eq(file, input)));
-        let (added, unused): (Vec<_>, _) = [merged].into_iter().partition(|merged| is_current && merged.rows > 0);
-        self.garbage.extend(unused.into_iter().map(|file| (now_ms, file.path)));
-        if is_current {
-            self.add_snapshot(Operation::Replace, added, inputs, self.progress(), now_ms);
+    /// Adds a snapshot in which merged files replace their inputs.
+    /// Returns false for each merge from which retention has deleted an input.
+    pub fn replace(&mut self, merges: &[(&[Arc<DataFile>], &DataFile)], now_ms: i64) -> Vec<bool> {
+        let mut added = Vec::new();
+        let mut removed = Vec::new();
+        let mut applied = Vec::new();
+        for &(inputs, merged) in merges {
+            let is_current = inputs.iter().all(|input| self.files().any(|file| Arc::ptr_eq(file, input)));
+            applied.push(is_current);
+            if is_current {
+                removed.extend_from_slice(inputs);
+            }
+            if is_current && merged.rows > 0 {
+                added.push(merged.clone());
+            } else {
+                self.garbage.push_back((now_ms, merged.path.clone()));
+            }
         }
-        is_current
+        if !removed.is_empty() {
+            self.add_snapshot(Operation::Replace, added, &removed, self.progress(), now_ms);
+        }
+        applied
     }
 
     /// Returns the files whose newest record is older than the retention.

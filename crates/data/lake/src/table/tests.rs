@@ -36,7 +36,7 @@ impl Simulation {
             self.merged_bytes += bytes;
             assert!(merge.inputs.iter().all(|input| input.partition == merge.partition));
             let merged = DataFile { partition: merge.partition, ..self.file(rows, bytes) };
-            assert!(self.table.replace(&merge.inputs, merged, self.now_ms));
+            assert!(self.table.replace(&[(&merge.inputs[..], &merged)], self.now_ms)[0]);
         }
         let file = self.file(1, bytes);
         self.table.append(vec![file], Progress::default(), self.now_ms);
@@ -137,7 +137,7 @@ fn retention_deletes_old_files_and_cancels_their_merge() {
     assert!(table.table.outdated_files(None, START_MS).is_empty());
     table.table.delete(&table.table.outdated_files(Some(1_000), START_MS), START_MS);
     let merged = table.file(2, 200);
-    assert!(!table.table.replace(&inputs, merged, START_MS));
+    assert!(!table.table.replace(&[(&inputs[..], &merged)], START_MS)[0]);
     assert_eq!(Vec::from_iter(table.table.files().map(|file| &file.path)), [&inputs[1].path]);
 }
 

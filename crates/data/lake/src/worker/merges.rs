@@ -21,8 +21,8 @@ use crate::upsert::deletes::Deletes;
 use crate::writer;
 
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// The number of partitions in which the files of a size class merge at once.
-const PARTITIONS_MAX: usize = 8;
+/// The number of partitions in which the files of a small size class merge at once.
+const PARTITIONS_MAX: usize = 32;
 /// A large merge adds this to the niceness of the process.
 const LARGE_MERGE_NICENESS: i32 = 5;
 
@@ -77,7 +77,8 @@ impl Merges {
         merges.extend(deletes.iter().flat_map(|it| merging::plan(intact(), |file| it.needs_rewrite(&file.path))));
         for merge in merges {
             let key = (merge.class, merge.partition);
-            let has_room = self.running.keys().filter(|(class, _)| *class == merge.class).count() < PARTITIONS_MAX;
+            let running_max = if merge.is_large() { 1 } else { PARTITIONS_MAX };
+            let has_room = self.running.keys().filter(|(class, _)| *class == merge.class).count() < running_max;
             if has_room && !self.running.contains_key(&key) && !self.failed.contains_key(&key) {
                 let kept = merge.inputs.iter().filter_map(|input| Some(deletes?.kept(&input.path))).collect();
                 self.running

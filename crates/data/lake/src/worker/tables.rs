@@ -13,7 +13,7 @@ use columns::property::{CLUSTER_ID, ERROR_ROWS, PROFILE};
 use tracing::{info, warn};
 
 use super::Shared;
-use super::merges::{Merged, Merges};
+use super::merges::Merges;
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::{Maintenance, Metadata, Position, Progress};
@@ -192,16 +192,7 @@ impl Maintained {
         self.upsert(&progress, now_ms())?;
         let files = std::mem::take(&mut self.staged);
         let now_ms = now_ms();
-        for merged in self.merges.take_finished() {
-            if let Some(upserts) = &mut self.upserts {
-                upserts.replace(std::slice::from_ref(&merged), &mut self.writer)?;
-            }
-            let Merged { inputs, file, misfits, .. } = merged;
-            if self.writer.change(|table| table.replace(&inputs, file, now_ms)) {
-                self.columns.count(misfits);
-                self.log_progress();
-            }
-        }
+        self.apply_merges(now_ms)?;
         let outdated = self.outdated_files(settings, now_ms);
         if !outdated.is_empty() {
             self.writer.change(|table| table.delete(&outdated, now_ms));
@@ -210,6 +201,26 @@ impl Maintained {
             self.writer.change(|table| table.append(files, progress, now_ms));
         }
         self.commit_columns(now_ms).await
+    }
+
+    /// The finished merges share a snapshot, because each snapshot rewrites manifests.
+    fn apply_merges(&mut self, now_ms: i64) -> Result<()> {
+        let finished = self.merges.take_finished();
+        if finished.is_empty() {
+            return Ok(());
+        }
+        if let Some(upserts) = &mut self.upserts {
+            upserts.replace(&finished, &mut self.writer)?;
+        }
+        let merges = Vec::from_iter(finished.iter().map(|it| (&it.inputs[..], &it.file)));
+        let applied = self.writer.change(|table| table.replace(&merges, now_ms));
+        for (merged, is_applied) in finished.into_iter().zip(applied) {
+            if is_applied {
+                self.columns.count(merged.misfits);
+            }
+        }
+        self.log_progress();
+        Ok(())
     }
 
     /// Ends a commit with the state of the columns, and publishes those that all files have.
