@@ -32,6 +32,7 @@ EXPOSE 9092
 ENV YEOUL_CONTAINER=true \
     YEOUL_DEFAULT_LISTENERS=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093 \
     YEOUL_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
-HEALTHCHECK --interval=5s --timeout=10s --start-period=120s CMD ["yeoul", "health"]
+# `docker compose up --wait` waits for the first check. Docker before version 25 has no --start-interval.
+HEALTHCHECK --interval=1s --retries=10 --timeout=10s --start-period=120s CMD ["yeoul", "health"]
 ENTRYPOINT ["/usr/local/lib/yeoul/entrypoint"]
 CMD ["server", "--data", "/data", "--environment"]

@@ -19,10 +19,10 @@ jobs:
         job: [lints, rust, suites]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # The suites mount small disks and create network namespaces. They also need a first process that collects killed programs.
+    # The suites mount small disks and create network namespaces and cgroups. They also need a first process that collects killed programs.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --volume /dev:/dev
+      options: --privileged --init --cgroupns=host --volume /dev:/dev
     env:
       YEOUL_CACHE: /var/cache/yeoul
     steps:

@@ -44,7 +44,7 @@ jobs:
     # The same container as in checks.yml.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --volume /dev:/dev
+      options: --privileged --init --cgroupns=host --volume /dev:/dev
     env:
       MINUTES: 60
       YEOUL_CACHE: /var/cache/yeoul

@@ -12,9 +12,10 @@ from pathlib import Path
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.ports import reserve_server_port
-from tests.harness.suite import Suite
+from tests.harness.suite import Suite, selected
 from tests.onboarding.packaging.image.build import run
-from tests.onboarding.packaging.image.checks import check_images
+from tests.onboarding.packaging.image.checks import AREAS, check_images
+from tests.onboarding.packaging.image.daemon import NoDocker
 from tests.onboarding.packaging.release import check_release
 
 UNITS = [REPOSITORY / "packaging" / name for name in ("yeoul.service", "yeoul-lake.service")]
@@ -82,11 +83,7 @@ class Packages:
         check(first.read_bytes() == self.archive("second").read_bytes(), "a second archive differs from the first")
 
 
-def main():
-    suite = Suite("packaging")
-    if default_kind() != "yeoul":
-        print("-     the packages exist only for Yeoul", flush=True)
-        return suite.end()
+def check_packages(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-packaging-") as home:
         packages = Packages(home)
         suite.step("the systemd unit", packages.unit)
@@ -95,7 +92,23 @@ def main():
         suite.step("the release archive", packages.release)
         suite.nightly_step("a second archive has the same bytes", packages.reproduce)
         check_release(suite, packages.home / "release")
-        check_images(suite, packages.home)  # last, because it leaves the network
+
+
+def main():
+    suite = Suite("packaging")
+    if default_kind() != "yeoul":
+        print("-     the packages exist only for Yeoul", flush=True)
+        return suite.end()
+    areas = selected(suite, ["packages", *AREAS, "minimal"], by_name=["sources"])
+    if "packages" in areas:
+        check_packages(suite)
+    try:
+        if areas != ["packages"]:
+            check_images(suite, areas)  # last, because it leaves the network
+    except NoDocker as reason:
+        print(f"NOT RUN: all checks of the image, because this machine cannot run Docker: {reason}\n"
+              "They need root, namespaces, cgroups and a loop device. For the other checks: tests/run packaging --only=packages")
+        return suite.end() or 3
     return suite.end()
 
 

@@ -7,7 +7,7 @@ import subprocess
 
 from tests.harness.broker import REPOSITORY, yeoul_binary
 from tests.harness.checks import check
-from tests.onboarding.packaging.image.build import Builder, debian, run
+from tests.onboarding.packaging.image.build import DEBIAN, DISTROLESS, copy_duckdb, debian, run
 
 RELEASE = REPOSITORY / "packaging" / "release"
 WORKFLOW = REPOSITORY / ".github" / "workflows" / "release.yml"
@@ -26,17 +26,28 @@ def refuses_another_tag():
 
 
 def environment(home, **more):
-    """Makes buildah use the storage of `Builder(home)`."""
+    """Makes buildah keep its images in `home`."""
     settings = home / "storage.conf"
     settings.write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{home}/images"\nrunroot = "{home}/run"\n')
     return {**os.environ, "CONTAINERS_STORAGE_CONF": str(settings), "BUILDAH_ISOLATION": "chroot", **more}
 
 
+def base_image(home):
+    """Turns Debian into an image, and returns its name for a build context."""
+    def buildah(*words):
+        return run("buildah", *words, env=environment(home)).strip()
+
+    container = buildah("from", "scratch")
+    run("cp", "-a", f"{debian()}/.", buildah("mount", container))
+    buildah("commit", "--rm", container, "base")
+    return "container-image://localhost/base"
+
+
 def builds_all(home):
     home.mkdir()
-    builder, folder = Builder(home), home / "files"
-    builder.duckdb()
-    contexts = dict.fromkeys(["debian:bookworm-slim", "gcr.io/distroless/cc-debian12"], builder.base(debian())) | {"duckdb": home / "duckdb"}
+    folder = home / "files"
+    copy_duckdb(home / "duckdb")
+    contexts = dict.fromkeys([DEBIAN, DISTROLESS], base_image(home)) | {"duckdb": home / "duckdb"}
     flags = " ".join(f"--build-context={name}={source}" for name, source in contexts.items())
     printed = run(RELEASE, yeoul_binary(), folder, env=environment(home, IMAGE=IMAGE, BUILD_FLAGS=flags))
     check("ok    README.md:" in printed, "the commands of the README did not run")

@@ -1,106 +1,106 @@
-"""Builds the Dockerfiles with buildah, but without a container registry. So each base image has a substitute.
+"""Builds the Dockerfiles with the tested programs, and without a container registry. So each base image has a substitute.
 
 At night, that is a real Debian, in which the Dockerfile installs its packages. Otherwise it has some programs of this machine.
 """
 
-import json
 import os
 import re
 import shutil
 import subprocess
-import sys
 import sysconfig
+import zlib
 from pathlib import Path
-from typing import NamedTuple
 
 from tests.harness.broker import REPOSITORY, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.suite import NIGHTLY
 
+CACHE = Path(os.environ["YEOUL_CACHE"])
 DOCKERFILE = (REPOSITORY / "Dockerfile").read_text()
-SHELL_PROGRAMS = ["bash", "chmod", "grep", "hostname", "install", "ln", "sed", "sh", "sleep", "timeout"]
+DUCKDB = re.search(r"duckdb-cli==\S+", DOCKERFILE)[0]
+DEBIAN = "debian:bookworm-slim"
+DISTROLESS = "gcr.io/distroless/cc-debian12"
+SHELL_PROGRAMS = ["bash", "chmod", "cut", "grep", "hostname", "install", "ln", "sed", "sh", "sleep", "timeout"]
 
 
-def run(*command, **how):
+def run(*command, timeout=900, **how):
     """Runs a command, which must succeed, and returns its output."""
     words = [str(word) for word in command]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=900, **how)
-    check(done.returncode == 0, f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-1000:]}")
+    done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, **how)
+    check(done.returncode == 0, f"{' '.join(words)} exited with {done.returncode}: {done.stdout[-1000:]}{done.stderr[-2000:]}")
     return done.stdout
 
 
-class Image(NamedTuple):
-    """The final file system of an image, and its configuration in Docker's format."""
+def build_full(home):
+    """Builds `yeoul`."""
+    programs = copy_programs(home / "programs")
+    duckdb = copy_duckdb(home / "duckdb")
+    stages = ["programs", "duckdb"]
+    if NIGHTLY:
+        import_image(DEBIAN, debian())
+    else:
+        excerpt(home / "system", SHELL_PROGRAMS, duckdb, *programs)
+        stages.append("system")
+    build(home, "Dockerfile", "yeoul", stages)
 
-    root: Path
-    config: dict
+
+def build_minimal(home):
+    """Builds `yeoul:minimal`. Needs the Debian of `build_full`."""
+    import_image(DISTROLESS, excerpt(home / "libraries", [], *copy_programs(home / "programs")))
+    build(home, "Dockerfile.minimal", "yeoul:minimal", ["programs"])
 
 
-class Builder:
-    """Builds images of the tested programs in a directory."""
+def build(home, file, tag, stages):
+    """Replaces each stage with the folder of that name. Docker 20.10 lacks `--build-context`."""
+    text = (REPOSITORY / file).read_text()
+    for stage in stages:
+        text = re.sub(rf"FROM \S+ AS {stage}\n(.+\n)*", f"FROM scratch AS {stage}\nCOPY {stage} /\n", text)
+    (home / "Dockerfile").write_text(text)
+    shutil.copytree(REPOSITORY / "packaging" / "image", home / "packaging" / "image")
+    run("docker", "build", "--tag", tag, home)
 
-    def __init__(self, home):
-        self.home, self.programs = home, home / "programs"
-        self.buildah = ["buildah", "--storage-driver", "vfs", "--root", home / "images", "--runroot", home / "run"]
 
-    def full(self):
-        run("install", "-D", "--strip", "-t", self.programs, yeoul_binary(), Path(yeoul_binary()).with_name("yeoul-lake"))
-        duckdb = self.duckdb()
-        if NIGHTLY:
-            base = {"debian:bookworm-slim": self.base(debian())}
-        else:
-            base = {"system": self.base(self.excerpt("shell", SHELL_PROGRAMS, duckdb))}
-        return self.build("Dockerfile", {**base, "duckdb": self.home / "duckdb"})
+def import_image(name, root):
+    run("bash", "-o", "pipefail", "-c", 'tar -cC "$0" . | docker import - "$1"', root, name)
 
-    def minimal(self):
-        """Needs the programs of `full`."""
-        bases = {"debian:bookworm-slim": self.excerpt("shell", SHELL_PROGRAMS), "gcr.io/distroless/cc-debian12": self.excerpt("libraries", [])}
-        return self.build("Dockerfile.minimal", {name: self.base(root) for name, root in bases.items()})
 
-    def build(self, file, contexts):
-        flags = [f"--build-context={name}={source}" for name, source in {**contexts, "programs": self.programs}.items()]
-        tag = file.lower()
-        # With the whole repository, buildah would copy it.
-        shutil.copytree(REPOSITORY / "packaging" / "image", self.home / tag / "packaging" / "image")
-        run(*self.buildah, "build", "--isolation", "chroot", "--format", "docker", "--tag", tag, "--file", REPOSITORY / file, *flags, self.home / tag)
-        root = run(*self.buildah, "mount", run(*self.buildah, "from", tag).strip()).strip()
-        return Image(Path(root), json.loads(run(*self.buildah, "inspect", "--type", "image", tag))["Docker"]["config"])
+def copy_programs(folder):
+    run("install", "-D", "--strip", "-t", folder, yeoul_binary(), Path(yeoul_binary()).with_name("yeoul-lake"))
+    return list(folder.iterdir())
 
-    def base(self, root):
-        """Turns a directory into an image, and returns its name for a build context."""
-        container = run(*self.buildah, "from", "scratch").strip()
-        run("cp", "-a", f"{root}/.", run(*self.buildah, "mount", container).strip())
-        run(*self.buildah, "commit", "--rm", container, root.name)
-        return f"container-image://localhost/{root.name}"
 
-    def duckdb(self):
-        """Fills the stage `duckdb`, and returns the program."""
-        packages, flags = self.home / "duckdb" / "packages", re.search(r"RUN pip (.*)", DOCKERFILE)[1]
-        check(flags.split()[-1] in (REPOSITORY / "tests" / "requirements.txt").read_text().split(), "the image has an untested DuckDB")
-        if NIGHTLY:
-            run(sys.executable, "-m", "pip", *flags.replace("/packages", str(packages)).split())
-        else:
-            shutil.copytree(Path(sysconfig.get_path("platlib")) / "duckdb_cli", packages / "duckdb_cli")
-        return packages / "duckdb_cli" / "duckdb"
+def copy_duckdb(stage):
+    """Fills the stage `duckdb`, and returns the program."""
+    check(DUCKDB in (REPOSITORY / "tests" / "requirements.txt").read_text().split(), "the image has an untested DuckDB")
+    return shutil.copytree(Path(sysconfig.get_path("platlib")) / "duckdb_cli", stage / "packages" / "duckdb_cli") / "duckdb"
 
-    def excerpt(self, name, names, *others):
-        """Returns a root directory with the named programs of this machine, and the libraries for them, for Yeoul and for `others`."""
-        root, programs = self.home / name, [shutil.which(program, path=os.defpath) for program in names]
-        for folder in ("usr/bin", "usr/sbin", "etc", "tmp"):
-            (root / folder).mkdir(parents=True)
-        (root / "tmp").chmod(0o1777)
-        (root / "bin").symlink_to("usr/bin")
-        for file in {*programs, *re.findall(r"(/\S+) \(0x", run("ldd", *programs, *others, *self.programs.iterdir()))}:
-            (root / file[1:]).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(file, root / file[1:])
-        return root
+
+def excerpt(root, names, *others):
+    """Fills a root directory with the named programs of this machine, and the libraries for them and for `others`."""
+    programs = [shutil.which(program, path=os.defpath) for program in names]
+    for folder in ("usr/bin", "usr/sbin", "etc", "tmp"):
+        (root / folder).mkdir(parents=True)
+    (root / "tmp").chmod(0o1777)
+    (root / "bin").symlink_to("usr/bin")
+    for file in {*programs, *re.findall(r"(/\S+) \(0x", run("ldd", *programs, *others))}:
+        (root / file[1:]).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, root / file[1:])
+    return root
 
 
 def debian():
-    """Returns the root directory of a Debian with only apt and the essential packages."""
-    root = Path(os.environ["YEOUL_CACHE"]) / "debian-bookworm"
+    """Returns the root directory of a small Debian. Its apt finds the packages of the Dockerfile in a folder."""
+    install = re.search(r"apt-get install [^&]*", DOCKERFILE)[0]
+    hooks = ['mkdir -p "$1/debs/partial"', f'APT_CONFIG=$MMDEBSTRAP_APT_CONFIG {install} --download-only -o Dir::Cache::archives="$1/debs"',
+             'cd "$1/debs" && dpkg-scanpackages . >Packages', 'echo "deb [trusted=yes] copy:/debs ./" >"$1/etc/apt/sources.list"']
+    return bootstrap(*(f"--customize-hook={hook}" for hook in hooks))
+
+
+def bootstrap(*flags):
+    """Returns the root directory of a Debian 12 with these flags of mmdebstrap. Only the first call needs the network."""
+    root = CACHE / f"debian-bookworm-{zlib.crc32(repr(flags).encode()):x}"
     if not root.exists():
         unfinished = root.with_suffix(f".{os.getpid()}")
-        run("unshare", "--mount", "mmdebstrap", "--variant=apt", "--dpkgopt=path-exclude=/usr/share/doc/*", "bookworm", unfinished)
+        run("unshare", "--mount", "mmdebstrap", "--variant=apt", "--dpkgopt=path-exclude=/usr/share/doc/*", *flags, "bookworm", unfinished)
         unfinished.rename(root)
     return root

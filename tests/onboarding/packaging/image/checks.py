@@ -1,33 +1,54 @@
-"""Builds the images, and runs their checks in namespaces."""
+"""Builds the images, and runs their checks with Docker."""
 
 from tests.harness.checks import check
-from tests.onboarding.packaging.image import commands, compose, testcontainers, variables, volumes
-from tests.onboarding.packaging.image.build import Builder
-from tests.onboarding.packaging.image.engine import Project
-from tests.replication.faults.network import enter_new_namespace, ip
+from tests.harness.suite import NIGHTLY
+from tests.onboarding.packaging.image import commands, compose, libraries, pages, sources, variables, volumes
+from tests.onboarding.packaging.image.build import build_full, build_minimal, debian, run
+from tests.onboarding.packaging.image.containers import Project
+from tests.onboarding.packaging.image.daemon import DISK, docker_daemon, require_privileges
+
+AREAS = {"pages": pages, "commands": commands, "variables": variables, "volumes": volumes, "testcontainers": libraries, "compose": compose}
 
 
-def check_images(suite, home):
-    """Afterwards, this process has no network."""
-    builder, images = Builder(home), {}
-    if not suite.step("the image builds", lambda: images.update(full=builder.full())):
-        return
-    enter_new_namespace()
-    ip("address add 10.1.0.1/32 dev lo")  # With only 127.0.0.1, librdkafka resolves no IPv4 address.
-    for area in (commands, variables, volumes, testcontainers, compose):
-        for action in area.CHECKS + area.NIGHTLY_CHECKS:
-            step = suite.step if action in area.CHECKS else suite.nightly_step
-            step(f"image, {area.__name__.rpartition('.')[2]}: {action.__name__.replace('_', ' ')}", in_project, images["full"], home, action)
-    suite.nightly_step("the minimal image works without a shell", lambda: in_project(builder.minimal(), home, works_without_a_shell))
+def check_images(suite, areas):
+    """With the area `sources`, Docker compiles the programs. Afterwards, this process has no network. Raises `NoDocker`."""
+    require_privileges()
+    download(suite, areas)
+    with docker_daemon():
+        if not suite.step("docker build", sources.build_from_sources if "sources" in areas else build_full, DISK / "full"):
+            return
+        for name in areas:
+            if name in AREAS:
+                check_area(suite, name, AREAS[name])
+        if "minimal" in areas:
+            suite.nightly_step("the minimal image works without a shell", in_project, works_without_a_shell)
 
 
-def in_project(image, home, action):
-    with Project(image, home) as project:
-        action(project)
+def download(suite, areas):
+    if NIGHTLY:
+        suite.step("install Debian for the base image", debian)
+    if NIGHTLY and "testcontainers" in areas:
+        suite.step("install the libraries of Testcontainers", libraries.download)
+    if "sources" in areas:
+        suite.step("download the compilers, crates and wheels for the base images", sources.download)
+
+
+def check_area(suite, name, area):
+    for action in area.CHECKS + area.NIGHTLY_CHECKS:
+        step = suite.step if action in area.CHECKS else suite.nightly_step
+        step(f"image, {name}: {action.__name__.replace('_', ' ')}", in_project, action)
+
+
+def in_project(action):
+    with Project() as project:
+        return action(project)
 
 
 def works_without_a_shell(project):
-    check(not any(project.image.root.rglob("*sh")), "the image has a shell or a script")
-    project.start("lake", command=["lake", "--help"]).ends(0, "Iceberg")
-    project.start("demo", command=["demo"]).healthy().stop()
-    volumes.keeps_records(project, "kafka:/var/lib/kafka/data")
+    build_minimal(DISK / "minimal")
+    image = "yeoul:minimal"
+    project.start("lake", image, command=["lake", "--help"]).ends(0, "Iceberg")
+    files = run("sh", "-c", "docker export lake | tar -t").split()
+    check(files and not any(file.endswith("sh") for file in files), f"the image has a shell or a script: {files}")
+    project.start("demo", image, command=["demo"]).healthy().stop()
+    volumes.keeps_records(project, "kafka:/var/lib/kafka/data", image=image)

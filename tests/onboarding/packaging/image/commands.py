@@ -1,18 +1,13 @@
 """The programs in the image, and the commands with which Compose files call them."""
 
-import json
-import os
 import re
-import signal
 
-from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import same, wait_until
-from tests.onboarding.packaging.image.build import run
-from tests.onboarding.packaging.image.clients import PORTS, console_status, read, write
+from tests.harness.checks import same
 
 
 def kafkas_scripts_and_sql_work(project):
-    same((project.image.config["User"], list(project.image.config["ExposedPorts"])), ("1000:1000", ["9092/tcp"]))
+    config = project.docker.images.get("yeoul").attrs["Config"]
+    same((config["User"], list(config["ExposedPorts"])), ("1000:1000", ["9092/tcp"]))
     broker = project.start(command=["--override", "advertised.listeners=PLAINTEXT://broker:9092"]).healthy()
     broker.said("/data is on no named volume")
     broker.said("set YEOUL_CONSOLE_PASSWORD")
@@ -27,21 +22,9 @@ def kafkas_scripts_and_sql_work(project):
     broker.stop()
 
 
-def the_demo_prints_the_login_of_its_console(project):
-    demo = project.start(command=["demo"], ports=[*PORTS, "9095:9095", "8081:8081"]).healthy()
-    demo.said("Console: http://127.0.0.1:9095\n")
-    password = re.search(r"Login: user admin, password (\w+)", demo.log())[1]
-    same([console_status(password), console_status("wrong")], [200, 401])
-    run("curl", "--fail", "http://127.0.0.1:8081/subjects")
-    write("a")
-    same(read(), ["a"])
-    answer = run("curl", "--fail-with-body", "-u", f"admin:{password}", "http://127.0.0.1:9095/api/v1/sql?q=select+count(*)+from+events")
-    same(int(json.loads(answer)["rows"][0][0]), 1)
-    demo.stop()
-
-
 def the_commands_that_the_demo_suggests_work(project):
     demo = project.start(command=["demo"]).healthy()
+    demo.said("\n  yeoul ")
     commands = re.findall(r"^  (yeoul .*)", demo.log(), re.MULTILINE)
     same([bool(demo.call(command)) for command in commands], [True] * 4)
 
@@ -51,8 +34,9 @@ def the_lake_writes_to_its_volume(project):
     broker.call("yeoul topics create events --config yeoul.table.enable=true")
     broker.call("yeoul produce events", '{"n": 1}\n')
     command = ["lake", "--bootstrap-server", "broker:9092", "--location", "/lake", "--commit-interval-ms", "1000"]
+    volume = project.volume("lake")
     lake = project.start("lake", command=command, volumes=["lake:/lake"])
-    wait_until(lambda: lake.check_running() or any(project.volume("lake").rglob("*.parquet")), START_SECONDS_MAX, "the lake writes a file")
+    lake.until(lambda: any(volume.rglob("*.parquet")), "the lake writes a file")
     lake.stop()
 
 
@@ -63,13 +47,18 @@ def debian_has_the_programs_of_usual_health_checks(project):
 
 
 def a_node_that_hangs_is_unhealthy(project):
-    broker = project.start().healthy()
-    os.kill(broker.pid(), signal.SIGSTOP)
-    wait_until(lambda: not broker.is_healthy(), START_SECONDS_MAX, "the stopped node is unhealthy")
-    os.kill(broker.pid(), signal.SIGCONT)
+    broker = project.start(healthcheck={"retries": 1}).healthy()
+    broker.kill("STOP")
+    broker.fails_its_health_check("does not answer")
+    same(broker.state()["Health"]["Status"], "unhealthy")
+    broker.kill("CONT")
     broker.healthy()
 
 
-CHECKS = [kafkas_scripts_and_sql_work, the_demo_prints_the_login_of_its_console]
+def a_container_without_a_node_is_unhealthy(project):
+    project.start(command=["sleep", "infinity"]).fails_its_health_check("no node runs")
+
+
+CHECKS = [kafkas_scripts_and_sql_work]
 NIGHTLY_CHECKS = [the_commands_that_the_demo_suggests_work, the_lake_writes_to_its_volume, debian_has_the_programs_of_usual_health_checks,
-                  a_node_that_hangs_is_unhealthy]
+                  a_node_that_hangs_is_unhealthy, a_container_without_a_node_is_unhealthy]

@@ -1,47 +1,55 @@
-"""Runs the services of examples/compose."""
+"""Runs the files of examples/compose with Docker Compose."""
 
-import yaml
+import os
+import subprocess
+import time
+from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX
-from tests.harness.checks import same, wait_until
+from tests.harness.checks import check, same, wait_until
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import advertised, console_status, read, write
 
 FOLDER = REPOSITORY / "examples" / "compose"
 PASSWORD = 'a "b\\c'
+# A node that waits for its stopped peers needs more.
+STOP_SECONDS_MAX = 5
 
 
-def up(project, file):
-    """Returns the services and their healthy containers, both by name."""
-    services = yaml.safe_load((FOLDER / file).read_text())["services"]
-    for service in services.values():
-        same(service["environment"]["YEOUL_CONSOLE_PASSWORD"], None)
-        service["environment"]["YEOUL_CONSOLE_PASSWORD"] = PASSWORD
-    containers = {name: project.start(name, **service) for name, service in services.items()}
-    for container in containers.values():
-        container.healthy()
+def compose(file, *words):
+    return run("docker", "compose", "--file", FOLDER / file, *words, env=os.environ | {"YEOUL_CONSOLE_PASSWORD": PASSWORD}, stdin=subprocess.DEVNULL)
+
+
+def up(file, *words):
+    compose(file, "up", "--wait", *words)
     same([console_status(PASSWORD), console_status("wrong")], [200, 401])
-    return services, containers
+
+
+def service(project, name):
+    return project.running(label=f"com.docker.compose.service={name}")
 
 
 def one_node_serves_the_host_and_other_containers(project):
-    up(project, "one-node.yaml")
+    up("one-node.yaml")
     same(advertised(9092), ["localhost:9092"])
     write("from the host")
     command = ["consume", "events", "--bootstrap-server", "broker:19092", "--from-beginning", "--max-messages", "1"]
-    project.start("client", command=command).ends(0, "from the host")
+    project.start("client", command=command, network="yeoul-one-node_default").ends(0, "from the host")
 
 
 def survives_each_failure(project, file, servers):
-    services, containers = up(project, file)
+    up(file)
     write("first", servers)
-    for name, service in services.items():
-        containers["broker-1"].call("yeoul wait --bootstrap-server broker-1:19092")
+    names = compose(file, "config", "--services").split()
+    for name in names:
+        service(project, "broker-1").call("yeoul wait --bootstrap-server broker-1:19092")
         same(advertised(9092), servers.split(","))
-        containers[name].kill()
+        service(project, name).kill()
         write(name, servers)
-        containers[name] = project.start(name, **service).healthy()
-    same(read(servers), ["first", *services])
+        up(file, "--force-recreate", name)
+    compose(file, "down")
+    up(file)
+    same(read(servers), ["first", *names])
 
 
 def three_nodes_survive_the_failure_of_each(project):
@@ -52,11 +60,27 @@ def two_brokers_and_a_witness_survive_the_failure_of_each(project):
     survives_each_failure(project, "two-brokers-and-witness.yaml", "localhost:9092,localhost:9192")
 
 
+def all_nodes_stop_at_once_without_waiting_for_each_other(project):
+    durations = []
+    for _ in range(5):
+        up("three-nodes.yaml")
+        write("a")
+        nodes = [service(project, f"broker-{number}") for number in (1, 2, 3)]
+        begin = time.monotonic()
+        compose("three-nodes.yaml", "stop")
+        durations.append(round(time.monotonic() - begin, 1))
+        check(durations[-1] < STOP_SECONDS_MAX, f"the stops took {durations} s: {compose('three-nodes.yaml', 'logs', '--tail=15')}")
+        for node in nodes:
+            node.ends(0)
+    return f"{durations} s"
+
+
 def a_node_replaces_its_lost_volume(project):
-    services, containers = up(project, "three-nodes.yaml")
+    up("three-nodes.yaml")
     write("first")
-    containers["broker-3"].stop()
-    node = project.start("broker-3", **services["broker-3"] | {"volumes": ["new:/data"], "command": ["--replace"]})
+    compose("three-nodes.yaml", "down", "--volumes", "broker-3")
+    compose("three-nodes.yaml", "run", "--detach", "--service-ports", "--use-aliases", "broker-3", "--replace")
+    node = service(project, "broker-3")
     node.said("replacing node 3: complete")
     node.healthy().call("yeoul status --bootstrap-server broker-1:19092")
     same(read(), ["first"])
@@ -64,24 +88,25 @@ def a_node_replaces_its_lost_volume(project):
 
 def followers_find_a_leader_whose_name_led_to_another_node(project):
     """A DNS cache has this effect when a container gets the old address of another."""
-    services, containers = up(project, "three-nodes.yaml")
-    first, servers, right = containers["broker-1"], "--bootstrap-server broker-1:19092", project.hosts.read_text()
+    up("three-nodes.yaml")
+    first, second, third = (service(project, f"broker-{number}") for number in (1, 2, 3))
+    servers = "--bootstrap-server broker-1:19092"
     first.call(f"yeoul topics --create --topic events --replica-assignment 3:1:2 {servers}")
-    containers["broker-3"].stop()
-    project.hosts.write_text(right.replace("broker-3", "unknown").replace("broker-2", "broker-2 broker-3"))
-    project.start("broker-3", **services["broker-3"]).healthy()
+    third.stop()
+    wrong = f"{second.call('hostname -i').strip()} broker-3\n"
+    files = [Path(node.handle.attrs["HostsPath"]) for node in (first, second)]
+    for file in files:
+        file.write_text(file.read_text() + wrong)
+    up("three-nodes.yaml")
     election = f"yeoul leader-election --election-type preferred --topic events --partition 0 {servers}".split()
     wait_until(lambda: first.execute(*election).returncode == 0, START_SECONDS_MAX, "broker 3 leads")
     record = "yeoul produce --topic events --message-send-max-retries 1 --request-timeout-ms".split()
     first.execute(*record, "1000", *servers.split(), text="refused by broker 2\n")
-    project.hosts.write_text(right)
+    for file in files:
+        file.write_text(file.read_text().replace(wrong, ""))
     first.call(f"{' '.join(record)} 10000 {servers}", "replicated\n")
-
-
-def docker_compose_accepts_the_files(_):
-    same([run("docker-compose", "--file", file, "config", "--quiet") for file in FOLDER.glob("*.yaml")], [""] * 3)
 
 
 CHECKS = [one_node_serves_the_host_and_other_containers]
 NIGHTLY_CHECKS = [three_nodes_survive_the_failure_of_each, two_brokers_and_a_witness_survive_the_failure_of_each, a_node_replaces_its_lost_volume,
-                  followers_find_a_leader_whose_name_led_to_another_node, docker_compose_accepts_the_files]
+                  followers_find_a_leader_whose_name_led_to_another_node, all_nodes_stop_at_once_without_waiting_for_each_other]

@@ -56,6 +56,7 @@ def a_mounted_file_with_logins_and_without_http_is_healthy(project):
 
 
 def an_unreadable_file_does_not_start_a_broker_without_its_logins(project):
+    (project.volume("config") / "server.properties").touch()  # Docker resets the mode of an empty volume
     project.volume("config").chmod(0)
     project.start(volumes=["config:/mnt/shared/config"]).ends(1, "/mnt/shared/config/server.properties")
 
@@ -65,13 +66,13 @@ def a_node_is_unhealthy_until_its_cluster_starts(project):
     nodes = (project.start(f"n{number}", environment=named(shared | {"NODE_ID": number})) for number in (1, 2, 3))
     first = next(nodes)
     first.said("wait")
-    check(not first.is_healthy(), "a node without a quorum is healthy")
+    first.fails_its_health_check("waits for other nodes")
     for node in [first, *nodes]:
         node.healthy()
     first.call("cub kafka-ready -b n2:9092 3 120")
 
 
-CHECKS = [usual_variables_advertise_the_right_address, brokers_that_expect_zookeeper_do_not_become_separate_clusters,
-          a_controller_and_a_broker_meet_without_a_cluster_id, a_mounted_file_with_logins_and_without_http_is_healthy,
-          an_unreadable_file_does_not_start_a_broker_without_its_logins]
-NIGHTLY_CHECKS = [the_authorizer_for_zookeeper_still_denies_access, a_node_is_unhealthy_until_its_cluster_starts]
+CHECKS = [brokers_that_expect_zookeeper_do_not_become_separate_clusters]
+NIGHTLY_CHECKS = [usual_variables_advertise_the_right_address, a_controller_and_a_broker_meet_without_a_cluster_id,
+                  a_mounted_file_with_logins_and_without_http_is_healthy, an_unreadable_file_does_not_start_a_broker_without_its_logins,
+                  the_authorizer_for_zookeeper_still_denies_access, a_node_is_unhealthy_until_its_cluster_starts]

@@ -2,24 +2,26 @@
 
 import re
 
+from docker.types import Mount
+
 from tests.harness.broker import REPOSITORY, Broker
 from tests.harness.checks import check, same
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import PORTS, read, write
-
-ANONYMOUS = "5f" * 32
+from tests.onboarding.packaging.image.daemon import DISK
 
 
 def keeps_records(project, volume, *anonymous, **service):
     """A second container, which gets only `volume`, must have the record of the first one. Returns the first log."""
-    first = project.start(ports=PORTS, volumes=[volume, *anonymous], **service).healthy()
+    first = project.start(ports=PORTS, volumes=[volume], mounts=list(anonymous), **service).healthy()
     write(volume)
+    log = first.log()
     first.kill()
-    second = project.start(volumes=[volume], **service).healthy()
+    second = project.start(ports=PORTS, volumes=[volume], **service).healthy()
     same(read(), [volume])
     second.stop()
-    check("lost with the container" not in first.log(), first.log())
-    return first.log()
+    check("lost with the container" not in log, log)
+    return log
 
 
 def each_path_of_the_page_keeps_the_records(project):
@@ -31,8 +33,8 @@ def each_path_of_the_page_keeps_the_records(project):
 
 
 def an_anonymous_volume_gets_no_records(project):
-    check(not project.image.config["Volumes"], "the image creates an anonymous volume")
-    keeps_records(project, "kafka:/var/lib/kafka", f"{ANONYMOUS}:/var/lib/kafka/data")
+    check(not project.docker.images.get("yeoul").attrs["Config"].get("Volumes"), "the image creates an anonymous volume")
+    keeps_records(project, "kafka:/var/lib/kafka", Mount("/var/lib/kafka/data", source=None))
 
 
 def a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
@@ -43,6 +45,10 @@ def a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
 
 def any_user_can_run_it_with_a_read_only_root(project):
     keeps_records(project, "kafka:/data", user="1000680000", read_only=True)
+
+
+def a_read_only_volume_is_named_as_the_cause(project):
+    project.start(volumes=["kafka:/data:ro"]).ends(1, "is on a read-only volume")
 
 
 def two_volumes_need_a_choice(project):
@@ -97,7 +103,7 @@ def the_metadata_log_survives_the_container(project):
 
 def the_data_of_apache_kafka_is_served_as_its_owner(project):
     volume = project.volume("kafka")
-    with Broker(project.home / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}) as kafka:
+    with Broker(DISK / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}) as kafka:
         write("old", f"127.0.0.1:{kafka.port}")
         kafka.stop()
     run("chown", "-R", "1001:0", volume)
@@ -108,7 +114,9 @@ def the_data_of_apache_kafka_is_served_as_its_owner(project):
     same(read(), ["old", "new"])
 
 
-CHECKS = [an_anonymous_volume_gets_no_records, a_setting_that_misses_the_volume_is_replaced_with_a_warning, two_volumes_need_a_choice,
-          the_data_of_a_zookeeper_cluster_stays_untouched, other_files_at_data_stay_untouched, existing_data_is_never_passed_over_silently,
-          the_metadata_log_survives_the_container, secured_data_needs_its_settings, the_command_server_uses_the_volume_too]
-NIGHTLY_CHECKS = [each_path_of_the_page_keeps_the_records, any_user_can_run_it_with_a_read_only_root, the_data_of_apache_kafka_is_served_as_its_owner]
+CHECKS = [a_setting_that_misses_the_volume_is_replaced_with_a_warning]
+NIGHTLY_CHECKS = [an_anonymous_volume_gets_no_records, two_volumes_need_a_choice, the_data_of_a_zookeeper_cluster_stays_untouched,
+                  other_files_at_data_stay_untouched, existing_data_is_never_passed_over_silently, the_metadata_log_survives_the_container,
+                  secured_data_needs_its_settings, the_command_server_uses_the_volume_too, each_path_of_the_page_keeps_the_records,
+                  any_user_can_run_it_with_a_read_only_root, the_data_of_apache_kafka_is_served_as_its_owner,
+                  a_read_only_volume_is_named_as_the_cause]

@@ -1,0 +1,94 @@
+"""Runs the `docker` commands of README.md and docs/containers.md as they are written."""
+
+import contextlib
+import json
+import re
+import shlex
+import signal
+import subprocess
+
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX
+from tests.harness.checks import check, same, wait_until
+from tests.onboarding.packaging.image.build import run
+from tests.onboarding.packaging.image.clients import console_status, read, write
+
+PAGE = "docs/containers.md"
+
+
+def commands_of(page, heading=None):
+    """Returns {command: shown output} for a page, or for one section."""
+    text = (REPOSITORY / page).read_text().replace("\\\n", "")
+    if heading:
+        text = text.partition(f"# {heading}\n")[2].partition("\n#")[0]
+    commands = dict(re.findall(r"^\$ (docker .*)\n((?:[^$`].*\n)*)", text, re.MULTILINE))
+    check(commands, f"{page} has no commands in {heading}")
+    return commands
+
+
+def follow(project, commands):
+    for line, shown in commands.items():
+        printed = run("sh", "-c", line, cwd=REPOSITORY, stdin=subprocess.DEVNULL)
+        check(shown in printed, f"{line} printed {printed}")
+        if line.startswith(("docker run -d", "docker start")):
+            project.running().healthy()
+
+
+@contextlib.contextmanager
+def in_foreground(line):
+    """Ctrl-C must stop the command after the block."""
+    with subprocess.Popen(shlex.split(line), stdout=subprocess.DEVNULL) as client:
+        try:
+            yield
+            client.send_signal(signal.SIGINT)
+            same(client.wait(START_SECONDS_MAX), 0)
+        finally:
+            client.kill()
+
+
+def the_demo_of_the_readme_prints_addresses_that_the_host_reaches(project):
+    (line,) = [line for line in commands_of("README.md") if line.startswith("docker run")]
+    check(line in commands_of(PAGE), f"{PAGE} starts the demo with another command")
+    with in_foreground(line):
+        demo = project.running().healthy()
+        for text in ("Console: http://127.0.0.1:9095\n", "http://127.0.0.1:8081", "Login: "):
+            demo.said(text)
+        password = re.search(r"Login: user admin, password (\w+)", demo.log())[1]
+        same([console_status(password), console_status("wrong")], [200, 401])
+        run("curl", "--fail", "http://127.0.0.1:8081/subjects")
+        write("a")
+        same(read(), ["a"])
+        answer = run("curl", "--fail-with-body", "-u", f"admin:{password}", "http://127.0.0.1:9095/api/v1/sql?q=select+count(*)+from+events")
+        same(int(json.loads(answer)["rows"][0][0]), 1)
+
+
+def a_broker_has_a_health_check_sql_and_a_lake(project):
+    follow(project, commands_of(PAGE, "Start a broker"))
+    commands = commands_of(PAGE, "SQL and the lake")
+    lake, _ = commands.popitem()
+    follow(project, commands | commands_of(PAGE, "Health check"))
+    project.running().call("yeoul produce greetings", '{"n": 1}\n')
+    volume = project.volume("lake")
+    with in_foreground(lake):
+        wait_until(lambda: any(volume.rglob("*.parquet")), START_SECONDS_MAX, "the lake writes a file", pause=0.2)
+
+
+def the_flags_of_the_table_open_the_console_and_the_registry(project):
+    console, registry = re.findall(r"\| `(-p .*)` \|", (REPOSITORY / PAGE).read_text())
+    follow(project, {f"docker run -d {console} yeoul": ""})
+    same([console_status("CHOOSE-ONE"), console_status("wrong")], [200, 401])
+    project.running().stop()
+    follow(project, {f"docker run -d {registry} yeoul": ""})
+    same(json.loads(run("curl", "--fail", "http://127.0.0.1:8081/subjects")), [])
+
+
+def a_broker_gets_tls_and_logins(project):
+    follow(project, commands_of(PAGE, "Add TLS and logins"))
+
+
+def compose_starts_a_cluster(project):
+    follow(project, commands_of(PAGE, "Docker Compose"))
+
+
+CHECKS = [the_demo_of_the_readme_prints_addresses_that_the_host_reaches]
+NIGHTLY_CHECKS = [a_broker_has_a_health_check_sql_and_a_lake, the_flags_of_the_table_open_the_console_and_the_registry, a_broker_gets_tls_and_logins,
+                  compose_starts_a_cluster]
