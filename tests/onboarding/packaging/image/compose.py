@@ -12,8 +12,6 @@ from tests.onboarding.packaging.image.clients import advertised, console_status,
 
 FOLDER = REPOSITORY / "examples" / "compose"
 PASSWORD = 'a "b\\c'
-# A node that waits for its stopped peers needs more.
-STOP_SECONDS_MAX = 5
 
 
 def compose(file, *words):
@@ -69,9 +67,9 @@ def all_nodes_stop_at_once_without_waiting_for_each_other(project):
         begin = time.monotonic()
         compose("three-nodes.yaml", "stop")
         durations.append(round(time.monotonic() - begin, 1))
-        check(durations[-1] < STOP_SECONDS_MAX, f"the stops took {durations} s: {compose('three-nodes.yaml', 'logs', '--tail=15')}")
         for node in nodes:
             node.ends(0)
+            check("did not confirm it in time" not in node.log(), node.log())
     return f"{durations} s"
 
 

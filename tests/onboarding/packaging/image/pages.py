@@ -76,6 +76,7 @@ def the_flags_of_the_table_open_the_console_and_the_registry(project):
     console, registry = re.findall(r"\| `(-p .*)` \|", (REPOSITORY / PAGE).read_text())
     follow(project, {f"docker run -d {console} yeoul": ""})
     same([console_status("CHOOSE-ONE"), console_status("wrong")], [200, 401])
+    project.running().said(f"only inside the container. To open it without a login, add {registry})")
     project.running().stop()
     follow(project, {f"docker run -d {registry} yeoul": ""})
     same(json.loads(run("curl", "--fail", "http://127.0.0.1:8081/subjects")), [])
