@@ -2,7 +2,7 @@
 
 import tempfile
 
-from tests.data.lake.erasure import NO_GRACE, erase, wait_for_table
+from tests.data.lake.erasure import NO_GRACE, erase, wait_for_table, yeoul
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
 from tests.harness.broker import Broker
 from tests.harness.checks import check, same, wait_until
@@ -22,8 +22,9 @@ def sessions_expire(broker):
     with lake_with(broker, broker.address["EXPIRING"], settings) as lake:
         send(producer, "t-secret", {"n": 1})
         lake.complete("t-secret")
+        offsets = ("consumer-groups", "--bootstrap-server", broker.bootstrap, "--describe", "--group", "yeoul-lake")
         # The lake reports its offsets after 5 s, so several sessions have expired by then.
-        wait_until(lambda: any(broker.data.glob("__consumer_offsets-*")), PATIENCE_SECONDS, "the lake reports its offsets")
+        wait_until(lambda: "t-secret" in yeoul(*offsets, codes=(0, 1)), PATIENCE_SECONDS, "the lake reports its offsets", pause=1)
         send(producer, "t-secret", {"n": 2})
         same(summary(lake.complete("t-secret"))["total-records"], "2")
         check("WARN" not in lake.last_words() and PASSWORD not in lake.last_words(), lake.last_words())
