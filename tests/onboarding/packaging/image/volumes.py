@@ -52,7 +52,7 @@ def a_read_only_volume_is_named_as_the_cause(project):
 
 
 def two_volumes_need_a_choice(project):
-    volumes = ["a:/kafka", "b:/bitnami"]
+    volumes = ["first:/kafka", "second:/bitnami"]
     project.start(volumes=volumes).ends(1, "KAFKA_LOG_DIRS=/bitnami/kafka/data")
     project.start(volumes=volumes, environment={"KAFKA_LOG_DIRS": "/bitnami/kafka/data"}).healthy()
 
