@@ -63,7 +63,7 @@ impl Reader {
     }
 
     /// Like `refresh`, but fails unless the broker is in contact with its cluster.
-    async fn confirm_leaders(&mut self) -> Result<()> {
+    pub async fn confirm_leaders(&mut self) -> Result<()> {
         let (_, response) = self.cluster.confirmed_metadata(Some(std::slice::from_ref(&self.topic.name))).await?;
         self.adopt(&response).await
     }

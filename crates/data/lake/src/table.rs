@@ -242,10 +242,11 @@ impl Table {
             let spec = self.metadata.specs.find_or_add(period);
             let empty = Manifest { snapshot_id, sequence_number, spec, ..Manifest::default() };
             let mut files = files.iter().filter(|file| file.partition.period == period).cloned().peekable();
-            let mut deleted = Vec::from_iter(removed.iter().filter(|file| file.partition.period == period).cloned());
-            while files.peek().is_some() || !deleted.is_empty() {
+            let mut deleted = removed.iter().filter(|file| file.partition.period == period).cloned().peekable();
+            while files.peek().is_some() || deleted.peek().is_some() {
                 let files = Vec::from_iter(files.by_ref().take(SEALED_FILES));
-                let deleted = if files.len() < SEALED_FILES { std::mem::take(&mut deleted) } else { Vec::new() };
+                // The reader refuses a huge manifest.
+                let deleted = Vec::from_iter(deleted.by_ref().take(SEALED_FILES - files.len()));
                 self.manifests.push(Manifest { path: self.names.manifest(), files, deleted, ..empty.clone() });
             }
         }

@@ -352,6 +352,11 @@ impl Worker {
 
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
+        // A process that is cut off does not learn of its successor. It would fence that writer again and again, and
+        // apply old settings or an old topic id. The table of another cluster is never opened.
+        if self.status.borrow().problem.as_ref().is_some_and(|problem| !problem.is_foreign) {
+            self.reader.confirm_leaders().await?;
+        }
         check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
         let maintenance = self.control.borrow().settings.maintenance;
         let tables = Tables::open_with(self.shared.clone(), &self.topic, maintenance).await?;

@@ -21,7 +21,8 @@ use crate::writer::{Version, newest_version};
 pub const ERRORS_SUFFIX: &str = ".errors";
 /// `true` if the table has all records that were acknowledged before the request.
 const COMPLETE: &str = "yeoul.complete";
-const MISSING: &str = "the owner of the table writes to another storage. Give each storage its own --group";
+const MISSING: &str = "this process does not see the last commit of the table's owner. \
+    If they write to different storages, give each storage its own --group";
 const UNFILLED: &str =
     "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable";
 
@@ -34,16 +35,20 @@ pub struct Freshness {
     reason: Option<String>,
     complete_as_of: Option<String>,
     missing_offsets: Option<i64>,
+    /// The numbers of the commits that this verdict describes, by the UUID of their table.
+    commits: BTreeMap<String, u64>,
 }
 
 impl Freshness {
     pub fn of(status: &Status, asked: Instant) -> Freshness {
+        let versions = status.records.iter().chain(&status.errors);
         Freshness {
             is_fresh: status.covers(asked),
             is_foreign: status.problem.as_ref().is_some_and(|problem| problem.is_foreign),
             reason: (!status.covers(asked)).then(|| reason(status).to_owned()),
             complete_as_of: status.complete_as_of.map(|moment| moment.text()),
             missing_offsets: Some(status.missing_offsets),
+            commits: versions.map(|it| (it.metadata.table_uuid.clone(), it.number)).collect(),
         }
     }
 
@@ -55,6 +60,12 @@ impl Freshness {
         } else {
             Freshness { reason: None, ..freshness }
         }
+    }
+
+    /// Withdraws the verdict for a table that was dropped meanwhile, is in another storage, or comes from a cache.
+    fn about(self, table: &Version) -> Freshness {
+        let has_commit = self.commits.get(&table.metadata.table_uuid).is_some_and(|number| *number <= table.number);
+        if has_commit || !self.is_fresh { self } else { Freshness::unknown(MISSING) }
     }
 
     fn unknown(reason: &str) -> Freshness {
@@ -209,6 +220,7 @@ fn reason(status: &Status) -> &str {
 
 impl Version {
     fn with(mut self, freshness: Freshness) -> Version {
+        let freshness = freshness.about(&self);
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
         // A table stores a reason if it has missed records for good.
         let is_complete = freshness.is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);

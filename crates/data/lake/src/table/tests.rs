@@ -85,6 +85,17 @@ fn a_query_keeps_its_files_for_an_hour_and_then_they_are_deleted() {
 }
 
 #[test]
+fn the_deletion_of_many_files_gives_no_large_manifest() {
+    let mut it = Simulation::new();
+    let files = Vec::from_iter((0..350).map(|_| it.file(1, 1)));
+    it.table.append(files, Progress::default(), START_MS);
+    let outdated = Vec::from_iter(it.table.files().take(220).cloned());
+    it.table.delete(&outdated, START_MS);
+    let sizes = it.table.manifests.iter().map(|manifest| (manifest.files.len(), manifest.deleted.len()));
+    assert_eq!(Vec::from_iter(sizes), [(100, 0), (30, 70), (0, 100), (0, 50)]);
+}
+
+#[test]
 fn an_idle_table_releases_all_old_files_with_one_commit() {
     let mut table = Simulation::new();
     for _ in 0..200 {
