@@ -113,6 +113,17 @@ def signals(shell):
             same(running.ends(128 + number)[1], b"")
 
 
+def leftovers(shell):
+    """a query removes the files of a killed query, but not a user's folder with a similar name"""
+    files = [shell.temporary / f"yeoul-sql-{end}" / "rows" for end in ("0123456789abcdef", "reports")]
+    for file in files:
+        file.parent.mkdir()
+        file.touch()
+    with Running(shell, "select 1") as running:
+        same(running.process.wait(SECONDS_MAX), 0)
+        same([file.exists() for file in files], [False, True])
+
+
 def privacy(shell):
     """other users cannot read the records"""
     with Running(shell, ENDLESS, "--topic=flights", "--newest=1M") as running:
@@ -198,4 +209,4 @@ def progress(shell):
         terminal.expect(r"reading crawling, [1-9][\d.]*[KM]iB so far")
 
 
-CHECKS = [formats, errors, signals, privacy, prompt, progress]
+CHECKS = [formats, errors, signals, leftovers, privacy, prompt, progress]

@@ -67,11 +67,16 @@ fn has_files_without_owner(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some()) && lock(directory).is_some()
 }
 
-/// Removes the directories with this prefix that have files of an ended process, or have not changed for this time.
+/// A user's directory can have the same prefix.
+fn is_id(id: &str) -> bool {
+    u64::from_str_radix(id, 16).is_ok_and(|number| id == format!("{number:016x}"))
+}
+
+/// Removes each [`Scratch`] with this prefix that has files of an ended process, or has not changed for this time.
 pub fn remove_abandoned(prefix: &str, age_min: Duration) {
     let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().starts_with(prefix)
+        if entry.file_name().to_string_lossy().strip_prefix(prefix).is_some_and(is_id)
             && (age(&entry).is_some_and(|age| age >= age_min) || has_files_without_owner(&entry.path()))
         {
             // The directory can belong to another user.
