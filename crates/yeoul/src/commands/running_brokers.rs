@@ -3,7 +3,6 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use ::server::monitoring::http::configured_address;
 use config::{BrokerConfig, HostPort, Listener, Properties};
 use host::OtherProcess;
 use yeoul_tools::java::kafka_syntax;
@@ -20,27 +19,21 @@ pub struct RunningBroker {
     pub settings: Properties,
     /// The log directories.
     pub log_dirs: Vec<PathBuf>,
-    /// The ports on which it listens now. The settings lack those that the operating system has chosen.
+    /// The ports on which it listens now. The settings can name others: they lack the variables, and a file can change.
     pub ports: Vec<u16>,
 }
 
 impl RunningBroker {
     /// Returns whether the broker listens on a port: for clients, controllers or HTTP.
     pub fn uses_port(&self, port: u16) -> bool {
-        if self.ports.contains(&port) {
-            return true;
-        }
-        let Ok((config, _)) = BrokerConfig::new(&self.settings) else { return false };
-        let listeners = config.network.listeners.iter().chain(&config.network.controller_listeners);
-        let http = configured_address(&config).map(|(_, port)| port);
-        listeners.map(|listener| listener.port).chain(http).any(|used| used == port && used != 0)
+        self.ports.contains(&port)
     }
 
     /// Returns the addresses for clients.
     fn addresses(&self) -> Vec<String> {
         let address = |listener: &Listener| match listener.port {
-            0 => format!("ports {:?}", self.ports),
-            port => HostPort(&listener.host, port).to_string(),
+            port if self.uses_port(port) || self.ports.is_empty() => HostPort(&listener.host, port).to_string(),
+            _ => format!("ports {:?}", self.ports),
         };
         BrokerConfig::new(&self.settings)
             .map(|(config, _)| config.network.listeners.iter().map(address).collect())

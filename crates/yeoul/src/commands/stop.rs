@@ -141,8 +141,9 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_selected_by_each_of_its_ports() {
-        let running = broker(1, BrokerConfig::standalone_on(9192, Path::new("/data")));
+    fn a_broker_is_selected_by_the_ports_on_which_it_listens() {
+        let settings = BrokerConfig::standalone_on(9092, Path::new("/data"));
+        let running = RunningBroker { ports: vec![9192, 9193], ..broker(1, settings) };
         let on = |port| StopArgs { port: Some(port), ..StopArgs::default() };
         assert!(on(9192).selects(&running) && on(9193).selects(&running));
         assert!(!on(9092).selects(&running));
