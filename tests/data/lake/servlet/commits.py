@@ -279,6 +279,30 @@ class Commits:
         self.drop("built-in", code=1)
         self.grow(topic)
 
+    def addresses(self, topic="db.public.Orders"):
+        """the lake follows the catalog's path and separator, and creates each level of a namespace"""
+        create_topic(self.broker, topic)
+        self.add(topic)
+        with Lake(self.broker, "--catalog", f"{self.proxy.url}/branch", "--catalog-config", self.config, "--topics", topic,
+                  "--namespace", "our_firm.kafka", location=f"{self.lake.location}-nested") as lake:
+            lake.complete(topic)
+        same(summary(json.loads(self.servlet.send("GET", f"/v1/namespaces/our_firm%2Ekafka/tables/{topic}")[1])["metadata"])["total-records"], "1")
+        created = [json.loads(body)["namespace"] for _, path, body in self.proxy.requests if path.endswith("/namespaces") and b"our_firm" in body]
+        same(created, [["our_firm"], ["our_firm", "kafka"]])
+
+    def drops(self, topic="dropped"):
+        """a drop does not trust a gateway's 404, and forbids the catalog to purge the folder of the next table"""
+        self.start(topic)
+        self.proxy.has_route = False
+        try:
+            self.drop(topic, code=1)
+            paused(self.lake, topic, "no Iceberg catalog answers")
+        finally:
+            self.proxy.has_route = True
+        self.drop(topic)
+        same({path.partition("?")[2] for method, path, _ in self.proxy.requests if method == "DELETE"}, {"purgeRequested=false"})
+        self.grow(topic)
+
     def two_writers(self, topic="rivals"):
         """two writers without a common group leave each offset once"""
         self.start(topic)
@@ -300,7 +324,7 @@ class Commits:
 
 
 LONG_CASES = [Commits.late_commits, Commits.logins, Commits.widening, Commits.upserts, Commits.partitions, Commits.erasure, Commits.foreign_changes,
-              Commits.maintenance, Commits.ownership, Commits.switching, Commits.two_writers, Commits.kills]
+              Commits.maintenance, Commits.ownership, Commits.switching, Commits.addresses, Commits.drops, Commits.two_writers, Commits.kills]
 
 
 def run(suite):

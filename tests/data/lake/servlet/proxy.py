@@ -19,6 +19,7 @@ class Proxy(ThreadingHTTPServer):
     def __init__(self, servlet, home):
         super().__init__(("127.0.0.1", 0), Handler)
         self.servlet, self.tokens, self.faults, self.is_down = servlet, set(), {}, False
+        self.has_route, self.requests = True, []
         self.url, self.certificate = f"https://127.0.0.1:{self.server_port}", home / "proxy.crt"
         subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=catalog -keyout proxy.key -out proxy.crt "
                        "-addext subjectAltName=IP:127.0.0.1".split(), cwd=home, check=True, capture_output=True)
@@ -41,13 +42,15 @@ class Proxy(ThreadingHTTPServer):
     def answer(self, method, path, authorization, body):
         if self.is_down:
             return None
-        if path == "/v1/oauth/tokens" and authorization == f"Basic {base64.b64encode(CREDENTIAL.encode()).decode()}":
+        self.requests.append((method, path, body))
+        if path.removeprefix("/branch") == "/v1/oauth/tokens" and authorization == f"Basic {base64.b64encode(CREDENTIAL.encode()).decode()}":
             return 200, json.dumps({"access_token": self.new_token(), "token_type": "bearer"}).encode()
         if authorization.removeprefix("Bearer ") not in self.tokens:
             return 401, json.dumps({"error": {"message": f"{authorization} has expired"}}).encode()
-        if path == "/v1/config?warehouse=our%20house":
-            return 200, b'{"defaults": {"prefix": "wrong"}, "overrides": {"prefix": "houses/1"}}'
-        if not path.startswith("/v1/houses/1/"):
+        if path.removeprefix("/branch") == "/v1/config?warehouse=our%20house":
+            overrides = {**json.loads(self.servlet.send("GET", "/v1/config")[1])["overrides"], "prefix": "houses/1", "uri": f"{self.url}/"}
+            return 200, json.dumps({"defaults": {"prefix": "wrong"}, "overrides": overrides}).encode()
+        if not (self.has_route and path.startswith("/v1/houses/1/")):
             return 404, b""
 
         def forward():

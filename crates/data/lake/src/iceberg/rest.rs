@@ -26,7 +26,10 @@ const PROPERTY_PREFIX: &str = "yeoul.";
 pub enum Foreign {
     #[error("the catalog has another table with this name. Set another --namespace")]
     Table,
-    #[error("the catalog has this table at `{0}`. Check --location, or set another --namespace")]
+    #[error(
+        "the catalog has this table at `{0}`. Check --location, or set another --namespace. If that folder belongs to \
+         another topic, the two names collide: only one of them can have a table in this namespace"
+    )]
     Location(String),
     #[error("another program has changed its columns or its format version. Undo that, or run `yeoul lake drop`")]
     Schema,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use client::http::{Endpoint, Response, Url};
 use config::Properties;
 use parking_lot::Mutex;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use protocol::Secret;
 use sasl::client::ClientCredentials;
 use serde_json::{Value, json};
@@ -19,6 +19,7 @@ const SETTINGS: [&str; 5] = ["token", "credential", "oauth2-server-uri", "scope"
 /// The statuses with which catalogs answer an expired token.
 const UNAUTHORIZED: [u16; 3] = [401, 403, 419];
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
 
 /// A namespace in an external catalog.
 pub struct Catalog {
@@ -34,6 +35,8 @@ struct Session {
     token: Option<String>,
     /// The start of all URLs, without a slash at the end.
     base: String,
+    /// The path of the namespace's tables below `base`.
+    tables: String,
 }
 
 fn failure(why: impl ToString) -> LakeError {
@@ -83,15 +86,17 @@ impl Catalog {
             None => settings.get("token").map(|token| token.trim().to_owned()),
         };
         let endpoint = endpoint("--catalog", &self.url, &settings)?;
-        let mut session = Session { endpoint, token, base: format!("{}/v1", self.url) };
+        let mut session = Session { endpoint, token, base: format!("{}/v1", self.url), tables: String::new() };
         let query = settings.get("warehouse").map(|name| format!("?warehouse={}", encoded(name.trim())));
         let config = session.send("GET", &format!("config{}", query.unwrap_or_default()), None).await;
         let config = config.map_err(|error| match error.catalog_status() {
             Some(404) => failure("/v1/config has the status 404. Check --catalog, and `warehouse` in --catalog-config"),
             _ => error,
         })?;
-        let prefix = config["overrides"]["prefix"].as_str().or(config["defaults"]["prefix"].as_str());
-        session.base.extend(prefix.filter(|it| !it.is_empty()).map(|it| format!("/{}", it.trim_matches('/'))));
+        session.base = base_url(&self.url, &config);
+        let separator = percent_decode_str(announced(&config, "namespace-separator").unwrap_or("%1F"));
+        let namespace = self.namespace.replace('.', &separator.decode_utf8_lossy());
+        session.tables = format!("namespaces/{}/tables", encoded(&namespace));
         Ok(session)
     }
 
@@ -109,44 +114,67 @@ impl Catalog {
     }
 
     /// Repeats the request only after the catalog has refused an earlier login.
-    async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
+    async fn call(&self, method: &str, path: impl Fn(&Session) -> String, body: Option<&Value>) -> Result<Value> {
         let earlier = self.session.lock().clone();
         if let Some(session) = earlier {
-            match session.send(method, path, body).await {
+            match session.send(method, &path(&session), body).await {
                 Err(error) if error.catalog_status().is_some_and(|status| UNAUTHORIZED.contains(&status)) => {}
                 result => return result,
             }
         }
         let session = Arc::new(self.log_in().await?);
         *self.session.lock() = Some(session.clone());
-        session.send(method, path, body).await
-    }
-
-    fn tables_path(&self) -> String {
-        format!("namespaces/{}/tables", encoded(&self.namespace.replace('.', "\x1f")))
+        session.send(method, &path(&session), body).await
     }
 
     /// Sends a request for a table. Its name must need no encoding.
     pub async fn table(&self, method: &str, name: &str, body: Option<&Value>) -> Result<Value> {
-        self.call(method, &format!("{}/{name}", self.tables_path()), body).await
+        self.call(method, |session| format!("{}/{name}", session.tables), body).await
+    }
+
+    /// Removes a table, but not its files. By default, Lakekeeper would empty the folder later, when a new table can
+    /// already be there: <https://github.com/lakekeeper/lakekeeper/issues/1735>.
+    pub async fn remove(&self, name: &str) -> Result<()> {
+        self.call("DELETE", |session| format!("{}/{name}?purgeRequested=false", session.tables), None).await.map(drop)
     }
 
     /// Creates a table, and its namespace if that is missing.
     pub async fn create(&self, request: &Value) -> Result<Value> {
-        match self.call("POST", &self.tables_path(), Some(request)).await {
-            Err(error) if error.catalog_status() == Some(404) => {}
+        match self.call("POST", |session| session.tables.clone(), Some(request)).await {
+            Err(error) if error.catalog_status() == Some(404) => self.create_namespace().await?,
             result => return result,
         }
-        let namespace = json!({"namespace": Vec::from_iter(self.namespace.split('.'))});
-        match self.call("POST", "namespaces", Some(&namespace)).await {
-            Err(error) if error.catalog_status() != Some(409) => Err(error),
-            _ => self.call("POST", &self.tables_path(), Some(request)).await,
+        self.call("POST", |session| session.tables.clone(), Some(request)).await
+    }
+
+    /// Some catalogs need the parents first. Their errors do not count: they can exist and belong to another user.
+    async fn create_namespace(&self) -> Result<()> {
+        let levels = Vec::from_iter(self.namespace.split('.'));
+        for depth in 1..=levels.len() {
+            let request = json!({"namespace": levels[..depth]});
+            match self.call("POST", |_| "namespaces".to_owned(), Some(&request)).await {
+                Err(error) if depth == levels.len() && error.catalog_status() != Some(409) => return Err(error),
+                _ => {}
+            }
         }
+        Ok(())
     }
 }
 
+/// Returns a setting from the response of `/v1/config`.
+fn announced<'a>(config: &'a Value, key: &str) -> Option<&'a str> {
+    config["overrides"][key].as_str().or(config["defaults"][key].as_str()).filter(|value| !value.is_empty())
+}
+
+/// A catalog can move its clients to another path. The token must not go to another scheme, host or port.
+fn base_url(url: &str, config: &Value) -> String {
+    let moved = config["overrides"]["uri"].as_str().filter(|it| it.split('/').take(3).eq(url.split('/').take(3)));
+    let prefix = announced(config, "prefix").map(|prefix| format!("/{}", prefix.trim_matches('/')));
+    format!("{}/v1{}", moved.unwrap_or(url).trim_end_matches('/'), prefix.unwrap_or_default())
+}
+
 fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 impl Session {
@@ -162,6 +190,13 @@ impl Session {
         if status.is_success() {
             return Ok(json);
         }
+        // A gateway without a route does not know whether a table exists.
+        if status.as_u16() == 404 && !json["error"].is_object() {
+            return Err(failure(format!(
+                "no Iceberg catalog answers at {} (status 404). Check --catalog",
+                endpoint.url
+            )));
+        }
         let mut message = json["error"]["message"].as_str().unwrap_or("no reason").replace(char::is_control, " ");
         if let Some(token) = &self.token {
             message = message.replace(token, "***");
@@ -169,7 +204,23 @@ impl Session {
         let mut why = format!("{method} {} has the status {status}: {message:.300}", endpoint.url);
         if UNAUTHORIZED.contains(&status.as_u16()) {
             why += ". Check `token` or `credential` in --catalog-config, and its permissions";
+        } else if message.starts_with("Invalid") && message.contains(" timestamp ") {
+            why += ". Check that the clocks of the lake and the catalog differ by less than a minute";
         }
         Err(LakeError::Catalog { status: Some(status.as_u16()), why })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_catalog_moves_the_token_only_within_its_server() {
+        let base = |uri: &str| base_url("https://a/dev", &json!({"overrides": {"uri": uri}}));
+        assert_eq!(base("https://a/"), "https://a/v1");
+        for uri in ["http://a", "https://a:1", "https://a.b", "https://a@b", "https:/", ""] {
+            assert_eq!(base(uri), "https://a/dev/v1");
+        }
     }
 }

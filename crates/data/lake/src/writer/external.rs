@@ -107,7 +107,7 @@ impl Entry {
     /// Removes the table from the catalog. Returns the path of the tombstone.
     pub async fn remove(&self) -> Result<String> {
         if self.exists().await? {
-            self.catalog.table("DELETE", &self.name, None).await?;
+            self.catalog.remove(&self.name).await?;
         }
         let path = names::claim(&self.location);
         self.store.put(&path, TOMBSTONE.into()).await.map(|()| path)
