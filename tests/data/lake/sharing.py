@@ -155,11 +155,16 @@ def restarted(broker):
 
 
 def strangers(broker):
+    def has_settled():
+        conflicts = sum(lake.log.read_text().count("the same --group") for lake in lakes)
+        return conflicts and time.monotonic() - first_seen.setdefault(conflicts, time.monotonic()) > 12
+    first_seen = {}
     with sharing(broker, "strangers", 2) as case:
         lakes = case.start(*OFTEN), case.start(*OFTEN, "--group", "other"), case.start(*OFTEN, folder="-elsewhere")
         with case.traffic():
-            wait_until(lambda: lakes[0].log.read_text().count("the same --group") > 8, PATIENCE_SECONDS, "the writers take turns")
-            case.wait_for_growth(lakes[2])
+            wait_until(has_settled, PATIENCE_SECONDS, "one writer of each table stands by")
+            for lake in lakes:
+                case.wait_for_growth(lake)
         case.verify(*lakes)
 
 

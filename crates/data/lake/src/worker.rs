@@ -3,6 +3,7 @@
 
 mod auditing;
 mod merges;
+mod standby;
 pub mod tables;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::settings::Settings;
 use crate::store::Store;
 use crate::upsert::audit::Audit;
 use crate::writer::{Version, newest_version};
+use standby::Patience;
 use tables::{Kind, Tables};
 
 /// The pause between fetches when the lake has read all records.
@@ -251,6 +253,7 @@ impl Session {
 
 impl Worker {
     async fn run(mut self) {
+        let mut patience = Patience::default();
         while let Err(error) = self.write().await {
             if self.control.borrow().is_moved {
                 break;
@@ -259,6 +262,7 @@ impl Worker {
             match error {
                 // The next discovery knows whether the topic still needs a table.
                 LakeError::Dropped => break,
+                LakeError::Conflict => self.stand_by(&mut patience).await,
                 LakeError::Outdated => self.pause(SHORT_PAUSE).await,
                 LakeError::NeedsMaintenance(_) => self.wait_for_remedy(&error).await,
                 _ => self.pause(REOPEN_PAUSE).await,
