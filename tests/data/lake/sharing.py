@@ -191,12 +191,20 @@ def erasures(broker):
         case.admin(*DISABLE, "t-disabled")
         first.stop()
         second.stop()
+        late = {path: path.read_bytes() for path in Path(first.location).glob("*/t-*/data/*.parquet")}
         ids = {"t-deleted": case.erase("t-deleted")}
         case.admin("topics", "--delete", "--topic", "t-deleted")
         first.start()
         second.start()
         for topic in kept:
             case.verify(topic, ids.get(topic) or case.erase(topic), kept[topic])
+        # The store completes repeated requests after the receipts.
+        late = {path: content for path, content in late.items() if not path.exists()}
+        same({path.parts[-3] for path in late}, set(kept))
+        for path, content in late.items():
+            path.write_bytes(content)
+        wait_until(lambda: not any(path.exists() for path in late), PATIENCE_SECONDS, "the owners delete the late files")
+        same({topic: case.rows(topic) for topic in kept}, kept)
         lag = yeoul("lag", "--bootstrap-server", broker.bootstrap)
         same([line.split()[1:] for line in lag.splitlines() if line.startswith("yeoul-lake-")], [["2", *"-----"]])
         status = yeoul("status", "--bootstrap-server", broker.bootstrap, codes=(0, 1))

@@ -4,6 +4,7 @@
 //! 2. The writer of a table rewrites the affected files, and commits a mark. See `worker::tables::erasing`.
 //! 3. After the grace, the [`Finisher`] deletes the old files and confirms.
 //!    It stores nothing, so it repeats this after each start.
+//! 4. It repeats the deletion at an interval. A paused writer or a slow store can add an old file at any later time.
 
 #[cfg(test)]
 mod tests;
@@ -28,14 +29,17 @@ use crate::reader::Topic;
 use crate::registration::{check_all_present, without_credentials};
 use crate::rows::erasure::Erasure;
 use crate::table::marks::{self, Marks};
+use crate::table::names;
 use crate::topics::Workers;
 use crate::worker::Shared;
 use crate::worker::tables::{Kind, Tables, check_cluster};
-use crate::writer::{check_own_files, delete_history, newest_version};
+use crate::writer::{CleanFiles, check_own_files, delete_history, newest_version};
 
 const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str = "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --bootstrap-server BROKER --add --operation Alter`";
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
+/// The deletion of old files repeats after the grace, or after this time if the grace is shorter.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const FIRST_RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a silent broker delays a discovery in which a known erasure is missing.
 const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -142,8 +146,14 @@ async fn describe(broker: &Connection, erasure_id: Uuid) -> std::result::Result<
 }
 
 /// Deletes the old files of the erasures whose grace has ended. Returns the time at which the grace of each applied
-/// erasure ends, or `None` if the topic has no table.
-pub async fn purge(shared: &Shared, topic: &Topic, grace_ms: i64, now_ms: i64) -> Result<Option<HashMap<String, i64>>> {
+/// erasure ends, or `None` if the topic has no table. `clean` has an entry for the location of each table.
+pub async fn purge(
+    shared: &Shared,
+    topic: &Topic,
+    grace_ms: i64,
+    now_ms: i64,
+    clean: &mut HashMap<String, CleanFiles>,
+) -> Result<Option<HashMap<String, i64>>> {
     let store = &shared.store;
     let mut due = None::<HashMap<String, i64>>;
     for kind in [Kind::Records, Kind::Errors] {
@@ -170,8 +180,17 @@ pub async fn purge(shared: &Shared, topic: &Topic, grace_ms: i64, now_ms: i64) -
         if store.catalog.is_some() && !is_external {
             check_own_files(&stored)?;
         }
-        if !is_external && let Some((version, clean)) = version.zip(newest_due(&marks, grace_ms, now_ms)) {
-            delete_history(store, &version.metadata, stored.into_keys(), clean).await?;
+        match version.zip(newest_due(&marks, grace_ms, now_ms)) {
+            // Such a table had no rows up to its mark, but failed commits can have left some.
+            Some((_, marked)) if is_external => {
+                let old = stored.keys().filter(|path| names::written_for(path).is_some_and(|it| it <= marked));
+                store.delete_durably(old.filter(|path| names::can_have_values(path))).await?;
+            }
+            Some((version, marked)) => {
+                let clean = clean.entry(location).or_default();
+                delete_history(store, &version.metadata, stored.into_keys(), marked, clean).await?;
+            }
+            None => {}
         }
         let due = due.get_or_insert_default();
         for (id, mark) in marks {
@@ -201,6 +220,7 @@ pub struct Finisher {
     location: String,
     grace_ms: i64,
     finished: HashSet<Uuid>,
+    clean: HashMap<String, CleanFiles>,
     /// The erasures that have had an obstacle with this location. The text alone can be from another lake.
     revealed: HashSet<Uuid>,
     /// The last failure of each topic.
@@ -225,6 +245,7 @@ impl Finisher {
             location,
             grace_ms,
             finished: HashSet::new(),
+            clean: HashMap::new(),
             revealed: HashSet::new(),
             failures: HashMap::new(),
         };
@@ -235,7 +256,10 @@ impl Finisher {
     }
 
     async fn run(mut self, mut listings: watch::Receiver<Listing>) {
+        let sweep_interval = SWEEP_INTERVAL_MIN.max(Duration::from_millis(self.grace_ms.unsigned_abs()));
+        let mut swept = Instant::now();
         while listings.changed().await.is_ok() {
+            let sweeps = swept.elapsed() >= sweep_interval;
             let Listing { cluster_id, by_topic } = listings.borrow_and_update().clone();
             let listed = by_topic.values().flatten().map(|it| it.request.erasure_id).collect();
             self.finished = &self.finished & &listed;
@@ -244,9 +268,13 @@ impl Finisher {
                 open.retain(|it| {
                     (is_awaited(it) && !self.has_confirmed(it)) || !self.finished.contains(&it.request.erasure_id)
                 });
-                if !open.is_empty() && self.failures.get(&name).is_none_or(|last| last.retry_at <= Instant::now()) {
+                let has_work = sweeps || !open.is_empty();
+                if has_work && self.failures.get(&name).is_none_or(|last| last.retry_at <= Instant::now()) {
                     self.attempt(Topic { name, id: Uuid::default(), cluster_id: cluster_id.clone() }, &open).await;
                 }
+            }
+            if sweeps {
+                swept = Instant::now();
             }
         }
     }
@@ -262,7 +290,8 @@ impl Finisher {
         let Err(error) = self.advance(&topic, open, earlier.clone()).await else { return };
         let text = error.to_string();
         if earlier.as_ref() != Some(&text) {
-            warn!("topic {}: the lake cannot confirm an erasure: {text}", topic.name);
+            let work = if open.is_empty() { "look for late copies of erased rows" } else { "confirm an erasure" };
+            warn!("topic {}: the lake cannot {work}: {text}", topic.name);
         }
         // These errors do not show that the topic has a table.
         let has_table = !matches!(
@@ -289,7 +318,7 @@ impl Finisher {
         let now_ms = Utc::now().timestamp_millis();
         // The volume can appear or vanish during the search for the table.
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
-        let due = purge(&shared, topic, self.grace_ms, now_ms).await?;
+        let due = purge(&shared, topic, self.grace_ms, now_ms, &mut self.clean).await?;
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let status = self.workers.get(&topic.name).map(|worker| worker.status.borrow().clone());
         let failure = status.map_or(failure, |it| it.erasure_obstacle.or(it.problem.map(|problem| problem.text)));

@@ -74,26 +74,39 @@ async fn read_manifests(store: &Store, snapshot: Option<&Snapshot>) -> Result<Ve
     Ok(manifests)
 }
 
+/// The files that a table has used after a mark. They have no erased row, and a running query can still read them.
+#[derive(Default)]
+pub struct CleanFiles {
+    marked: u64,
+    paths: HashSet<String>,
+}
+
 /// Deletes the versions before the version of a mark, and the files up to that version that no snapshot uses.
-/// A writer can continue.
+/// A writer can continue. A repeated call leaves the files that an earlier call has found in use to that writer.
 pub async fn delete_history(
     store: &Store,
     newest: &Metadata,
     stored: impl Iterator<Item = String>,
     marked: u64,
+    clean: &mut CleanFiles,
 ) -> Result<()> {
+    if clean.marked != marked {
+        *clean = CleanFiles { marked, paths: HashSet::new() };
+    }
+    let is_old = |path: &str| names::written_for(path).is_some_and(|version| version <= marked);
     // If a later snapshot uses such a file, it has the file from the oldest snapshot.
     let oldest = newest.snapshots.first().map(|oldest| &**oldest);
     let manifests = read_manifests(store, oldest).await?;
     let files = manifests.iter().flat_map(|it| it.files.iter().map(|file| &file.path).chain([&it.path]));
-    let used: HashSet<&String> = files.chain(oldest.map(|oldest| &oldest.manifest_list)).collect();
+    let used = files.chain(oldest.map(|oldest| &oldest.manifest_list));
+    clean.paths.extend(used.filter(|path| is_old(path)).cloned());
     let (mut versions, mut unused): (Vec<_>, Vec<_>) = stored.partition(|path| names::version_of(path).is_some());
     // The check in `Files::commit` requires this order.
     versions.sort_by_key(|path| names::version_of(path));
     for path in versions.iter().filter(|path| names::version_of(path) < Some(marked)) {
         store.delete_durably([path]).await?;
     }
-    unused.retain(|path| names::written_for(path).is_some_and(|version| version <= marked) && !used.contains(path));
+    unused.retain(|path| is_old(path) && !clean.paths.contains(path));
     store.delete_durably(&unused).await
 }
 

@@ -77,6 +77,11 @@ pub fn written_for(path: &str) -> Option<u64> {
     numbered.or_else(staged)
 }
 
+/// Whether a file with one of the lake's names can have values of rows.
+pub fn can_have_values(path: &str) -> bool {
+    !path.ends_with(".list.avro")
+}
+
 /// Whether neither the lake nor an external catalog gives a file this name.
 pub fn is_foreign(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);

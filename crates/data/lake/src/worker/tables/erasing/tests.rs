@@ -8,7 +8,7 @@ use protocol::records::{Record, UNSEEN, key_hash};
 use super::*;
 use crate::dropping::{drop_tables, fence};
 use crate::erasures::purge;
-use crate::iceberg::metadata::Progress;
+use crate::iceberg::metadata::{Maintenance, Progress};
 use crate::reader::Topic;
 use crate::settings::Settings;
 use crate::store::Store;
@@ -63,7 +63,7 @@ impl Lake {
     /// Returns whether the erasure can be confirmed.
     async fn purge(&self, after_ms: i64) -> bool {
         let time_ms = now_ms() + after_ms;
-        let due = purge(&self.shared, &self.topic, GRACE_MS, time_ms).await.unwrap();
+        let due = purge(&self.shared, &self.topic, GRACE_MS, time_ms, &mut Default::default()).await.unwrap();
         due.is_none_or(|due| due.values().any(|due_ms| *due_ms <= time_ms))
     }
 
@@ -201,6 +201,44 @@ async fn old_snapshots_orphans_and_temporary_files_vanish_after_the_grace() {
     assert!(lake.purge(GRACE_MS).await);
     assert!(lake.files().await.iter().all(|path| !before.contains(path) || path.ends_with("hint.text")));
     assert_eq!(lake.rows().await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_later_purge_deletes_the_file_of_a_paused_writer_and_spares_those_of_running_queries() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![row(0, 1, b"a", "{}")]).await;
+    let mut paused = Tables::open(lake.shared.clone(), &lake.topic).await.unwrap();
+    paused.stage(vec![row(1, 1, b"secret", "{}")], &TOPIC_ID.to_string(), &Settings::default()).await.unwrap();
+    lake.restart().await;
+    lake.erase(vec![entry(1, 1, None)]).await;
+    let mut clean = Default::default();
+    purge(&lake.shared, &lake.topic, 0, i64::MAX, &mut clean).await.unwrap();
+    let expected = lake.rows().await;
+
+    let retention = Settings { retention_ms: Some(0), ..Settings::default() };
+    lake.tables.commit(&Progress::default(), &retention).await.unwrap();
+    lake.tables.records.writer.table.expire_history();
+    lake.commit(Vec::new()).await;
+    assert!(matches!(paused.commit(&Progress::default(), &Settings::default()).await, Err(LakeError::Conflict)));
+    assert_eq!(lake.rows().await.len(), 2);
+    purge(&lake.shared, &lake.topic, 0, i64::MAX, &mut clean).await.unwrap();
+    assert_eq!(lake.rows().await, expected);
+}
+
+#[tokio::test]
+async fn an_empty_table_with_external_maintenance_loses_the_file_of_a_failed_commit() {
+    let mut lake = Lake::new().await;
+    lake.tables.stage(vec![row(0, 1, b"secret", "{}")], &TOPIC_ID.to_string(), &Settings::default()).await.unwrap();
+    lake.tables.write_throttled().await.unwrap();
+    lake.restart().await;
+    lake.tables.records.writer.table.metadata.set_maintenance(Maintenance::External);
+    lake.request(vec![entry(0, 1, None)]);
+    lake.tables.erase().await.unwrap();
+    lake.commit(vec![row(1, 1, b"later", "{}")]).await;
+    let expected = lake.rows_without_secrets().await;
+    assert_eq!((expected.len(), lake.rows().await.len()), (1, 2));
+    assert!(lake.purge(GRACE_MS).await);
+    assert_eq!(lake.rows().await, expected);
 }
 
 #[tokio::test]

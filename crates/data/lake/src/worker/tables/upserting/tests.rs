@@ -131,7 +131,7 @@ impl Lake {
         let request = ErasureRecord { erasure_id: Uuid([id; 16]), topic_id: TOPIC_ID, entries, ..Default::default() };
         self.tables.shared.erasures.lock().insert("t".into(), vec![Erasure::new(request).into()]);
         self.tables.erase().await.unwrap();
-        purge(&self.tables.shared, &self.topic, 0, i64::MAX).await.unwrap();
+        purge(&self.tables.shared, &self.topic, 0, i64::MAX, &mut Default::default()).await.unwrap();
     }
 
     async fn erase_key(&mut self, id: u8, key: &str) {
