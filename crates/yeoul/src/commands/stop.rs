@@ -68,11 +68,11 @@ fn uses_directory(broker: &RunningBroker, dir: &Path) -> bool {
 
 /// Stops the selected broker.
 pub fn run(args: &StopArgs) -> Result<(), Failure> {
-    let selected: Vec<RunningBroker> = running_brokers().into_iter().filter(|broker| args.selects(broker)).collect();
+    let (selected, others): (Vec<_>, Vec<_>) = running_brokers().into_iter().partition(|broker| args.selects(broker));
     if is_called_as_script() {
         return stop_like_kafka(&selected);
     }
-    check_selection(&selected, args.all).map_err(Failure::Failed)?;
+    check_selection(&selected, &others, args.all).map_err(Failure::Failed)?;
     selected.iter().try_for_each(stop)
 }
 
@@ -99,20 +99,23 @@ fn cannot_stop(broker: &RunningBroker, error: &io::Error) -> Failure {
 }
 
 /// Rejects an ambiguous selection, so that a user does not stop another broker by accident.
-fn check_selection(selected: &[RunningBroker], all: bool) -> Result<(), String> {
+fn check_selection(selected: &[RunningBroker], others: &[RunningBroker], all: bool) -> Result<(), String> {
     match selected {
-        [] => Err("there is no broker to stop".to_owned()),
+        [] if others.is_empty() => Err("found no broker to stop. Only root sees the brokers of other users".to_owned()),
+        [] => Err(format!("the flags select none of these brokers:{}", listed(others))),
         [_] => Ok(()),
         _ if all => Ok(()),
-        several => {
-            let lines: Vec<String> = several.iter().map(|broker| format!("\n  {broker}")).collect();
-            Err(format!(
-                "{} brokers run. Select one with --port, --data or --node-id, or stop them all with --all:{}",
-                several.len(),
-                lines.concat()
-            ))
-        }
+        several => Err(format!(
+            "{} brokers run. Select one with --port, --data or --node-id, or stop them all with --all:{}",
+            several.len(),
+            listed(several)
+        )),
     }
+}
+
+fn listed(brokers: &[RunningBroker]) -> String {
+    let lines: Vec<String> = brokers.iter().map(|broker| format!("\n  {broker}")).collect();
+    lines.concat()
 }
 
 #[cfg(test)]
@@ -153,11 +156,12 @@ mod tests {
     fn several_brokers_are_listed_and_only_stopped_with_all() {
         let brokers =
             [9192, 9292].map(|port| broker(i32::from(port), BrokerConfig::standalone_on(port, Path::new("/data"))));
-        let reason = check_selection(&brokers, false).unwrap_err();
+        let reason = check_selection(&brokers, &[], false).unwrap_err();
         assert!(reason.starts_with("2 brokers run. Select one with --port"), "{reason}");
         assert!(reason.contains("\n  process 9292, 127.0.0.1:9292"), "{reason}");
-        assert_eq!(check_selection(&brokers, true), Ok(()));
-        assert_eq!(check_selection(&brokers[..1], false), Ok(()));
-        assert!(check_selection(&[], true).is_err());
+        assert_eq!(check_selection(&brokers, &[], true), Ok(()));
+        assert_eq!(check_selection(&brokers[..1], &[], false), Ok(()));
+        assert!(check_selection(&[], &[], true).unwrap_err().contains("other users"));
+        assert!(check_selection(&[], &brokers, true).unwrap_err().contains("\n  process 9292"));
     }
 }
