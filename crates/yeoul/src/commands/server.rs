@@ -209,6 +209,8 @@ fn checked_config(args: &ServerArgs) -> Result<BrokerConfig, String> {
     let properties = properties(args)?;
     let (config, notices) = read_config(&properties)?;
     if args.temporary {
+        temporary::refuse_replicas(&properties)?;
+        temporary::refuse_foreign_port(&config)?;
         exposure::warn(&config);
         return temporary::refuse_notices(&notices).map(|()| config);
     }

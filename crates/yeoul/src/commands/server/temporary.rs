@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use config::keys::broker::*;
-use config::{BrokerConfig, Notice, Properties};
+use config::{BrokerConfig, Listener, Notice, Properties};
 use rustix::fs::{FileType, fstat};
 use server::Server;
 
@@ -46,12 +46,38 @@ pub fn complete(properties: &mut Properties, port: u16) -> Result<(), String> {
             "cannot use `{key}` with --temporary: this broker runs alone, and deletes its data. Remove one of them"
         ));
     }
+    if port != 0 && properties.text(LISTENERS).is_some() {
+        return Err("both --port and `listeners` choose the port. Remove one of them".to_owned());
+    }
     let mut listeners = properties.text(LISTENERS).map_or(format!("PLAINTEXT://127.0.0.1:{port}"), str::to_owned);
     if properties.text(CONTROLLER_LISTENER_NAMES).is_none() && !listeners.to_uppercase().contains("CONTROLLER:") {
         listeners.push_str(",CONTROLLER://127.0.0.1:0");
     }
     properties.set(LISTENERS.name, listeners);
     super::add_defaults(properties, &Properties::from_iter(DEFAULTS));
+    Ok(())
+}
+
+/// Fails if a topic would wait for more brokers, so that a test would hang.
+pub fn refuse_replicas(properties: &Properties) -> Result<(), String> {
+    for (key, value) in properties.iter() {
+        if key.ends_with(".replication.factor") && value.trim().parse::<i32>().is_ok_and(|replicas| replicas > 1) {
+            return Err(format!("cannot use `{key}={value}` with --temporary: this broker runs alone. Set it to 1"));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a listener on a free port advertises a fixed port. A test would write to the broker that runs there.
+pub fn refuse_foreign_port(config: &BrokerConfig) -> Result<(), String> {
+    for Listener { name, port, .. } in &config.network.advertised {
+        if *port != 0 && config.network.listeners.iter().any(|bound| bound.name == *name && bound.port == 0) {
+            return Err(format!(
+                "`advertised.listeners` sends clients to port {port}, but the listener {name} takes a free port. \
+                 Advertise port 0, which stands for the free port, or choose a port in `listeners`"
+            ));
+        }
+    }
     Ok(())
 }
 
