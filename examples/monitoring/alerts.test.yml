@@ -620,7 +620,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: lake, instance: "a:8181"}
             exp_annotations:
-              summary: "The lake at a:8181 cannot read topics or their settings"
+              summary: "The lake at a:8181 cannot read topics or settings, or reach another lake process"
               description: "Its log has the reason."
 
   - interval: 1m

@@ -368,7 +368,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The lake at {{ $labels.instance }} cannot read topics or their settings"
+          summary: "The lake at {{ $labels.instance }} cannot read topics or settings, or reach another lake process"
           description: "Its log has the reason."
 
       - alert: YeoulLakeTablesFail

@@ -9,6 +9,8 @@ import urllib.error
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import requests
+
 from tests.data.lake.erasure import DISABLE, NO_GRACE, Erasures, yeoul
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
 from tests.data.lake.logins import TABLES, SecuredLake
@@ -175,6 +177,10 @@ def wrong_address(broker):
         second = case.start("--advertised-url", url)
         (topic,) = wait_until(lambda: case.peers_share(first), PATIENCE_SECONDS, "the second process has a topic")
         case.verify(second)
+        wait_until(lambda: f"{url} does not answer" in first.last_words(), PATIENCE_SECONDS, "the lake warns without a query")
+        for lake, count in (first, 1), (second, 0):
+            metrics = requests.get(f"{lake.url}/metrics", timeout=PATIENCE_SECONDS).text
+            check(f"yeoul_lake_discovery_problems {count}" in metrics, metrics)
         properties = first.metadata(topic)["properties"]
         check(properties["yeoul.complete"] == "false" and url in properties["yeoul.incomplete-reason"], properties)
         second.url += f"/owner/1/commit/{topic}?"

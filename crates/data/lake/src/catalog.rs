@@ -4,7 +4,7 @@ pub mod listener;
 mod loading;
 pub mod logins;
 mod monitoring;
-mod owners;
+pub mod owners;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

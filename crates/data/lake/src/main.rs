@@ -123,6 +123,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
         () = supervisor.run(private) => {}
         () = registrar.run() => {}
         () = member.run() => {}
+        () = catalog::owners::watch(&workers) => {}
         () = serve(listener, service, workers.clone()) => {}
         () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
         () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),

@@ -49,6 +49,8 @@ pub struct Workers {
     pub peer_client: Endpoint,
     /// The topics that this process leaves to others. `None` until the group has chosen an owner.
     pub elsewhere: Mutex<BTreeMap<String, Option<Contact>>>,
+    /// A sentence for each other process that does not answer.
+    pub peer_problems: Mutex<Vec<String>>,
     /// The time of the last successful discovery, and the number of its problems.
     pub discovered: Mutex<Option<(Instant, usize)>>,
     handles: Mutex<BTreeMap<String, Handle>>,
@@ -147,6 +149,7 @@ impl Supervisor {
             group,
             peer_client,
             elsewhere: Mutex::default(),
+            peer_problems: Mutex::default(),
             discovered: Mutex::default(),
             handles: Mutex::default(),
             discoveries,
@@ -162,7 +165,7 @@ impl Supervisor {
         let mut resumed_with_peers = None;
         let mut offer = Offer::default();
         loop {
-            let mut problems = Vec::new();
+            let mut problems = self.workers.peer_problems.lock().clone();
             match self.find(&mut problems).await {
                 Ok((cluster_id, mut topics)) => {
                     // A table must apply its erasures before it gets the rows of a topic that was created again.

@@ -39,7 +39,7 @@ fn metrics(is_ready: bool, problems: usize, tables: &[Status]) -> String {
     let missing = tables.iter().map(|it| it.missing_offsets.unsigned_abs()).fold(0, u64::saturating_add);
     let gauges = [
         ("ready", "Whether the lake can list the topics", u64::from(is_ready)),
-        ("discovery_problems", "Topics with invalid or unreadable settings, and the like", problems as u64),
+        ("discovery_problems", "Unusable settings of topics, unreachable processes, and the like", problems as u64),
         ("tables", "Topics whose tables this process fills", tables.len() as u64),
         ("failing_tables", "Tables that have failed or are paused", count(|it| it.problem.is_some())),
         ("filling_tables", "Tables that have not been complete yet", count(|it| it.complete_as_of.is_none())),

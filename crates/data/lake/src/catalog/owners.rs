@@ -6,10 +6,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use client::http::{Endpoint, Url};
+use futures::future::join_all;
+use tokio::time::sleep;
 
 use super::loading::{Freshness, wait_for_commit};
 use crate::group::plan::Contact;
-use crate::topics::Workers;
+use crate::topics::{DISCOVERY_INTERVAL, Workers};
 
 /// Returns the owner's verdict after a commit, or at once if it only `peeks`. `None` if no other process has the topic.
 pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<Freshness, String>> {
@@ -17,14 +19,33 @@ pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<F
     let Some(owner) = owner else { return Some(Err("the lake processes are dividing the topics".to_owned())) };
     let failed =
         |why| format!("the process that fills the table does not answer at its --advertised-url {}: {why}", owner.url);
-    Some(request(&owner, topic, peeks, workers).await.map_err(failed))
+    let action = if peeks { "peek" } else { "commit" };
+    Some(request(&owner, action, topic, workers).await.map_err(failed))
 }
 
-async fn request(owner: &Contact, topic: &str, peeks: bool, workers: &Workers) -> io::Result<Freshness> {
-    let action = if peeks { "peek" } else { "commit" };
+/// Checks the addresses of the other processes, because engines give no sign of an incomplete table. Never returns.
+pub async fn watch(workers: &Workers) {
+    loop {
+        sleep(DISCOVERY_INTERVAL).await;
+        let peers = workers.group.plan.borrow().clone().unwrap_or_default().peers;
+        let problems = join_all(peers.iter().map(|peer| problem_of(&peer.contact, workers))).await;
+        *workers.peer_problems.lock() = problems.into_iter().flatten().collect();
+    }
+}
+
+async fn problem_of(peer: &Contact, workers: &Workers) -> Option<String> {
+    let why = request(peer, "ping", "", workers).await.err()?;
+    Some(format!(
+        "queries can miss new records, because the lake process at {} does not answer. If it runs, correct its \
+         --advertised-url. The error: {why}",
+        peer.url
+    ))
+}
+
+async fn request(owner: &Contact, action: &str, topic: &str, workers: &Workers) -> io::Result<Freshness> {
     let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.token));
     let url = url.ok_or(io::ErrorKind::InvalidInput)?;
-    let timeout = Duration::from_secs(1) + if peeks { Duration::ZERO } else { workers.shared.wait_max() };
+    let timeout = Duration::from_secs(1) + if action == "peek" { Duration::ZERO } else { workers.shared.wait_max() };
     let endpoint = Endpoint { url, timeout, ..workers.peer_client.clone() };
     Ok(serde_json::from_slice(&endpoint.get().await?.success()?)?)
 }
@@ -37,6 +58,7 @@ pub async fn answer(path: &str, workers: &Workers) -> Option<Freshness> {
         return None;
     }
     match action {
+        "ping" => Some(Freshness::default()),
         "peek" => workers.get(topic).map(|worker| Freshness::without_commit(&worker.status.borrow())),
         _ => wait_for_commit(topic, asked, workers).await.map(|status| Freshness::of(&status, asked)),
     }
