@@ -132,7 +132,10 @@ impl Flags {
     /// Returns the group of the processes that write the same tables.
     pub fn sharing_group(&self, store: &Store) -> String {
         let mut place = vec![crate::registration::without_credentials(store.location())];
-        place.extend(self.catalog.iter().chain(&self.namespace).cloned());
+        if let Some(url) = &self.catalog {
+            let namespace = self.namespace.as_deref().unwrap_or(crate::catalog::NAMESPACE);
+            place.extend([url.trim_end_matches('/'), namespace].map(str::to_owned));
+        }
         names::group(&self.group, place)
     }
 
@@ -142,7 +145,7 @@ impl Flags {
         let default = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
         let url = self.advertised_url.as_ref().unwrap_or(&default).trim_end_matches('/').to_owned();
         let parsed =
-            Url::parse(&url).ok_or_else(|| format!("set --advertised-url to https://HOST:PORT, not `{url}`"))?;
+            Url::parse(&url).ok_or_else(|| format!("set --advertised-url to http[s]://HOST:PORT, not `{url}`"))?;
         let properties = self.client_properties()?;
         let client = match parsed.is_https() {
             true => Endpoint::external(parsed, |key| properties.get(key).map(str::to_owned)),
@@ -186,6 +189,15 @@ pub fn read_properties(file: &Path) -> Result<Properties, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_spellings_of_a_catalog_give_one_group() {
+        let home = tempfile::tempdir().unwrap();
+        let store = Store::open(home.path().to_str().unwrap()).unwrap();
+        let group = |line: &str| Arguments::parse_from(line.split(' ')).flags.sharing_group(&store);
+        assert_eq!(group("lake --catalog http://c"), group("lake --catalog http://c/ --namespace topics"));
+        assert_ne!(group("lake --catalog http://c"), group("lake --catalog http://c --namespace other"));
+    }
 
     #[test]
     fn a_list_of_topics_with_commas_is_refused() {
