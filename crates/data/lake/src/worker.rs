@@ -42,6 +42,8 @@ const REOPEN_PAUSE: Duration = Duration::from_secs(5);
 /// A backfill commits at this interval. Each commit flushes five files, which delays the flushes of a broker on the
 /// same disk.
 const BACKFILL_SPACING: Duration = Duration::from_secs(5);
+/// A failed table logs a changed reason at most this often, because a text can differ in each attempt.
+const WARNING_SPACING: Duration = Duration::from_secs(30);
 
 /// The parts of the lake that all workers use.
 pub struct Shared {
@@ -157,6 +159,24 @@ pub struct Problem {
     pub is_foreign: bool,
     /// See [`LakeError::is_pause`].
     pub is_paused: bool,
+    /// The time and the text of the last warning.
+    warned: (Instant, String),
+}
+
+impl Problem {
+    /// Continues the series. Also returns whether the error needs a warning.
+    fn after(earlier: Option<&Problem>, error: &LakeError, now: Instant) -> (Problem, bool) {
+        let text = error.to_string();
+        let is_paused = error.is_pause();
+        let known = earlier.filter(|earlier| {
+            let (at, warning) = &earlier.warned;
+            (earlier.is_paused || !is_paused) && (*warning == text || now - *at < WARNING_SPACING)
+        });
+        let warned = known.map_or_else(|| (now, text.clone()), |known| known.warned.clone());
+        let first = earlier.map_or(now, |earlier| earlier.first);
+        let is_foreign = matches!(error, LakeError::OtherCluster { .. });
+        (Problem { first, last: now, text, is_foreign, is_paused, warned }, known.is_none())
+    }
 }
 
 impl Status {
@@ -300,15 +320,10 @@ impl Worker {
     }
 
     fn report(&self, error: &LakeError) {
-        let text = error.to_string();
-        let last = Instant::now();
-        let first = self.status.borrow().problem.as_ref().map(|problem| problem.first);
-        let is_new_pause = error.is_pause() && self.status.borrow().problem.as_ref().is_some_and(|it| !it.is_paused);
-        if first.is_none() || is_new_pause {
-            warn!("{text}");
+        let (problem, is_news) = Problem::after(self.status.borrow().problem.as_ref(), error, Instant::now());
+        if is_news {
+            warn!("{error}");
         }
-        let is_foreign = matches!(error, LakeError::OtherCluster { .. });
-        let problem = Problem { first: first.unwrap_or(last), last, text, is_foreign, is_paused: error.is_pause() };
         self.status.send_modify(|status| status.problem = Some(problem));
     }
 
@@ -552,5 +567,22 @@ fn is_transient(error: LakeError) -> bool {
         LakeError::Client(ClientError::Refused { code: ErrorCode::BrokerNotAvailable, .. }) => true,
         LakeError::Client(error) => error.is_retriable(),
         error => matches!(error, LakeError::Truncated(_)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_reason_is_logged_once() {
+        let start = Instant::now();
+        let mut earlier = None;
+        for (seconds, why, warns) in [(0, "down", true), (5, "401", false), (35, "401", true), (99, "401", false)] {
+            let error = LakeError::Catalog { status: None, why: why.to_owned() };
+            let (problem, is_news) = Problem::after(earlier.as_ref(), &error, start + Duration::from_secs(seconds));
+            assert_eq!((problem.first, is_news), (start, warns));
+            earlier = Some(problem);
+        }
     }
 }
