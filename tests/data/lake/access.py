@@ -57,6 +57,7 @@ def erasure_needs_alter(broker, lake):
         client.set_acls(*(acl("alice", operation, "TOPIC", "t-allowed") for operation in ("READ", "DESCRIBE_CONFIGS", "ALTER")))
     lake.start()
     wait_for_table(broker, lake, erasure)
+    wait_until(lambda: "cannot see the lag" in lake.last_words(), PATIENCE_SECONDS, "the lake misses the permission for its group")
 
 
 def run(suite):

@@ -140,6 +140,7 @@ class Values:
         query = "select sum(a.n + b.n) from lake.topics.shop.new-orders a join shop.new-orders b using (_offset)"
         same(self.shell.values(query, self.catalog), [[3]])
         self.shell.fails("from lake.topics.absent", self.catalog, says="The lake has no table `absent`")
+        self.shell.fails(query, f"{self.catalog}/v1", says="No catalog answers")
         self.lake.stop()
         self.shell.fails(query, self.catalog, says="Start `yeoul lake`")
         check("No lake answers" in self.get("/topics/shop.new-orders/table"), "the console shows a table without a lake")

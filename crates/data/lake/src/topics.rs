@@ -109,10 +109,13 @@ impl Selection {
     /// Returns the warning for a cluster in which no topic is selected.
     fn advice(&self) -> &'static str {
         match self.pattern {
-            Some(_) => "no topic matches --topics yet. The pattern must match a whole name. Separate names with |",
+            Some(_) => {
+                "no topic matches --topics yet. The pattern must match a whole name. Separate names with |. \
+                 With ACLs, the lake needs Read and DescribeConfigs on the topics"
+            }
             None => {
                 "no topic has a table yet. Run `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`, \
-                 or select topics with --topics"
+                 or select topics with --topics. With ACLs, the lake needs Read and DescribeConfigs on the topics"
             }
         }
     }
@@ -376,12 +379,21 @@ pub fn is_topic_name(name: &str) -> bool {
 /// Never returns.
 pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers) {
     let mut reported = Vec::new();
+    let mut has_warned = false;
     loop {
         sleep(DISCOVERY_INTERVAL).await;
         let offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
         if offsets != reported {
             match cluster.alter_group_offsets(group, &offsets).await {
                 Ok(()) => reported = offsets,
+                Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) && !has_warned => {
+                    has_warned = true;
+                    warn!(
+                        "`yeoul lag` and `yeoul status` cannot see the lag of the tables. An administrator can run \
+                         `yeoul acls --add --allow-principal User:NAME --operation Read --group {group} \
+                         --resource-pattern-type prefixed`"
+                    );
+                }
                 Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
             }
         }

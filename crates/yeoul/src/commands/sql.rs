@@ -32,6 +32,8 @@ use reader::{ReadError, Reader, Table};
 
 const SCRATCH_PREFIX: &str = "yeoul-sql-";
 
+const NO_CATALOG: &str = ". Start `yeoul lake`, or set --catalog to http://HOST:PORT, or to https://HOST:PORT with TLS";
+
 const EXAMPLES: &str = "\
   yeoul sql 'select carrier, count(*) from flights group by all'
   yeoul sql 'select _offset, _timestamp, _key, dest from flights order by _timestamp desc limit 10'
@@ -175,12 +177,21 @@ async fn check_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) ->
         Ok(table) => table,
         Err(why) => {
             let is_running = why.kind() == io::ErrorKind::InvalidData || catalog.check().await.is_ok();
-            let advice = if is_running { "" } else { ". Start `yeoul lake`, or set --catalog" };
+            let advice = if is_running { "" } else { NO_CATALOG };
             return Err(format!("Cannot load the table `{name}` from the catalog at {url}: {why}{advice}"));
         }
     };
+    // A wrong path gives the same status as a missing table.
+    if table.is_none()
+        && let Err(why) = catalog.check().await
+    {
+        return Err(format!("No catalog answers at {url}: {why}{NO_CATALOG}"));
+    }
     let table = table.ok_or_else(|| {
-        format!("The lake has no table `{name}`. A topic gets a table with the setting yeoul.table.enable=true")
+        format!(
+            "The lake has no table `{name}`. A topic gets a table with the setting yeoul.table.enable=true. \
+             With ACLs, the lake needs Read and DescribeConfigs on it"
+        )
     })?;
     if table.is_foreign(cluster_id) {
         return Err(format!(

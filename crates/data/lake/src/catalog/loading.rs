@@ -24,7 +24,7 @@ const COMPLETE: &str = "yeoul.complete";
 const MISSING: &str = "this process does not see the last commit of the table's owner. \
     If they write to different storages, give each storage its own --group";
 const UNFILLED: &str =
-    "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable";
+    "this process does not fill the table: the topic is deleted, not selected or hidden by ACLs, or no broker answers";
 
 /// What the process that fills a table knows about its missing records.
 #[derive(Default, Serialize, Deserialize)]
