@@ -18,7 +18,6 @@ use crate::catalog::listener::{Service, Tls};
 use crate::catalog::logins::Logins;
 use crate::flags::{EXAMPLES, Flags, HELP};
 use crate::group::names::{self, host_name};
-use crate::group::plan::Contact;
 use crate::settings::Settings;
 use crate::store::{Catalog, Store};
 use crate::topics::Selection;
@@ -139,8 +138,8 @@ impl Flags {
         names::group(&self.group, place)
     }
 
-    /// Returns how other processes reach the catalog that listens at `url`, and a client for their catalogs.
-    pub fn contact(&self, url: &str) -> Result<(Contact, Endpoint), String> {
+    /// Returns where other processes reach the catalog that listens at `url`, and a client for their catalogs.
+    pub fn contact(&self, url: &str) -> Result<(String, Endpoint), String> {
         let host = format!("//{}:", host_name());
         let default = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
         let url = self.advertised_url.as_ref().unwrap_or(&default).trim_end_matches('/').to_owned();
@@ -151,8 +150,7 @@ impl Flags {
             true => Endpoint::external(parsed, |key| properties.get(key).map(str::to_owned)),
             false => Ok(Endpoint::new(parsed)),
         };
-        let token = getrandom::u64().map_err(|error| error.to_string())?;
-        Ok((Contact { url, token }, client.map_err(|error| error.to_string())?))
+        Ok((url, client.map_err(|error| error.to_string())?))
     }
 
     /// Returns the service of `--listen`.

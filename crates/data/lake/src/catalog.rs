@@ -63,7 +63,7 @@ struct Call {
 
 async fn answer(call: &Call, logins: Option<&Arc<Logins>>, workers: &Workers) -> Reply {
     let request = &call.head;
-    if let Some(freshness) = owners::answer(request.uri.path(), workers).await {
+    if let Some(freshness) = owners::answer(request.uri.path(), header(request, "authorization"), workers).await {
         return response(request, Ok(json!(freshness)));
     }
     if let Some(logins) = logins

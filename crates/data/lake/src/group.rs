@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Backoff, ClientError, ClientOptions, Cluster};
+use host::{OsRandom, Random};
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
@@ -39,6 +40,8 @@ type Result<T> = std::result::Result<T, ClientError>;
 #[derive(Clone, Default)]
 pub struct Group {
     pub contact: Contact,
+    /// Random for each start. It proves to the other members that a request comes from this process.
+    pub secret: String,
     offer: watch::Sender<Offer>,
     /// `None` until the member has looked for other members.
     pub plan: watch::Sender<Option<Plan>>,
@@ -74,13 +77,14 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(cluster: &Cluster, group_id: String, listen: SocketAddr, contact: Contact) -> Member {
+    pub fn new(cluster: &Cluster, group_id: String, listen: SocketAddr, url: String) -> Member {
         let client_id = names::client_id(listen);
         // No retry fits before a deadline, so an absent coordinator delays no start. `run` repeats the requests.
         let pause = 2 * cluster.options().retry_for;
         let retry_backoff = Backoff { first: pause, max: pause };
         let options = ClientOptions { client_id, retry_backoff, ..cluster.options().clone() };
-        let group = Group { contact, ..Group::default() };
+        let secret = format!("{:016x}{:016x}", OsRandom.next_u64(), OsRandom.next_u64());
+        let group = Group { contact: Contact { url, id: plan::digest(&secret) }, secret, ..Group::default() };
         Member {
             offers: group.offer.subscribe(),
             group,

@@ -108,8 +108,8 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     }
     let registrar = Registrar::new(private.share_connections(), store.location());
     let group_cluster = lister.share_connections();
-    let (contact, peer_client) = flags.contact(&url)?;
-    let mut member = Member::new(&cluster, flags.sharing_group(&store), listener.local_addr()?, contact);
+    let (advertised_url, peer_client) = flags.contact(&url)?;
+    let mut member = Member::new(&cluster, flags.sharing_group(&store), listener.local_addr()?, advertised_url);
     let mut shared = Shared::new(store, flags.commit_interval(), cores);
     shared.keys_max = flags.upsert_keys_max;
     shared.registry = Some(registry);

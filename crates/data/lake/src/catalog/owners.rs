@@ -43,18 +43,21 @@ async fn problem_of(peer: &Contact, workers: &Workers) -> Option<String> {
 }
 
 async fn request(owner: &Contact, action: &str, topic: &str, workers: &Workers) -> io::Result<Freshness> {
-    let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.token));
+    let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.id));
     let url = url.ok_or(io::ErrorKind::InvalidInput)?;
     let timeout = Duration::from_secs(1) + if action == "peek" { Duration::ZERO } else { workers.shared.wait_max() };
     let endpoint = Endpoint { url, timeout, ..workers.peer_client.clone() };
-    Ok(serde_json::from_slice(&endpoint.get().await?.success()?)?)
+    let response = endpoint.get_as(&format!("Bearer {}", workers.group.secret).into()).await?;
+    Ok(serde_json::from_slice(&response.success()?)?)
 }
 
-/// Answers [`ask`]. `None` for another path, a wrong token, or a table that this process does not fill.
-pub async fn answer(path: &str, workers: &Workers) -> Option<Freshness> {
+/// Answers [`ask`]. `None` for another path, a caller outside the group, or a table that this process does not fill.
+pub async fn answer(path: &str, authorization: &str, workers: &Workers) -> Option<Freshness> {
     let asked = Instant::now();
-    let ["", "owner", token, action, topic] = Vec::from_iter(path.split('/'))[..] else { return None };
-    if token.parse() != Ok(workers.group.contact.token) {
+    let ["", "owner", id, action, topic] = Vec::from_iter(path.split('/'))[..] else { return None };
+    let is_peer = workers.group.plan.borrow().as_ref()?.has_peer(authorization.strip_prefix("Bearer ")?);
+    // The owner's address can lead to another process.
+    if !is_peer || id != workers.group.contact.id {
         return None;
     }
     match action {

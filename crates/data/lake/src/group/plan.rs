@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use client::{Assignor, PreviousAssignment};
+use protocol::scram::ScramMechanism;
 use serde::{Deserialize, Serialize};
 
 use crate::topics::is_topic_name;
@@ -11,8 +13,12 @@ use crate::topics::is_topic_name;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Contact {
     pub url: String,
-    /// A random number for each start. It lets a caller request commits, but shows no rows.
-    pub token: u64,
+    /// The digest of the process's secret. Each user with `Describe` on the group can read it.
+    pub id: String,
+}
+
+pub fn digest(secret: &str) -> String {
+    format!("{:x}", Bytes::from(ScramMechanism::Sha256.hash(secret.as_bytes())))
 }
 
 /// The topics whose tables a process can maintain.
@@ -94,6 +100,12 @@ impl Plan {
         owners
     }
 
+    /// Whether another member has this secret.
+    pub fn has_peer(&self, secret: &str) -> bool {
+        let id = digest(secret);
+        self.peers.iter().any(|peer| peer.contact.id == id)
+    }
+
     /// Whether this process may write the topic's table.
     pub fn owns(&self, topic: &str) -> bool {
         let is_assigned = self.own.fills.contains(topic) || self.own.erases.contains(topic);
@@ -108,10 +120,10 @@ mod tests {
     /// Each member has the topics that it can fill, that it can erase, and that it fills now. A letter is a topic.
     fn plans(members: &[[&str; 3]]) -> Vec<Plan> {
         let names = |letters: &str| BTreeSet::from_iter(letters.chars().map(String::from));
-        let candidates = BTreeMap::from_iter((0..).zip(members).map(|(token, [fills, erases, filling])| {
+        let candidates = BTreeMap::from_iter((0..).zip(members).map(|(number, [fills, erases, filling])| {
             let offer = Offer { fills: names(fills), erases: names(erases) };
-            let contact = Contact { token, ..Contact::default() };
-            (token.to_string(), Candidate { contact, offer, filling: Vec::from_iter(names(filling)), generation: 1 })
+            let contact = Contact { id: digest(&format!("secret-{number}")), ..Contact::default() };
+            (number.to_string(), Candidate { contact, offer, filling: Vec::from_iter(names(filling)), generation: 1 })
         }));
         candidates.values().map(|it| Plan::new(divide(&candidates), &it.contact)).collect()
     }
@@ -124,6 +136,13 @@ mod tests {
     fn a_new_process_gets_an_even_share_and_no_other_topic_moves() {
         let plans = plans(&[["abcdef", "", "ace"], ["abcdef", "", "bdf"], ["abcdef", "", ""]]);
         assert_eq!(owned(&plans), ["ce", "df", "ab"]);
+    }
+
+    #[test]
+    fn the_description_of_the_group_does_not_make_its_reader_a_peer() {
+        let plan = plans(&[["a", "", ""], ["b", "", ""]]).remove(0);
+        assert!(plan.has_peer("secret-1"));
+        assert!(!plan.has_peer(&plan.peers[0].contact.id) && !plan.has_peer(""));
     }
 
     #[test]
