@@ -171,9 +171,8 @@ async fn route(request: &Parts, caller: &mut Caller, workers: &Workers) -> Resul
         (_, ["v1", "namespaces", NAMESPACE]) => Ok(json!({"namespace": [NAMESPACE], "properties": {}})),
         (_, ["v1", "namespaces", NAMESPACE, "tables"]) => {
             let identifier = |name| json!({"namespace": [NAMESPACE], "name": name});
-            Ok(
-                json!({"identifiers": Vec::from_iter(loading::list(caller, workers).await?.into_iter().map(identifier))}),
-            )
+            let names = loading::list(caller, workers).await?;
+            Ok(json!({"identifiers": Vec::from_iter(names.into_iter().map(identifier))}))
         }
         (_, ["v1", "namespaces", NAMESPACE, "tables", name]) => load(request, name, caller, workers).await,
         (_, ["v1", "namespaces", _, "tables", _]) => Err(not_found("NoSuchTableException", only_namespace())),

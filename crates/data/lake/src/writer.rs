@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{TryFutureExt, try_join_all};
+use host::{OsRandom, Random};
 
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
@@ -152,9 +153,9 @@ impl Writer {
         now_ms: i64,
     ) -> Result<Writer> {
         let (point, version) = CommitPoint::open(store, &location, maintenance).await?;
-        let names = Names::new(location, random()?, version.as_ref().map_or(0, |it| it.number));
+        let names = Names::new(location, OsRandom.next_u64(), version.as_ref().map_or(0, |it| it.number));
         let mut table = match version {
-            None => Table::new(schema, names, random_uuid()?),
+            None => Table::new(schema, names, random_uuid()),
             Some(Version { number: 0, metadata, .. }) => Table::new(schema, names, metadata.table_uuid),
             Some(Version { metadata, .. }) => {
                 let manifests = read_manifests(store, metadata.snapshot()).await?;
@@ -348,12 +349,8 @@ pub async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
     store.get_throttled(path).await?.filter(|file| is_intact(file)).ok_or_else(|| LakeError::Damaged(path.to_owned()))
 }
 
-fn random() -> io::Result<u64> {
-    getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
-}
-
 /// Returns a UUID of version 4 in its usual text form.
-fn random_uuid() -> io::Result<String> {
-    let hex = format!("{:016x}{:016x}", random()?, random()?);
-    Ok(format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..]))
+fn random_uuid() -> String {
+    let hex = format!("{:016x}{:016x}", OsRandom.next_u64(), OsRandom.next_u64());
+    format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }

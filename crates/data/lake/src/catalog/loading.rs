@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Caller, Refusal, owners};
 use crate::error::LakeError;
-use crate::iceberg::schema::id;
+use crate::iceberg::schema::Schema;
 use crate::topics::{Workers, is_topic_name};
 use crate::worker::tables::Kind;
 use crate::worker::{Problem, Status};
@@ -261,9 +261,8 @@ impl Version {
     }
 
     pub fn rename_partition_column(&mut self) {
-        let fields = self.metadata.schemas.iter_mut().flat_map(|schema| &mut Arc::make_mut(schema).fields);
-        for field in fields.filter(|field| field.id == id::PARTITION) {
-            field.name = PARTITION_ALIAS.to_owned();
+        for schema in &mut self.metadata.schemas {
+            *schema = Schema::clone(schema).with_partition_name(PARTITION_ALIAS).into();
         }
     }
 }

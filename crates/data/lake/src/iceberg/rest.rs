@@ -94,20 +94,12 @@ pub fn create_request(name: &str, location: &str) -> Value {
         CHECKPOINT: json!(Checkpoint::default()).to_string(),
     });
     // A catalog numbers the fields of a new table anew. These columns get the ids that they have.
-    let schema = with_partition_name(Schema::with([]), PARTITION_ALIAS);
+    let schema = Schema::with([]).with_partition_name(PARTITION_ALIAS);
     json!({"name": name, "location": location, "schema": schema, "properties": properties})
 }
 
-/// Spark cannot read a column with the name `_partition`.
-fn with_partition_name(mut schema: Schema, name: &str) -> Schema {
-    for field in schema.fields.iter_mut().filter(|field| field.id == id::PARTITION) {
-        field.name = name.to_owned();
-    }
-    schema
-}
-
 fn parse_schema(json: &Value) -> Option<Schema> {
-    Schema::deserialize(json).ok().map(|schema| with_partition_name(schema, "_partition"))
+    Schema::deserialize(json).ok().map(|schema| schema.with_partition_name("_partition"))
 }
 
 impl CatalogTable {
@@ -284,7 +276,7 @@ impl CatalogTable {
                 last_id = last_id.saturating_add(1);
                 let new = Schema { id: last_id, fields: schema.fields.clone() };
                 known.push(new.clone());
-                updates.push(json!({"action": "add-schema", "schema": with_partition_name(new, PARTITION_ALIAS)}));
+                updates.push(json!({"action": "add-schema", "schema": new.with_partition_name(PARTITION_ALIAS)}));
             }
             ids.insert(schema.id, equal.unwrap_or(last_id));
         }

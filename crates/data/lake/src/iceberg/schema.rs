@@ -110,6 +110,14 @@ impl Schema {
         Schema::with([Field::raw_value(), Field::primitive(id::ERROR, "_error", Primitive::String)])
     }
 
+    /// Renames the column with the Kafka partition, because Spark cannot read a column named `_partition`.
+    pub fn with_partition_name(mut self, name: &str) -> Schema {
+        for field in self.fields.iter_mut().filter(|field| field.id == id::PARTITION) {
+            field.name = name.to_owned();
+        }
+        self
+    }
+
     /// Returns these columns, followed by those that all tables have.
     pub fn with(first: impl IntoIterator<Item = Field>) -> Schema {
         let header = vec![

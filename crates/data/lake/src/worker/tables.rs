@@ -338,9 +338,9 @@ impl Tables {
         let mut records = Maintained::open(store, Kind::Records, topic, maintenance).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;
         records.writer.table.metadata.properties.insert(CLUSTER_ID.to_owned(), source.cluster_id.clone());
-        let errors = match newest_version(store, &Kind::Errors.location(store, topic)).await?.is_none() {
-            true => None,
-            false => Some(Maintained::open(store, Kind::Errors, topic, maintenance).await?),
+        let errors = match newest_version(store, &Kind::Errors.location(store, topic)).await? {
+            None => None,
+            Some(_) => Some(Maintained::open(store, Kind::Errors, topic, maintenance).await?),
         };
         Ok(Tables { shared, topic: topic.to_owned(), records, errors, has_erased: false })
     }
