@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import ssl
 import subprocess
 import tempfile
@@ -136,6 +137,13 @@ def refusals(lake):
         check(done.returncode != 0 and reason in done.stderr, done.stderr)
 
 
+def limits(lake):
+    """connections cannot take all descriptors, and no core dump has the callers' passwords"""
+    same(*resource.prlimit(lake.process.pid, resource.RLIMIT_NOFILE))
+    soft, hard = resource.prlimit(lake.process.pid, resource.RLIMIT_CORE)
+    same(soft, 1 if hard else 0)
+
+
 def renewal(lake):
     """the catalog loads a renewed certificate"""
     new = lake.broker.authority.issue("lake").read_text()
@@ -172,6 +180,6 @@ def run(suite):
                 create_topic(broker, topic)
                 send(producer_for(broker), topic, {"n": 1}, b"no JSON")
             with SecuredLake(broker) as lake:
-                short = [permissions, refusals]
+                short = [permissions, limits, refusals]
                 for case in [engines, second_process, *short, strangers, renewal, outage] if NIGHTLY else short:
                     suite.step(case.__doc__, case, lake)

@@ -58,6 +58,9 @@ fn main() -> ExitCode {
     let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
     let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
+    host::forbid_core_dumps();
+    // With a limit of 1,024, idle connections to the two listeners could leave no descriptor for a commit.
+    host::raise_open_files();
     // Other users get no access to new files. The umask still decides about the group, through which other readers get
     // access.
     umask(umask(Mode::RWXO) | Mode::RWXO);
