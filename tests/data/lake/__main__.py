@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,values,widening,erasure,partitions,external,logins,access,engines,failover,sharing,page,spark,bucket,azure,standalone]
+    tests/run lake [--only=crashes,tables,values,widening,erasure,partitions,external,logins,access,engines,failover,sharing,handover,page,spark,bucket,azure,standalone]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -12,14 +12,14 @@ from pathlib import Path
 from tests.data.lake import access, azurite, bucket, erasure, failover, logins, page, partitions, sharing, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
-from tests.data.lake.servlet import commits
+from tests.data.lake.servlet import commits, handover
 from tests.data.lake.spark import standalone
 from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
 AREAS = ["crashes", "tables", "values", "widening", "erasure", "partitions", "external", "logins", "access"]
-LONG_AREAS = ["engines", "failover", "sharing", "page", "spark", "bucket", "azure", "standalone"]
+LONG_AREAS = ["engines", "failover", "sharing", "handover", "page", "spark", "bucket", "azure", "standalone"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
 
@@ -91,6 +91,8 @@ def main():
         failover.run(suite)
     if "sharing" in areas:
         sharing.run_at_night(suite)
+    if "handover" in areas:
+        handover.run(suite)
     if "page" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Broker(home, "yeoul") as broker:
             suite.step("the page leads from a topic to a chart", page.notebook, broker)

@@ -39,12 +39,18 @@ def widen(broker, lake, secret):
         prices.read_complete()
 
 
+def logins(server):
+    """The environment of a lake, and the statement for DuckDB."""
+    environment = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
+                   "AWS_ENDPOINT": f"http://{server.address}", "AWS_ALLOW_HTTP": "true"}
+    secret = f"create secret (type s3, key_id '{KEY}', secret '{SECRET}', endpoint '{server.address}', url_style 'path', use_ssl false)"
+    return environment, secret
+
+
 def run(suite, broker):
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
-        environment = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
-                       "AWS_ENDPOINT": f"http://{server.address}", "AWS_ALLOW_HTTP": "true"}
-        secret = f"create secret (type s3, key_id '{KEY}', secret '{SECRET}', endpoint '{server.address}', url_style 'path', use_ssl false)"
+        environment, secret = logins(server)
         properties = {"s3.endpoint": environment["AWS_ENDPOINT"], "s3.access-key-id": KEY, "s3.secret-access-key": SECRET, "s3.region": "us-east-1"}
         flags = ["--topics", "bucket.*", "--commit-interval-ms", "100", "--log-level", "info,yeoul_lake=debug"]
         with Lake(broker, *flags, location="s3://tables/lake", environment=environment) as lake:

@@ -1,0 +1,112 @@
+"""Two lake processes share a bucket, with each kind of catalog."""
+
+import signal
+import urllib.error
+from contextlib import ExitStack, suppress
+from unittest.mock import patch
+
+from tests.data.lake.bucket import logins
+from tests.data.lake.erasure import yeoul
+from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
+from tests.data.lake.servlet import Servlet
+from tests.data.lake.servlet.proxy import Proxy
+from tests.data.lake.sharing import OFTEN, new_broker, sharing
+from tests.harness.checks import check, same, wait_until
+from tests.harness.object_stores import SeaweedFs
+
+DAY_MS = 86_400_000
+KINDS = {"days": {"partition_by": "day(_timestamp)"}, "keys": {"mode": "upsert"}}
+
+
+def handover(broker, server, name, *flags):
+    environment, secret = logins(server)
+    prices = []
+
+    def write(producer, price):
+        for n in range(len(prices), len(prices) + 10):
+            producer.begin_transaction()
+            for kind in KINDS:
+                send(producer, f"{name}-{kind}", {"n": n, "price": price}, key=str(n % 7), timestamp=(20_000 + n % 2) * DAY_MS)
+            send(producer, f"{name}-days", f"broken {n}")
+            (producer.commit_transaction if n % 5 else producer.abort_transaction)()
+            prices.append(price)
+
+    def verify(lake):
+        def select(columns, table):
+            def is_complete():
+                with suppress(urllib.error.HTTPError):
+                    return lake.complete(f"{name}-{table}")
+            wait_until(is_complete, PATIENCE_SECONDS, "the table exists")
+            return sorted(connection.sql(f'select {columns} from lake.topics."{name}-{table}"').fetchall())
+        connection, rows = lake.duckdb().execute(secret), [(n, price) for n, price in enumerate(prices) if n % 5]
+        same(select("n, price::double", "days"), rows)
+        same(select("n, price::double", "keys"), sorted({row[0] % 7: row for row in rows}.values()))
+        same(select("decode(_value)", "days.errors"), sorted((f"broken {n}",) for n, _ in rows))
+
+    def create():
+        for kind, settings in KINDS.items():
+            create_topic(broker, f"{name}-{kind}", format="json", **settings)
+        producer = producer_for(broker, **{"transactional.id": name})
+        producer.init_transactions()
+        return producer
+
+    producer, flags = create(), ("--topics", f"{name}-.*", *OFTEN, *flags)
+    with ExitStack() as stack:
+        first, second = (stack.enter_context(Lake(broker, *flags, location=f"{server.url}/{name}", environment=environment)) for _ in range(2))
+        wait_until(lambda: f'sharing the topics with ["{second.url}"]' in first.last_words(), PATIENCE_SECONDS, "the processes meet")
+        write(producer, 1)
+        verify(second)
+        write(producer, 1.5)
+        first.process.send_signal(signal.SIGSTOP)
+        verify(second)
+        for kind in KINDS:
+            yeoul("topics", "--bootstrap-server", broker.bootstrap, "--delete", "--topic", f"{name}-{kind}")
+        write(producer := create(), 2)
+        verify(second)
+        first.process.send_signal(signal.SIGCONT)
+        write(producer, 3)
+        verify(first)
+        write(producer, 1e300)
+        second.kill()
+        verify(first)
+
+
+def cached(broker, servlet):
+    with Proxy(servlet, broker.home) as proxy, sharing(broker, "cached", 1) as case:
+        def start(token):
+            config = broker.home / token
+            config.write_text(f"token={token}\nwarehouse=our house\nssl.truststore.type=PEM\nssl.truststore.location={proxy.certificate}")
+            lake = case.start("--catalog", proxy.url, "--catalog-config", config)
+            case.count(lake)
+            return lake
+        start(proxy.new_token())
+        other = start(token := proxy.new_token())
+        old, answer = servlet.send("GET", "/v1/namespaces/topics/tables/cached-0"), proxy.answer
+        case.send()
+        with patch.object(proxy, "answer", lambda *request: old if f"Bearer {token}" in request else answer(*request)):
+            same(other.metadata("cached-0")["properties"]["yeoul.complete"], "false")
+        case.count(other)
+
+
+def cut_off(broker, servlet):
+    with sharing(broker, "cut", 1) as case:
+        case.count(former := case.start("--catalog", servlet.url))
+        case.count(case.start("--catalog", servlet.url, "--group", "successor"))
+        broker.kill()
+        head = servlet.metadata("cut-0")["current-snapshot-id"]
+        for _ in range(2):
+            same(former.metadata("cut-0")["properties"]["yeoul.complete"], "false")
+        check(servlet.metadata("cut-0")["current-snapshot-id"] == head, "a process without a broker has taken the table back")
+        broker.restart()
+        case.verify(former)
+
+
+def run(suite):
+    with new_broker("yeoul", properties={"log.retention.ms": "-1", "auto.create.topics.enable": "false"}) as broker, Servlet(broker.home) as servlet:
+        with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
+            for name, *flags in [("built-in",), ("external", "--catalog", servlet.url)]:
+                suite.step(f"S3, {name} catalog: a pause, recreated topics and a kill leave each row once", handover, broker, server, name, *flags)
+        suite.step("a table is incomplete if the catalog's response lacks the owner's commit", cached, broker, servlet)
+        suite.step("a process without a broker leaves the table to its successor", cut_off, broker, servlet)
+        if suite.failed:
+            print(f"-- last lines of the lake's log:\n{(broker.home / 'lake.log').read_text(errors='replace')[-6000:]}", flush=True)
