@@ -21,7 +21,7 @@ pub fn expire(snapshots: &mut Vec<Arc<Snapshot>>, now_ms: i64) {
 
 /// Whether an idle table needs a commit to release its old files. The delay lets one commit expire all snapshots.
 pub fn is_due(snapshots: &[Arc<Snapshot>], now_ms: i64) -> bool {
-    matches!(snapshots, [.., previous, _] if now_ms - previous.timestamp_ms >= GRACE_MS)
+    matches!(snapshots, [_, .., current] if now_ms - current.timestamp_ms >= GRACE_MS)
 }
 
 /// Files that are unused since this time or longer can be deleted.

@@ -96,6 +96,19 @@ fn the_deletion_of_many_files_gives_no_large_manifest() {
 }
 
 #[test]
+fn an_idle_table_comes_to_rest_although_each_commit_to_an_external_catalog_adds_a_snapshot() {
+    let mut table = Simulation::new().table;
+    for minute in 0..600 {
+        let now_ms = START_MS + minute * 60_000;
+        if minute < 2 || expiry::is_due(&table.metadata.snapshots, now_ms) {
+            table.append(Vec::new(), Progress::default(), now_ms);
+            table.finish_commit(now_ms);
+        }
+    }
+    assert_eq!(table.names.version(), 3);
+}
+
+#[test]
 fn an_idle_table_releases_all_old_files_with_one_commit() {
     let mut table = Simulation::new();
     for _ in 0..200 {
