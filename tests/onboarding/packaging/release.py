@@ -4,10 +4,12 @@ import json
 import os
 import re
 import subprocess
+import tempfile
+from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, yeoul_binary
 from tests.harness.checks import check
-from tests.onboarding.packaging.image.build import DEBIAN, DISTROLESS, copy_duckdb, debian, run
+from tests.onboarding.packaging.image.build import CACHE, DEBIAN, DISTROLESS, copy_duckdb, debian, run
 
 RELEASE = REPOSITORY / "packaging" / "release"
 WORKFLOW = REPOSITORY / ".github" / "workflows" / "release.yml"
@@ -16,6 +18,7 @@ IMAGE = "registry.example.com/team/yeoul"
 
 def check_release(suite, home):
     suite.step("a release refuses the tag of another version", refuses_another_tag)
+    suite.step("a release needs no micromamba, which its job in the workflow lacks", installs_without_micromamba)
     if suite.nightly_step("one command builds the archive, the wheel, the images and the chart", builds_all, home):
         suite.step("the workflow pushes both images with their health checks", pushes_images, home)
 
@@ -23,6 +26,16 @@ def check_release(suite, home):
 def refuses_another_tag():
     done = subprocess.run([RELEASE], env={**os.environ, "TAG": "v0.0.0"}, capture_output=True, text=True, timeout=60)
     check(done.returncode == 1 and "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+
+
+def installs_without_micromamba():
+    (line,) = [line for line in RELEASE.read_text().splitlines() if "tests/run alone install" in line]
+    path = ":".join(folder for folder in os.get_exec_path() if not folder.startswith(str(CACHE)))
+    with tempfile.TemporaryDirectory(prefix="yeoul-cache-") as cache:
+        for installed in [CACHE / "venv", CACHE / "helm", *CACHE.glob("apache-kafka-*")]:
+            Path(cache, installed.name).symlink_to(installed)
+        Path(cache, "micromamba").symlink_to("/bin/false")
+        run("sh", "-c", line, cwd=REPOSITORY, env={**os.environ, "YEOUL_CACHE": cache, "PATH": f"{cache}:{path}", "NIGHTLY": "0"})
 
 
 def environment(home, **more):
