@@ -15,6 +15,8 @@ use crate::writer::{Entry, TOMBSTONE, newest_version, stored_versions};
 
 /// How often the command competes with a busy writer for the next version.
 const ATTEMPTS_MAX: usize = 100;
+const CHECK_CATALOG: &str = "Check --catalog, --namespace, and `warehouse` in --catalog-config. \
+    If one is wrong, deleting the files leaves a broken entry. A drop with the right flags removes it.";
 
 pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Box<dyn Error>> {
     let topic = &flags.topic;
@@ -25,6 +27,7 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
     }
     let location = store.location();
     let mut folders = Vec::new();
+    let mut warnings = String::new();
     let mut files = 0;
     let mut bytes = 0;
     for folder in [Kind::Records, Kind::Errors].map(|kind| kind.location(store, topic)) {
@@ -40,6 +43,9 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
             None => false,
         };
         let stored = store.all_files(&folder).await?;
+        if store.catalog.is_some() && !is_in_catalog && !stored.is_empty() {
+            warnings += &format!("The catalog lacks the table in {folder}. {CHECK_CATALOG}\n");
+        }
         files += stored.len();
         bytes += stored.values().sum::<u64>();
         folders.extend((is_in_catalog || !stored.is_empty()).then_some(folder));
@@ -51,7 +57,7 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
         drop_tables(store, topic).await.map_err(|error| format!("{error}. Run the command again"))?;
     }
     let note = format!(
-        "If the topic still has yeoul.table.enable=true or matches --topics, the lake fills a new table from the topic. To prevent \
+        "{warnings}If the topic still has yeoul.table.enable=true or matches --topics, the lake fills a new table from the topic. To prevent \
          that, run `yeoul configs --bootstrap-server BROKER --alter --topic {topic} --delete-config yeoul.table.enable`, and then drop \
          the table."
     );
