@@ -1,6 +1,6 @@
 //! Finds the topics that need a table, and keeps a worker running for each that this process owns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -133,6 +133,8 @@ pub struct Supervisor {
     requests: mpsc::Receiver<oneshot::Sender<()>>,
     /// The problems of the last discovery, which are not logged again.
     warned: Vec<String>,
+    /// The topics with a table that are not known to be deleted.
+    expected: BTreeSet<String>,
 }
 
 impl Supervisor {
@@ -158,7 +160,18 @@ impl Supervisor {
             discoveries,
         });
         let warned = Vec::new();
-        (Supervisor { cluster, for_workers, registrar, selection, workers: workers.clone(), requests, warned }, workers)
+        let expected = BTreeSet::new();
+        let supervisor = Supervisor {
+            cluster,
+            for_workers,
+            registrar,
+            selection,
+            workers: workers.clone(),
+            requests,
+            warned,
+            expected,
+        };
+        (supervisor, workers)
     }
 
     /// Never returns. `private` has the client id for the requests that only Yeoul knows.
@@ -224,6 +237,9 @@ impl Supervisor {
         let listed = metadata.topics.into_iter().filter(|topic| !topic.is_internal && exists(topic.error_code));
         let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
         ids.retain(|name, _| self.selection.admits(name));
+        let missing = Vec::from_iter(self.expected.iter().filter(|name| !ids.contains_key(*name)).cloned());
+        let denied = self.denied(&missing).await?;
+        problems.extend(denied.iter().map(|name| denial(name)));
         let mut found = Vec::new();
         for result in broker.call(&settings_request(ids.keys())).await?.results {
             let Some(id) = ids.remove(&result.resource_name) else { continue };
@@ -239,7 +255,26 @@ impl Supervisor {
         if found.is_empty() && problems.is_empty() {
             problems.push(self.selection.advice().to_owned());
         }
+        self.expected.retain(|name| !missing.contains(name) || denied.contains(name));
+        self.expected.extend(found.iter().map(|(topic, _)| topic.name.clone()));
         Ok((cluster_id, found))
+    }
+
+    /// Returns those topics that ACLs hide, unless their table is dropped. Only a request by name reveals a denial.
+    async fn denied(&mut self, missing: &[String]) -> Result<Vec<String>, ClientError> {
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut topics = self.cluster.metadata(Some(missing), false).await?.topics;
+        topics.retain(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        let mut denied = Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name));
+        let store = &self.workers.shared.store;
+        if !denied.is_empty()
+            && let Ok(Ok(tables)) = timeout(DISCOVERY_WAIT_MAX, store.folders(&Kind::Records.folder(store))).await
+        {
+            denied.retain(|name| tables.contains(name));
+        }
+        Ok(denied)
     }
 
     fn settings(&self, result: &DescribeConfigsResult) -> Result<Settings, String> {
@@ -327,6 +362,7 @@ impl Supervisor {
         let version = newest_version(store, &Kind::Records.location(store, name)).await?;
         if version.as_ref().is_some_and(|it| check_cluster(&it.metadata, cluster_id).is_ok()) {
             self.registrar.defer(name);
+            self.expected.insert(name.to_owned());
         }
         if let Some((topic, settings)) = version.and_then(|it| unfinished(name, cluster_id, &it.metadata)) {
             self.spawn(topic, Control { settings, is_stopping: true, is_retired: true, ..Control::default() })?;
@@ -358,6 +394,14 @@ fn unfinished(name: &str, cluster_id: &str, metadata: &Metadata) -> Option<(Topi
     let id = metadata.snapshot()?.summary.progress.topic_id.parse().ok()?;
     let declarations = properties.get(DECLARATIONS).cloned().unwrap_or_default();
     Some((Topic { name: name.to_owned(), id, cluster_id }, Settings { declarations, ..Settings::default() }))
+}
+
+fn denial(topic: &str) -> String {
+    format!(
+        "topic {topic}: ACLs hide it from the lake, so its table gets no rows and no erasures. Run `yeoul acls \
+         --bootstrap-server BROKER --add --allow-principal User:NAME --operation Read --operation DescribeConfigs \
+         --topic {topic}`, also if the topic is deleted. Or remove the table with `yeoul lake drop`"
+    )
 }
 
 fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeConfigsRequest {
