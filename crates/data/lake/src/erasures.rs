@@ -28,12 +28,13 @@ use crate::iceberg::metadata::Maintenance;
 use crate::reader::Topic;
 use crate::registration::{check_all_present, without_credentials};
 use crate::rows::erasure::Erasure;
+use crate::store::Store;
 use crate::table::marks::{self, Marks};
 use crate::table::names;
 use crate::topics::Workers;
 use crate::worker::Shared;
 use crate::worker::tables::{Kind, Tables, check_cluster};
-use crate::writer::{CleanFiles, check_own_files, delete_history, newest_version};
+use crate::writer::{CleanFiles, Entry, check_own_files, delete_history, newest_version};
 
 const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str = "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --bootstrap-server BROKER --add --operation Alter`";
@@ -169,7 +170,10 @@ pub async fn purge(
             }
             // Other programs mark the folders of a bucket with empty objects, which a drop cannot address.
             None if stored.values().all(|bytes| *bytes == 0) => continue,
-            None => return Err(LakeError::PartlyDropped),
+            None => {
+                delete_late_files(store, &location, &stored).await?;
+                continue;
+            }
         };
         let is_external = version.as_ref().is_some_and(|it| it.metadata.maintenance() == Maintenance::External);
         let is_marked = |it: &Arc<Erasure>| marks.contains_key(&it.request.erasure_id.to_string());
@@ -199,6 +203,26 @@ pub async fn purge(
         }
     }
     Ok(due)
+}
+
+/// Deletes the files that have arrived after a drop. Fails if other files remain.
+///
+/// The caller must list `stored` first, and then find no table. A new table has a metadata file or a claim before it
+/// has data files and manifests, so the list has none of those.
+async fn delete_late_files(store: &Store, location: &str, stored: &BTreeMap<String, u64>) -> Result<()> {
+    // Such a table is being created, or has lost only its claim.
+    if stored.keys().any(|path| names::is_metadata(path)) {
+        return Err(LakeError::PartlyDropped);
+    }
+    if let Some(entry) = Entry::at(store, location)
+        && entry.exists().await?
+    {
+        return Err(LakeError::OnlyInCatalog);
+    }
+    let is_late = |path: &str| names::written_for(path).is_some();
+    store.delete_durably(stored.keys().filter(|path| is_late(path))).await?;
+    let is_empty = stored.iter().all(|(path, bytes)| *bytes == 0 || is_late(path));
+    if is_empty { Ok(()) } else { Err(LakeError::PartlyDropped) }
 }
 
 fn newest_due(marks: &Marks, grace_ms: i64, now_ms: i64) -> Option<u64> {

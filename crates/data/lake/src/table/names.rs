@@ -84,8 +84,13 @@ pub fn can_have_values(path: &str) -> bool {
 
 /// Whether neither the lake nor an external catalog gives a file this name.
 pub fn is_foreign(path: &str) -> bool {
+    written_for(path).is_none() && !is_metadata(path)
+}
+
+/// Whether a file is a claim or a metadata file of any catalog, finished or not.
+pub fn is_metadata(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    written_for(name).is_none() && !name.starts_with(CLAIM) && !name.contains(".metadata.json")
+    name.starts_with(CLAIM) || name.contains(".metadata.json")
 }
 
 /// Returns the file that reserves a folder for a table of an external catalog.

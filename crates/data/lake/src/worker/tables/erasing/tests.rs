@@ -11,7 +11,7 @@ use crate::erasures::purge;
 use crate::iceberg::metadata::{Maintenance, Progress};
 use crate::reader::Topic;
 use crate::settings::Settings;
-use crate::store::Store;
+use crate::store::{Catalog, Store};
 
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 const GRACE_MS: i64 = 300_000;
@@ -223,6 +223,31 @@ async fn a_later_purge_deletes_the_file_of_a_paused_writer_and_spares_those_of_r
     assert_eq!(lake.rows().await.len(), 2);
     purge(&lake.shared, &lake.topic, 0, i64::MAX, &mut clean).await.unwrap();
     assert_eq!(lake.rows().await, expected);
+}
+
+#[tokio::test]
+async fn a_late_file_of_a_dropped_table_vanishes_unless_a_table_can_own_it() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![row(0, 1, b"a", "{}")]).await;
+    let stranger = Topic { cluster_id: "other".into(), ..lake.topic.clone() };
+    assert!(purge(&lake.shared, &stranger, 0, 0, &mut Default::default()).await.is_err());
+    assert_eq!(lake.rows().await.len(), 1);
+
+    lake.tables.stage(vec![row(1, 1, b"secret", "{}")], &TOPIC_ID.to_string(), &Settings::default()).await.unwrap();
+    let mut store = lake.shared.store.clone();
+    drop_tables(&store, "t").await.unwrap();
+    assert!(lake.tables.commit(&Progress::default(), &Settings::default()).await.is_err());
+    for name in ["v1.metadata.json#1", "_external-catalog", "00001-a.metadata.json"] {
+        let path = format!("{}/topics/t/metadata/{name}", store.location());
+        std::fs::write(&path, "{}").unwrap();
+        assert!(purge(&lake.shared, &lake.topic, 0, 0, &mut Default::default()).await.is_err());
+        std::fs::remove_file(path).unwrap();
+    }
+    store.catalog = Some(Catalog::new("http://127.0.0.1:1", "topics".into(), None).unwrap().into());
+    let silent = Shared::new(store, Duration::MAX, 1);
+    assert!(purge(&silent, &lake.topic, 0, 0, &mut Default::default()).await.is_err());
+    assert_eq!(lake.rows().await.len(), 1);
+    assert!(lake.purge(0).await && lake.files().await.is_empty());
 }
 
 #[tokio::test]
