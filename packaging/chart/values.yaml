@@ -72,6 +72,8 @@ lake:
   replicas: 1
   # With logins: the lake's own user, which is one of auth.users.
   user: lake
+  # With TLS and logins: a secret with the lake's own tls.key and tls.crt, from the authority in tls.secretName.
+  tlsSecretName: ""
   # How the catalog checks passwords: PLAIN for auth.users, or SCRAM-SHA-512.
   mechanism: PLAIN
   resources:

@@ -15,6 +15,12 @@
 {{- if and (gt (int $lake.replicas) 1) (not $isSecured) (not (regexMatch `"--catalog["=]` (toJson $lake.extraArgs))) }}
 {{- fail "Lake pods reach each other only with TLS and logins. Set tls.secretName and auth.secretName, or lake.replicas=1." }}
 {{- end }}
+{{- if and $isSecured (or (not $lake.tlsSecretName) (eq $lake.tlsSecretName $tls)) }}
+{{- fail "With the brokers' key, the lake could pose as a broker. Set lake.tlsSecretName to a secret with its own certificate." }}
+{{- end }}
+{{- if and $lake.tlsSecretName (not $isSecured) }}
+{{- fail "The lake uses TLS only with logins. Set tls.secretName and auth.secretName without auth.allowAnonymous, or remove lake.tlsSecretName." }}
+{{- end }}
 {{- if gt (len $name) 52 }}
 {{- fail (printf "The name %s must have at most 52 characters. Set fullnameOverride." $name) }}
 {{- end -}}
@@ -33,7 +39,7 @@ data:
     sasl.jaas.config={{ include "yeoul.login" $lake.user }};
     {{- end }}
   listener.properties: |
-    ssl.keystore.location=/etc/yeoul/tls
+    ssl.keystore.location=/etc/yeoul/lake-tls
     sasl.mechanism={{ $lake.mechanism }}
 ---
 apiVersion: v1
@@ -115,16 +121,19 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
-            {{- range list "settings" (and $tls "tls") (and $hasLogin "auth") | compact }}
+            {{- range list "settings" (and $tls "tls") (and $isSecured "lake-tls") (and $hasLogin "auth") | compact }}
             - {name: {{ . }}, mountPath: /etc/yeoul/{{ . }}, readOnly: true}
             {{- end }}
             {{- with $lake.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
         - {name: settings, configMap: {name: {{ $name }}}}
-        {{- /* The lake gets no secret with which it could log in as a node. */}}
+        {{- /* The lake gets no secret with which it could act as a node. */}}
         {{- if $tls }}
-        - {name: tls, secret: {secretName: {{ quote $tls }}{{ if not $isSecured }}, items: [{key: ca.crt, path: ca.crt}]{{ end }}}}
+        - {name: tls, secret: {secretName: {{ quote $tls }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- if $isSecured }}
+        - {name: lake-tls, secret: {secretName: {{ quote $lake.tlsSecretName }}}}
         {{- end }}
         {{- if $hasLogin }}
         - {name: auth, secret: {secretName: {{ quote .Values.auth.secretName }}, items: [{key: {{ quote $lake.user }}, path: {{ quote $lake.user }}}]}}

@@ -87,9 +87,16 @@ def ports():
 
 
 def lake():
-    """the lake's pods are no nodes, get only their own password, and serve other pods only with TLS and logins"""
+    """the lake's pods are no nodes, get only their own password and key, and serve other pods only with TLS and logins"""
     values = {"enabled": True, "location": "s3://bucket/lake", "user": "shop"}
-    plain, secured = (rendered(lake=values, **more)["StatefulSet/yeoul-lake"]["spec"]["template"] for more in ({}, SECURED))
+    charts = rendered(lake=values), rendered(lake=values | {"tlsSecretName": "own"}, **SECURED)
+    plain, secured = (chart["StatefulSet/yeoul-lake"]["spec"]["template"] for chart in charts)
+    same([it["secret"] for it in secured["spec"]["volumes"][2:-1]],
+         [{"secretName": "tls", "items": [{"key": "ca.crt", "path": "ca.crt"}]}, {"secretName": "own"}])
+    mounts = {it["name"]: it["mountPath"] for it in secured["spec"]["containers"][0]["volumeMounts"]}
+    check(f"location={mounts['lake-tls']}\n" in charts[1]["ConfigMap/yeoul-lake"]["data"]["listener.properties"], mounts)
+    for name, more in ("", SECURED), ("tls", SECURED), ("own", {}):
+        refused("lake.tlsSecretName", rendered, lake=values | {"tlsSecretName": name}, **more)
     same(["--listen=0.0.0.0:8181" in it["spec"]["containers"][0]["args"] for it in (plain, secured)], [False, True])
     same(secured["metadata"]["labels"]["app.kubernetes.io/name"], "yeoul-lake")
     same(secured["spec"]["volumes"][-1]["secret"]["items"], [{"key": "shop", "path": "shop"}])
