@@ -166,12 +166,41 @@ def own_certificate(broker):
         same(lake.ask("config").status_code, 503)
 
 
+def lost_acls(broker, topic="t-revoked"):
+    """a table whose topic loses its ACLs is incomplete and a problem, also after a restart, unlike a deleted topic"""
+    def expect(problems, complete):
+        line = f"yeoul_lake_discovery_problems {problems}"
+        wait_until(lambda: lake.get(TABLES) and line in requests.get(f"{lake.url}/metrics", timeout=PATIENCE_SECONDS).text,
+                   PATIENCE_SECONDS, line, pause=0.2)
+        same((lake.complete if complete else lake.metadata)(topic)["properties"]["yeoul.complete"] == "true", complete)
+    grants = [acl(READER[0], operation, "TOPIC", topic) for operation in ("READ", "DESCRIBE_CONFIGS")]
+    create_topic(broker, topic)
+    send(producer_for(broker), topic, {"n": 1})
+    allow(broker, *grants)
+    settings = write_settings(broker.home / "revoked.properties", login(broker, *READER))
+    with Lake(broker, "--command-config", settings, bootstrap=broker.address["BOTH"], location=str(broker.home / "revoked")) as lake:
+        expect(0, True)
+        allow(broker)
+        same(lake.metadata(topic)["properties"]["yeoul.complete"], "false")
+        expect(1, False)
+        check(f"topic {topic}: ACLs hide it" in lake.last_words(), lake.last_words())
+        lake.stop()
+        lake.start()
+        expect(1, False)
+        allow(broker, *grants)
+        expect(0, True)
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+        admin.delete_topics([topic])[topic].result(PATIENCE_SECONDS)
+        expect(0, False)
+
+
 def run(suite):
     properties = {**AUTHORIZER, "super.users": f"User:ANONYMOUS;User:{USER}", **of_listener("EXPIRING", {"ssl.client.auth": "required"})}
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home:
         broker = SecuredBroker(home, properties=properties)
         broker.format_flags.append(f'--add-scram=SCRAM-SHA-512=[name={READER[0]},password="{READER[1]}"]')
         with broker:
+            suite.nightly_step(lost_acls.__doc__, lost_acls, broker)
             allow(broker, acl("mina", "READ", "TOPIC", "t-open"), acl("mina", "DESCRIBE", "TOPIC", "t-listed"),
                   acl("mina", "READ", "TOPIC", "t-hidden.", PREFIXED), acl("mina", "READ", "TOPIC", "T-HIDDEN"))
             if NIGHTLY:

@@ -303,6 +303,17 @@ class Commits:
         same({path.partition("?")[2] for method, path, _ in self.proxy.requests if method == "DELETE"}, {"purgeRequested=false"})
         self.grow(topic)
 
+    def wrong_namespace(self, topic="misplaced"):
+        """a drop with a wrong namespace warns, and the right one removes the entry"""
+        self.start(topic)
+        self.admin(*DISABLE, topic)
+        paused(self.lake, topic, "does not fill")
+        for flags in [], ["--namespace=other"], ["--namespace=other", "--output=json"], ["--namespace=other", "--execute"]:
+            printed = yeoul("lake", "drop", "--topic", topic, "--location", self.lake.location, *self.flags, *flags)
+            same("catalog lacks the table" in printed and "--namespace" in printed, bool(flags))
+        self.drop(topic)
+        same(self.servlet.metadata(topic), None)
+
     def two_writers(self, topic="rivals"):
         """two writers without a common group leave each offset once"""
         self.start(topic)
@@ -324,7 +335,8 @@ class Commits:
 
 
 LONG_CASES = [Commits.late_commits, Commits.logins, Commits.widening, Commits.upserts, Commits.partitions, Commits.erasure, Commits.foreign_changes,
-              Commits.maintenance, Commits.ownership, Commits.switching, Commits.addresses, Commits.drops, Commits.two_writers, Commits.kills]
+              Commits.maintenance, Commits.ownership, Commits.switching, Commits.addresses, Commits.drops, Commits.wrong_namespace,
+              Commits.two_writers, Commits.kills]
 
 
 def run(suite):
