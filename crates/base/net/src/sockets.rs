@@ -63,6 +63,7 @@ impl Sockets for TcpSockets {
 /// # Errors
 /// If the host has no address on this machine, or the port is not available.
 pub async fn listen(host: &str, port: u16, options: SocketOptions) -> io::Result<TcpListener> {
+    host::os::refuse_shared_port(host, port)?;
     let (socket, wanted) = listener_socket(host, port).await?;
     socket.set_reuseaddr(true)?;
     let size = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);

@@ -134,6 +134,14 @@ pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
+/// Call it before a TCP listener binds, so that it does not take the local clients of another program.
+///
+/// # Errors
+/// None on Linux, where the bind itself fails.
+pub fn refuse_shared_port(_host: &str, _port: u16) -> io::Result<()> {
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

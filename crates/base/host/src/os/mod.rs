@@ -42,3 +42,18 @@ pub fn open_descriptors() -> io::Result<Vec<i32>> {
     let entries = fs::read_dir(DESCRIPTORS)?.flatten();
     Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_listener_does_not_hide_one_on_all_addresses() {
+        let bind = |port| refuse_shared_port("127.0.0.1", port).and_then(|()| TcpListener::bind(("127.0.0.1", port)));
+        let other = TcpListener::bind("0.0.0.0:0").unwrap();
+        assert_eq!(bind(other.local_addr().unwrap().port()).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        bind(0).unwrap();
+    }
+}

@@ -4,11 +4,13 @@
 
 use std::fs::File;
 use std::io;
+use std::net::{Ipv4Addr, TcpStream};
 use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
@@ -23,6 +25,8 @@ pub const DIRECT: Option<OFlags> = None;
 /// [`File::sync_data`]. Like [`File::sync_all`] for a directory, it uses `F_FULLFSYNC`, and never a weaker call.
 pub(crate) const DIRECT_SYNC: Option<OFlags> = None;
 pub(super) const DESCRIPTORS: &str = "/dev/fd";
+/// The loopback interface answers at once, unless a firewall drops the request.
+const CONNECT_MAX: Duration = Duration::from_millis(200);
 
 pub(crate) fn reserve(_file: &File, _at: u64, _len: u64, _keeps_size: bool) -> Result<(), Errno> {
     Err(Errno::OPNOTSUPP)
@@ -76,4 +80,14 @@ pub fn close_when_stalled(_socket: impl AsFd, _timeout_ms: u32) {}
 /// Always fails.
 pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has abstract sockets"))
+}
+
+/// Fails with `AddrInUse` if a program answers on that port of the loopback address.
+/// With `SO_REUSEADDR`, macOS binds `127.0.0.1` although another program, such as Docker, listens on all addresses.
+pub fn refuse_shared_port(host: &str, port: u16) -> io::Result<()> {
+    let wants_loopback_port = port != 0 && matches!(host, "" | "0.0.0.0" | "127.0.0.1" | "localhost");
+    if wants_loopback_port && TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), CONNECT_MAX).is_ok() {
+        return Err(Errno::ADDRINUSE.into());
+    }
+    Ok(())
 }

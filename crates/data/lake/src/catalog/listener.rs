@@ -85,8 +85,9 @@ fn read_files(properties: &Properties) -> Result<Settings, ConfigError> {
 }
 
 pub async fn bind(address: SocketAddr, flag: &str) -> Result<TcpListener, String> {
-    let listener = TcpListener::bind(address).await;
-    listener.map_err(|error| format!("cannot listen on {address}: {error}. Set another port with {flag}"))
+    let explain = |error: std::io::Error| format!("cannot listen on {address}: {error}. Set another port with {flag}");
+    host::os::refuse_shared_port(&address.ip().to_string(), address.port()).map_err(explain)?;
+    TcpListener::bind(address).await.map_err(explain)
 }
 
 /// Accepts connections. Never returns.

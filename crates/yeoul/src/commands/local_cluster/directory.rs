@@ -194,7 +194,8 @@ fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternat
 }
 
 fn is_in_use(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    let bound = host::os::refuse_shared_port("127.0.0.1", port).and_then(|()| TcpListener::bind(("127.0.0.1", port)));
+    bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// Returns the `server.properties` of a new node. The witness is the last controller.

@@ -113,6 +113,7 @@ pub(super) async fn bind_address(host: &str, port: u16) -> std::io::Result<TcpLi
     if matches!(host, "" | "0.0.0.0") {
         return net::listen(host, port, net::SocketOptions { backlog: 1024, ..net::SocketOptions::default() }).await;
     }
+    host::os::refuse_shared_port(host, port)?;
     TcpListener::bind((host, port)).await
 }
 
