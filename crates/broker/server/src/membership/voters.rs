@@ -110,6 +110,8 @@ pub(crate) async fn majority_unreachable(node: &Node) {
         if probes.iter().filter(|probe| **probe != Probe::Reached).count() <= voters.failures_max {
             reached_ms = node.host.clock.uptime_ms();
         }
+        // Slow DNS or TLS fails each probe, although the open connections work.
+        reached_ms = reached_ms.max(node.health.heartbeat.get());
     }
 }
 
