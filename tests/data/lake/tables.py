@@ -162,6 +162,9 @@ class Tables:
             request = [ConsumerGroupTopicPartitions("yeoul-lake", [TopicPartition("t-fresh", 0)])]
             return self.admin.list_consumer_group_offsets(request)["yeoul-lake"].result(30).topic_partitions[0].offset
         wait_until(lambda: committed() == 20, PATIENCE_SECONDS, "the group has the table's offset", pause=0.3)
+        late = ConsumerGroupTopicPartitions("yeoul-lake", [TopicPartition("t-fresh", 0, 5)])
+        same(self.admin.alter_consumer_group_offsets([late])["yeoul-lake"].result(30).topic_partitions[0].error, None)
+        wait_until(lambda: committed() == 20, PATIENCE_SECONDS, "the lake corrects a former owner's offset", pause=0.3)
 
     def refusals(self):
         self.admin.create_topics([NewTopic("plain", 1, 1)])["plain"].result(30)

@@ -422,14 +422,13 @@ pub fn is_topic_name(name: &str) -> bool {
 /// Copies the tables' offsets to a group, so that the usual tools show their lag. The lake never reads these offsets.
 /// Never returns.
 pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers) {
-    let mut reported = Vec::new();
     let mut has_warned = false;
     loop {
         sleep(DISCOVERY_INTERVAL).await;
         let offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
-        if offsets != reported {
+        if !offsets.is_empty() && !has_offsets(&mut cluster, group, &offsets).await {
             match cluster.alter_group_offsets(group, &offsets).await {
-                Ok(()) => reported = offsets,
+                Ok(()) => {}
                 Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) && !has_warned => {
                     has_warned = true;
                     warn!(
@@ -445,6 +444,12 @@ pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers
             debug!("cannot add the failed tables to group {group}: {error}");
         }
     }
+}
+
+/// Asks the group each time, because a late request of a former owner can overwrite its offsets.
+async fn has_offsets(cluster: &mut Cluster, group: &str, offsets: &[(TopicPartition, i64)]) -> bool {
+    let known = cluster.group_offsets(group).await.unwrap_or_default();
+    offsets.iter().all(|(partition, offset)| known.get(partition).is_some_and(|it| it.offset == *offset))
 }
 
 /// Gives a table that has never worked the first offsets of its topic, so that `yeoul status` sees its lag.
