@@ -166,7 +166,11 @@ pub async fn purge(
         };
         let marks = match &version {
             Some(version) => {
-                check_cluster(&version.metadata, &topic.cluster_id).map(|()| marks::load(&version.metadata))?
+                check_cluster(&version.metadata, &topic.cluster_id)?;
+                let paths = Vec::from_iter(stored.keys());
+                let late = names::of_dropped_tables(&paths, &version.metadata.table_uuid, version.number);
+                store.delete_durably(late).await?;
+                marks::load(&version.metadata)
             }
             // Other programs mark the folders of a bucket with empty objects, which a drop cannot address.
             None if stored.values().all(|bytes| *bytes == 0) => continue,

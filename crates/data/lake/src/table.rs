@@ -58,6 +58,7 @@ impl Table {
 
     /// Continues a stored table.
     pub fn resume(metadata: Metadata, names: Names, manifests: Vec<Manifest>) -> Table {
+        let names = names.of_table(&metadata.table_uuid);
         Table { metadata, names, manifests, next_deletes: DeleteFiles::default(), garbage: VecDeque::new() }
     }
 

@@ -1,5 +1,7 @@
 //! The names of a table's files. Each name contains the version of the commit for which it was written.
 
+use std::collections::BTreeSet;
+
 pub const DATA: &str = "data";
 pub const METADATA: &str = "metadata";
 /// A separate folder keeps the listing of metadata files short.
@@ -10,6 +12,8 @@ const CLAIM: &str = "_external-catalog";
 /// Creates the names for one writer of a table.
 pub struct Names {
     location: String,
+    /// Distinguishes this table from the dropped tables of its folder.
+    table: String,
     /// A random number that distinguishes this writer from all others.
     writer: u64,
     /// The version of the last metadata file; 0 for a new table.
@@ -19,7 +23,11 @@ pub struct Names {
 
 impl Names {
     pub fn new(location: String, writer: u64, version: u64) -> Names {
-        Names { location, writer, version, files: 0 }
+        Names { location, table: String::new(), writer, version, files: 0 }
+    }
+
+    pub(super) fn of_table(self, table_uuid: &str) -> Names {
+        Names { table: table_tag(table_uuid), ..self }
     }
 
     pub fn location(&self) -> &str {
@@ -58,7 +66,8 @@ impl Names {
 
     fn next(&mut self, folder: &str, extension: &str) -> String {
         self.files += 1;
-        format!("{}/{folder}/{:010}-{:016x}-{}.{extension}", self.location, self.version + 1, self.writer, self.files)
+        let Names { location, table, writer, version, files } = &*self;
+        format!("{location}/{folder}/{:010}-{writer:016x}-{files}-t{table}.{extension}", version + 1)
     }
 
     /// Whether a file was written for the last commit or an earlier commit.
@@ -75,6 +84,30 @@ pub fn written_for(path: &str) -> Option<u64> {
         name.split_once('-').filter(|(version, _)| version.len() >= 10).and_then(|(version, _)| version.parse().ok());
     let staged = || version_of(name.split_once('#')?.0);
     numbered.or_else(staged)
+}
+
+/// Takes the last digits, because the first digits of a UUID can be a time.
+fn table_tag(table_uuid: &str) -> String {
+    table_uuid.to_lowercase().chars().rev().filter(char::is_ascii_hexdigit).take(8).collect()
+}
+
+/// Returns the files that a dropped table has left in the folder of its successor.
+/// The caller must list `stored` first, and then read the UUID and the number of the newest version.
+pub fn of_dropped_tables<'a>(stored: &[&'a String], table_uuid: &str, newest: u64) -> Vec<&'a String> {
+    let versions = BTreeSet::from_iter(stored.iter().filter_map(|path| version_of(path)));
+    // After a gap, the newest version can itself be a late file of the dropped table.
+    if versions.iter().any(|version| *version != newest && !versions.contains(&version.saturating_add(1))) {
+        return Vec::new();
+    }
+    let own = table_tag(table_uuid);
+    stored.iter().copied().filter(|path| tag_of(path).is_some_and(|tag| tag != own)).collect()
+}
+
+/// `None` for the files of other programs, and of older versions of the lake.
+fn tag_of(path: &str) -> Option<&str> {
+    written_for(path)?;
+    let (stem, _) = path.rsplit('/').next()?.split_once('.')?;
+    stem.split('-').nth(3)?.strip_prefix('t')
 }
 
 /// Whether a file with one of the lake's names can have values of rows.

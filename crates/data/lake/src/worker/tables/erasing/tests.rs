@@ -226,6 +226,29 @@ async fn a_later_purge_deletes_the_file_of_a_paused_writer_and_spares_those_of_r
 }
 
 #[tokio::test]
+async fn a_late_file_of_a_dropped_table_vanishes_from_the_folder_of_its_successor() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![row(0, 1, b"secret", "{}")]).await;
+    let store = lake.shared.store.clone();
+    let data = lake.first_file();
+    let rows = store.get(&data).await.unwrap();
+    let metadata = store.get(&lake.tables.records.writer.version().file).await.unwrap();
+    drop_tables(&store, "t").await.unwrap();
+    lake.restart().await;
+    lake.commit(vec![row(1, 1, b"a", "{}")]).await;
+    let kept = lake.rows().await;
+
+    store.put(&data, rows).await.unwrap();
+    let late_version = format!("{}/topics/t/metadata/v99.metadata.json", store.location());
+    store.put(&late_version, metadata).await.unwrap();
+    lake.purge(0).await;
+    assert_eq!(lake.rows().await.len(), 2, "a late version does not condemn the files of the new table");
+    store.delete(&[late_version]).await.unwrap();
+    lake.purge(0).await;
+    assert_eq!(lake.rows().await, kept);
+}
+
+#[tokio::test]
 async fn a_late_file_of_a_dropped_table_vanishes_unless_a_table_can_own_it() {
     let mut lake = Lake::new().await;
     lake.commit(vec![row(0, 1, b"a", "{}")]).await;
