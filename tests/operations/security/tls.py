@@ -348,7 +348,11 @@ def slow_reader(broker, files):
         connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
         for _ in range(2):
             connection.send("Fetch", 11, fetch)
-        check(connection.receive() == expected == connection.receive(), f"the records from the {source} differ")
+        for number in (1, 2):
+            response = connection.receive()
+            partition = response["responses"][0]["partitions"][0]
+            summary = partition | {"records": len(partition["records"] or b"")}
+            check(response == expected, f"response {number} from the {source} differs: {summary}")
 
 
 def handshake_threads(broker):
