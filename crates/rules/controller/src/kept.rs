@@ -61,7 +61,10 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
         }
         let retention_ms = retention_ms(image, &after, context.config, topic);
         let Some(generation) = image.tiers.generation(topic.id) else { continue };
-        let deletion = TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() };
+        let mut deletion = TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() };
+        if !is_removed && was_restored(image, &deletion) {
+            deletion.filled_partitions = Some(filled_partitions(image, topic));
+        }
         let is_needed = !is_removed && image.tiers.is_backed_up(topic.id) && has_absent_candidate(topic);
         if retention_ms > 0 || is_needed {
             let kept = KeptTopic {
@@ -71,12 +74,18 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
                 ..contents(image, topic)
             };
             records.push(record(&deletion, kept));
-        } else if image.tiers.has_deletion_record(topic.id, generation) {
+        } else if deletion.filled_partitions.is_some() || image.tiers.has_deletion_record(topic.id, generation) {
             records.push(deletion.into());
         }
     }
     records.extend(decided);
     records
+}
+
+/// Returns the partitions whose copies have ever had a record.
+fn filled_partitions(image: &Image, topic: &Topic) -> Vec<i32> {
+    let is_filled = |number: &i32| image.tiers.pointer(topic.id, *number).is_some_and(|pointer| pointer.end > 0);
+    topic.partitions().map(|(number, _)| number).filter(is_filled).collect()
 }
 
 fn has_absent_candidate(topic: &Topic) -> bool {
@@ -96,6 +105,7 @@ pub fn may_have_missed_load(image: &Image, topic_id: Uuid, partition: i32) -> bo
         Some(kept) if !kept.is_purged => {
             kept.is_backup && kept.partitions.get(partition as usize).is_some_and(|it| it.pointer.end > 0)
         }
+        _ if let Some(filled) = &deletion.filled_partitions => filled.contains(&partition),
         _ => was_restored(image, deletion),
     })
 }
@@ -149,7 +159,12 @@ fn contents(image: &Image, topic: &Topic) -> KeptTopic {
 }
 
 fn record(deletion: &TierDeletionRecord, kept: KeptTopic) -> MetadataRecord {
-    TierDeletionRecord { kept: Some(kept), ..*deletion }.into()
+    TierDeletionRecord { kept: Some(kept), filled_partitions: deletion.filled_partitions.clone(), ..*deletion }.into()
+}
+
+/// Returns a deletion without the parts that grow with the number of partitions.
+pub(crate) fn bare(deletion: &TierDeletionRecord) -> TierDeletionRecord {
+    TierDeletionRecord { kept: None, filled_partitions: None, ..*deletion }
 }
 
 fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &KeptTopic), Refusal> {
@@ -164,7 +179,9 @@ fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &Kept
 pub fn expired_copies(image: &Image, now_ms: i64) -> Vec<TierDeletionRecord> {
     let due = image.tiers.restorable().filter(|(_, kept)| kept.deadline_ms <= now_ms);
     let expired = due.filter(|(deletion, kept)| !is_awaited(image, deletion, kept)).take(EXPIRIES_MAX);
-    expired.map(|(it, _)| TierDeletionRecord { swept_ms: now_ms, kept: Some(KeptTopic::default()), ..*it }).collect()
+    expired
+        .map(|(it, _)| TierDeletionRecord { swept_ms: now_ms, kept: Some(KeptTopic::default()), ..bare(it) })
+        .collect()
 }
 
 /// Returns the records that give up a copy, and the objects of its unfinished restore.
@@ -203,7 +220,7 @@ pub(crate) fn describe(
         let is_wanted = |name: &str| request.topic_name.is_empty() || request.topic_name == name;
         for (deletion, kept) in image.tiers.kept().filter(|(_, kept)| is_wanted(&kept.name)) {
             let summary = KeptTopic { name: kept.name.clone(), settings: Vec::new(), partitions: Vec::new(), ..*kept };
-            reply.kept.push(TierDeletionRecord { kept: Some(summary), ..*deletion });
+            reply.kept.push(TierDeletionRecord { kept: Some(summary), ..bare(deletion) });
         }
     } else if request.restores_kept
         && request.topic_name.is_empty()

@@ -188,7 +188,11 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
 pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
     let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
     let due = due.filter(|it| it.kept.as_ref().is_none_or(|kept| kept.is_purged));
-    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: is_last_sweep(image, it), kept: None, ..*it })
+    due.map(move |it| TierDeletionRecord {
+        swept_ms: now_ms,
+        is_complete: is_last_sweep(image, it),
+        ..crate::kept::bare(it)
+    })
 }
 
 /// Whether the next sweep of a folder also removes its record.
@@ -235,11 +239,10 @@ fn commit_store(image: &Image, request: &CommitTierRequest) -> Option<MetadataRe
 fn commit_deletions(image: &Image, deletions: &[TierDeletionRecord]) -> Vec<MetadataRecord> {
     let advance = |new: &TierDeletionRecord| {
         let old = image.tiers.deletion(new.topic_id, new.generation)?;
+        let new = TierDeletionRecord { filled_partitions: old.filled_partitions.clone(), ..new.clone() };
         match (old.kept.as_ref().filter(|kept| !kept.is_purged), &new.kept) {
             (Some(kept), Some(_)) if new.swept_ms >= kept.deadline_ms => Some(crate::kept::purge(image, old, kept)),
-            (None, None) if new != old && new.is_complete == is_last_sweep(image, old) => {
-                Some(vec![new.clone().into()])
-            }
+            (None, None) if new != *old && new.is_complete == is_last_sweep(image, old) => Some(vec![new.into()]),
             _ => None,
         }
     };

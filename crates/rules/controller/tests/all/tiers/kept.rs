@@ -140,25 +140,30 @@ fn set_elr(cluster: &mut TestCluster, elr: Vec<i32>) {
 fn a_replica_that_is_fenced_after_the_purge_still_learns_of_its_missed_load() {
     let tier_id = Uuid([9; 16]);
     let restored = restored_generation(tier_id);
-    for (generation, retention_ms) in [(restored, "0"), (restored, "1"), (0, "0")] {
+    let cases = [(restored, "0", 5), (restored, "1", 5), (restored, "0", 0), (restored, "1", 0), (0, "0", 5)];
+    for (generation, retention_ms, records) in cases {
+        let had_load = generation == restored && records > 0;
         let cluster = &mut cluster();
         let begin = TierTopicRecord { topic_id: TOPIC, generation, is_tiered: true, is_backup: true };
         let end = TierTopicRecord { is_tiered: false, ..begin };
         let feature = FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 2 };
         cluster.apply(&[feature.into(), TierIdRecord { tier_id, ..Default::default() }.into(), begin.into()]);
+        let pointer = TierPointer { end: records, ..Default::default() };
+        cluster.apply(&[TierPointerRecord { topic_id: TOPIC, partition: 0, pointer }.into()]);
         set(cluster, "yeoul.backup.deleted.retention.ms", retention_ms);
         cluster.run(|context| Decision { records: keep_copies(context, vec![end.clone().into()], 0), reply: () });
         expire(cluster, 1);
         set_elr(cluster, vec![0]);
         assert!(sweep(cluster, 1).contains(&generation), "the objects do not wait");
-        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), had_load);
         sweep(cluster, DEADLINE_MS);
-        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), had_load);
         assert!(generation != restored || !lowers(cluster, 3));
         set_elr(cluster, Vec::new());
         // After a power failure of all nodes, an absent replica is still in the ISR.
         sweep(cluster, 2 * DEADLINE_MS);
-        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), generation == restored);
+        assert_eq!(may_have_missed_load(cluster.image(), TOPIC, 0), had_load);
+        assert!(!may_have_missed_load(cluster.image(), TOPIC, 1), "a later partition has no load");
         assert!(generation != restored || !lowers(cluster, 2));
         delete(cluster);
         sweep(cluster, 3 * DEADLINE_MS);
