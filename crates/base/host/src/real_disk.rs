@@ -32,7 +32,7 @@ pub struct RealDisk {
 impl RealDisk {
     /// Keeps all promises of [`Disk`].
     pub const DURABLE: RealDisk = RealDisk { is_durable: true };
-    /// Never flushes, and reserves no space. Only for files that nobody reads after this process has ended.
+    /// Never flushes, and reserves no space. Use it only for files that end with this process.
     pub const TEMPORARY: RealDisk = RealDisk { is_durable: false };
 }
 

@@ -11,7 +11,6 @@ mod trade;
 
 use std::convert::Infallible;
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,10 +133,7 @@ async fn start(
     host: Host,
     loggers: Loggers,
 ) -> Result<Server, Failure> {
-    let is_free = |port: &u16| {
-        host::os::refuse_shared_port("127.0.0.1", *port).is_ok()
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
-    };
+    let is_free = |port: &u16| host::os::try_port(*port).is_ok();
     let console_port = args.port.checked_add(CONSOLE_PORT_DISTANCE).filter(is_free).unwrap_or(0);
     let mut properties = args.settings();
     properties.set("log.dirs", data.display().to_string());

@@ -3,6 +3,7 @@
 //! `linux.rs` has all calls that only Linux offers. Its twin `portable.rs` has the same items for macOS. The Cargo
 //! feature `portable` selects the twin on Linux too, so that tests can run it.
 
+use std::net::TcpListener;
 use std::ops::Range;
 use std::{fs, io};
 
@@ -43,17 +44,23 @@ pub fn open_descriptors() -> io::Result<Vec<i32>> {
     Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
 }
 
+/// Listens on a port of `127.0.0.1` for a moment.
+///
+/// # Errors
+/// `AddrInUse` if another program has the port, or any other error of the bind.
+pub fn try_port(port: u16) -> io::Result<()> {
+    refuse_shared_port("127.0.0.1", port)?;
+    TcpListener::bind(("127.0.0.1", port)).map(drop)
+}
+
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-
     use super::*;
 
     #[test]
     fn a_listener_does_not_hide_one_on_all_addresses() {
-        let bind = |port| refuse_shared_port("127.0.0.1", port).and_then(|()| TcpListener::bind(("127.0.0.1", port)));
         let other = TcpListener::bind("0.0.0.0:0").unwrap();
-        assert_eq!(bind(other.local_addr().unwrap().port()).unwrap_err().kind(), io::ErrorKind::AddrInUse);
-        bind(0).unwrap();
+        assert_eq!(try_port(other.local_addr().unwrap().port()).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        try_port(0).unwrap();
     }
 }

@@ -64,7 +64,7 @@ impl Catalog {
         let settings = self.config.as_deref().map_or(Ok(Properties::new()), read_properties).map_err(failure)?;
         let is_known =
             |key: &str| SETTINGS.contains(&key) || config::is_http_setting(key) || key.starts_with("config.providers");
-        // A token on a line of its own looks like a key.
+        // A line with only a token looks like a key.
         if let Some((key, _)) = settings.iter().find(|(key, _)| !is_known(key)) {
             let known = SETTINGS.join(", ");
             return Err(failure(format!(

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::net::TcpListener;
 use std::path::PathBuf;
 
 use config::{BrokerConfig, Properties};
@@ -194,8 +193,7 @@ fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternat
 }
 
 fn is_in_use(port: u16) -> bool {
-    let bound = host::os::refuse_shared_port("127.0.0.1", port).and_then(|()| TcpListener::bind(("127.0.0.1", port)));
-    bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    host::os::try_port(port).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// Returns the `server.properties` of a new node. The witness is the last controller.
