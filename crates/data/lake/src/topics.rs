@@ -199,9 +199,10 @@ impl Supervisor {
                     });
                     self.apply(topics, &plan, &mut problems).await;
                     // A process that has left can have interrupted a widening.
-                    if !plan.is_pending() && resumed_with_peers != Some(plan.peers.len()) {
+                    let peers = BTreeSet::from_iter(plan.peers.iter().map(|peer| peer.contact.id.clone()));
+                    if !plan.is_pending() && resumed_with_peers.as_ref() != Some(&peers) {
                         let resumed = self.resume_tables(&cluster_id).await;
-                        resumed_with_peers = resumed.is_ok().then_some(plan.peers.len());
+                        resumed_with_peers = resumed.is_ok().then_some(peers);
                         problems.extend(resumed.err().map(|error| format!("cannot list the tables: {error}")));
                     }
                     match listed {
