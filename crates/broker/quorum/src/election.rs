@@ -8,19 +8,17 @@ use host::Disk;
 use kraft::{ElectionState, Machine, ReplicaKey};
 use protocol::Uuid;
 use storage::files::quorum_state::{self, QuorumState, StateVersion};
-use storage::files::{FileError, load_whole, remove_if_there, store_whole};
+use storage::files::{FileError, load_whole, names, remove_if_there, store_whole};
 
 use crate::QuorumError;
 use crate::shared::Shared;
 
-/// The name of the marker. Apache Kafka ignores the file.
-const RECOVERING_MARKER: &str = "yeoul.blank";
 const RECOVERING_MARKER_TEXT: &str =
     "This controller does not vote until it has copied the metadata log. Do not delete this file.\n";
 
 /// Whether the directory of the log has the marker.
 pub(crate) fn is_recovering(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError> {
-    Ok(load_whole(disk, &dir.join(RECOVERING_MARKER))?.is_some())
+    Ok(load_whole(disk, &dir.join(names::RECOVERING_VOTER))?.is_some())
 }
 
 /// Combines the file and the marker, if any exists.
@@ -110,11 +108,11 @@ pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState, is_recovering
 /// The marker exists from before the first state of a recovering voter until after its last.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_recovering: bool) -> Result<(), QuorumError> {
     if is_recovering {
-        store_whole(disk, &dir.join(RECOVERING_MARKER), RECOVERING_MARKER_TEXT.as_bytes())?;
+        store_whole(disk, &dir.join(names::RECOVERING_VOTER), RECOVERING_MARKER_TEXT.as_bytes())?;
     }
     quorum_state::store(disk, &dir.join(quorum_state::NAME), state)?;
     if !is_recovering && self::is_recovering(disk, dir)? {
-        remove_if_there(disk, &dir.join(RECOVERING_MARKER))?;
+        remove_if_there(disk, &dir.join(names::RECOVERING_VOTER))?;
     }
     Ok(())
 }

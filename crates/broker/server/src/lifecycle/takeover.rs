@@ -14,7 +14,7 @@ use client::ClientOptions;
 use futures::future::join_all;
 use metadata::Index;
 use quorum::{QuorumSettings, Survivor};
-use storage::files::set_marker;
+use storage::files::{names, set_marker};
 use tokio::time::sleep;
 
 use super::assembly::Assembly;
@@ -22,8 +22,6 @@ use crate::membership::{stored_epoch, voters};
 use crate::node::outgoing::Route;
 use crate::node::{Node, StartError};
 
-/// An empty file that exists from a takeover until the next start without the flag.
-const FLAG_USED: &str = "yeoul.taken-over";
 /// Long enough for TCP to repeat a lost packet.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval at which the controller checks whether the takeover can end.
@@ -78,7 +76,7 @@ impl Takeover<'_> {
     }
 
     fn flag_file(&self) -> PathBuf {
-        self.0.config.node.metadata_log_dir.join(FLAG_USED)
+        self.0.config.node.metadata_log_dir.join(names::TAKEN_OVER)
     }
 
     fn set_flag_used(&self, is_used: bool) -> Result<(), StartError> {

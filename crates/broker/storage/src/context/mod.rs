@@ -40,7 +40,7 @@ pub use suspects::ReadCheck;
 pub(crate) use work::{CheckpointWaiter, Todo};
 
 use crate::error::StorageError;
-use crate::files::TopicPartition;
+use crate::files::{TopicPartition, names};
 use crate::journal::{Journal, JournalCallbacks, JournalLimits, JournalParts, Owner};
 use crate::pacing::ColdReads;
 use announcer::Announcer;
@@ -130,7 +130,7 @@ pub(crate) struct Context<L: Member> {
 impl<L: Member> Context<L> {
     /// Creates a context without logs, and connects the journal to its queues. Starts no thread.
     pub(crate) fn new(host: Host, path: &Path, limits: Limits, parts: JournalParts) -> Self {
-        let reserve = Reserve::new(&*host.disk, path.join(reserve::NAME), limits.space.reserve_bytes);
+        let reserve = Reserve::new(&*host.disk, path.join(names::RESERVE), limits.space.reserve_bytes);
         let work = Arc::new(Work::default());
         let destage_work = work.clone();
         let wipe_work = work.clone();

@@ -8,9 +8,6 @@ use std::path::PathBuf;
 use host::threads::Mutex;
 use host::{Disk, OpenMode};
 
-/// Name of the file.
-pub(crate) const NAME: &str = "yeoul.reserve";
-
 /// Reserved disk space for writes that free more space.
 pub(crate) struct Reserve {
     path: PathBuf,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::Disk;
 
-use crate::files::{FileError, set_marker};
+use crate::files::{FileError, names, set_marker};
 
 /// An empty file, which shows that the logs lack the records before their oldest leader epoch.
 pub(crate) struct WitnessMark {
@@ -15,7 +15,7 @@ pub(crate) struct WitnessMark {
 
 impl WitnessMark {
     pub(super) fn load(disk: &dyn Disk, dir: &Path) -> WitnessMark {
-        let path = dir.join("yeoul.witness");
+        let path = dir.join(names::WITNESS);
         WitnessMark { is_set: disk.exists(&path).into(), path }
     }
 

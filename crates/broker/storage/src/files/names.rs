@@ -1,9 +1,35 @@
-//! Names of files and directories.
+//! Names of files and directories. `docs/files.md` says what the loss of each of Yeoul's own files means.
 
 /// Name of the metadata log's directory.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";
 /// Name of the journal's folder in a log directory. It exists while a broker runs, and after a crash.
 pub const JOURNAL_DIR: &str = "yeoul.journal";
+/// The journal's entries, in its folder.
+pub(crate) const JOURNAL_RING: &str = "ring";
+/// The epoch of the broker's registration, in the journal's folder.
+pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
+/// The id with which the process registers, in the journal's folder.
+pub(crate) const INCARNATION_ID: &str = "incarnation-id";
+/// The space that a log directory frees when its disk is full.
+pub(crate) const RESERVE: &str = "yeoul.reserve";
+/// Marks the log directory of a witness.
+pub(crate) const WITNESS: &str = "yeoul.witness";
+/// An empty file that exists from a takeover until the next start without the flag.
+pub const TAKEN_OVER: &str = "yeoul.taken-over";
+/// Marks the metadata log of a recovering voter. Apache Kafka ignores it.
+pub const RECOVERING_VOTER: &str = "yeoul.blank";
+/// Keeps Apache Kafka from opening the metadata log before its recovery.
+pub(crate) const METADATA_GUARD: &str = "run-yeoul-storage-recover.log";
+/// The producers of the older records that a replica lacks.
+pub(crate) const PRODUCER_HISTORY: &str = "history.seed";
+/// Marks a log until it has loaded and flushed its backup.
+pub(crate) const BACKUP_LOADING: &str = "backup.loading";
+/// A log with this file lacks acknowledged records, so no start opens it.
+/// The file has the batches that the journal held.
+pub(crate) const INCOMPLETE: &str = "incomplete.log.saved";
+/// Marks a stray directory with quarantined records.
+pub(crate) const QUARANTINE_NOTE: &str = "yeoul.cut";
+
 /// Suffix of a log file.
 pub const LOG: &str = ".log";
 /// Suffix of an offset index.
@@ -36,6 +62,10 @@ pub const TEMPORARY: &str = ".tmp";
 pub const DELETED: &str = ".deleted";
 /// Suffix of a partition directory that will be removed.
 pub(crate) const DELETED_DIR: &str = "-delete";
+/// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
+pub(crate) const PENDING_DELETION_DIR: &str = "-pending-delete";
+/// Suffix of a stray partition directory. The broker removes it only if it has a [`QUARANTINE_NOTE`].
+pub(crate) const STRAY_DIR: &str = "-stray";
 /// Suffix of an empty file: a check has found damage in the segment, so the next start checks it again.
 /// Apache Kafka ignores it.
 pub const DAMAGED: &str = ".damaged";

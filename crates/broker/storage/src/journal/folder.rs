@@ -17,14 +17,10 @@ use crate::files::names::{self, JOURNAL_DIR};
 
 /// A folder in which unreleased builds could leave the journal.
 const UNFINISHED: &str = "yeoul.journal.new";
-/// Name of the file in the folder.
-const FILE: &str = "ring";
-/// Name of the file that keeps Apache Kafka from opening the metadata log.
-const METADATA_GUARD: &str = "run-yeoul-storage-recover.log";
 
 /// Returns the path of the journal's file, whether or not it exists.
 fn file_in(dir: &Path) -> PathBuf {
-    dir.join(JOURNAL_DIR).join(FILE)
+    dir.join(JOURNAL_DIR).join(names::JOURNAL_RING)
 }
 
 /// Finds the journal's file. Fails if an unreleased build has left it elsewhere, because a start would lose its
@@ -34,7 +30,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, Unrea
     if disk.exists(&path) {
         return Ok(Some(path));
     }
-    let is_unfinished = disk.exists(&dir.join(UNFINISHED).join(FILE));
+    let is_unfinished = disk.exists(&dir.join(UNFINISHED).join(names::JOURNAL_RING));
     let is_plain_file = disk.list(dir)?.iter().any(|entry| entry.name == JOURNAL_DIR && !entry.is_dir);
     if is_unfinished || is_plain_file { Err(Unreadable::Unreleased) } else { Ok(None) }
 }
@@ -51,7 +47,7 @@ pub(crate) fn guard_metadata_log(disk: &dyn Disk, dir: &Path) -> io::Result<()> 
     if !disk.exists(&metadata_dir) {
         return Ok(());
     }
-    disk.open(&metadata_dir.join(METADATA_GUARD), OpenMode::ReadWrite)?;
+    disk.open(&metadata_dir.join(names::METADATA_GUARD), OpenMode::ReadWrite)?;
     disk.sync_dir(&metadata_dir)
 }
 
@@ -63,7 +59,7 @@ pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
     disk.sync_dir(dir)?;
     let metadata_dir = dir.join(names::METADATA_DIR);
-    match disk.remove_file(&metadata_dir.join(METADATA_GUARD)) {
+    match disk.remove_file(&metadata_dir.join(names::METADATA_GUARD)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| disk.sync_dir(&metadata_dir)),
     }
@@ -83,7 +79,7 @@ mod tests {
         let metadata_dir = Path::new("/data/__cluster_metadata-0");
         disk.create_dir_all(metadata_dir).unwrap();
         guard_metadata_log(&disk, Path::new(DIR)).unwrap();
-        assert_eq!(disk.list(metadata_dir).unwrap()[0].name, METADATA_GUARD);
+        assert_eq!(disk.list(metadata_dir).unwrap()[0].name, names::METADATA_GUARD);
         make(&disk, Path::new(DIR)).unwrap();
         remove(&disk, Path::new(DIR)).unwrap();
         assert!(disk.list(metadata_dir).unwrap().is_empty());

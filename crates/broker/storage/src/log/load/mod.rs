@@ -27,7 +27,6 @@ use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{FileError, TopicIdPartition, names};
 use crate::journal::{EntryKind, Lsn};
-use crate::log::replica::LOADING_FILE;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
 use epoch_check::EpochCheck;
@@ -439,7 +438,7 @@ impl Log {
         let Loaded { producers_end, epochs_match_checksum, .. } = loaded;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
         log.segments.load_marks(&files.entries)?;
-        log.state.status.set_half_loaded(files.entries.iter().any(|entry| entry.name == LOADING_FILE));
+        log.state.status.set_half_loaded(files.entries.iter().any(|entry| entry.name == names::BACKUP_LOADING));
         let end = log.log_end_offset();
         // After an interrupted truncation, there can be snapshots with truncated records.
         let is_loaded = |offset: i64| files.clean || offset <= stored_recovery_point;

@@ -7,16 +7,15 @@ use std::sync::atomic::Ordering;
 use host::HashSet;
 
 use crate::error::StorageError;
+use crate::files::names;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::log::Log;
 use crate::producers::sequences_below;
 use crate::segment::PartitionDir;
 
-pub(in crate::log) const HISTORY_FILE: &str = "history.seed";
-
 /// Returns the history below an offset, and notes its loss.
 pub(in crate::log) fn load_history(dir: &PartitionDir, offset: i64) -> Vec<ProducerEntry> {
-    let path = dir.path.join(HISTORY_FILE);
+    let path = dir.path.join(names::PRODUCER_HISTORY);
     let loaded = producer_snapshot::load(dir.disk(), &path);
     // Without a free file descriptor, the load of a missing file fails too.
     dir.lacks_history.fetch_or(loaded.is_err() && dir.disk().exists(&path), Ordering::AcqRel);
@@ -26,7 +25,7 @@ pub(in crate::log) fn load_history(dir: &PartitionDir, offset: i64) -> Vec<Produ
 /// Stores the loss, because later snapshots will look whole. An empty file also fits on a full disk.
 pub(in crate::log) fn lose_history(dir: &PartitionDir) {
     dir.lacks_history.store(true, Ordering::Release);
-    let file = dir.disk().open(&dir.path.join(HISTORY_FILE), host::OpenMode::ReadWrite);
+    let file = dir.disk().open(&dir.path.join(names::PRODUCER_HISTORY), host::OpenMode::ReadWrite);
     let emptied = file.and_then(|file| file.set_len(0).and_then(|()| file.sync_data()));
     let error = emptied.and_then(|()| dir.disk().sync_dir(&dir.path)).err().map(tracing::field::display);
     tracing::warn!(
@@ -52,7 +51,7 @@ impl Log {
     /// # Errors
     /// A disk error, or `Closed` after a deletion.
     pub fn store_history(&self, snapshot: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        self.segments.store_producers(&self.dir().join(HISTORY_FILE), snapshot.clone())?;
+        self.segments.store_producers(&self.dir().join(names::PRODUCER_HISTORY), snapshot.clone())?;
         let mut writer = self.writer.lock();
         writer.producers.add_history(&sequences_below(snapshot, self.log_end_offset()));
         writer.expects_retries = true;
@@ -63,7 +62,9 @@ impl Log {
     /// Returns the ids of the current producers that the history has too.
     pub(super) fn producers_with_history(&self) -> HashSet<i64> {
         let load = || {
-            producer_snapshot::load(self.segments.partition_dir().disk(), &self.dir().join(HISTORY_FILE)).ok().flatten()
+            producer_snapshot::load(self.segments.partition_dir().disk(), &self.dir().join(names::PRODUCER_HISTORY))
+                .ok()
+                .flatten()
         };
         let history = if self.producer_count() > 0 { load() } else { None };
         history.iter().flatten().map(|entry| entry.producer_id).filter(|id| self.has_producer(*id)).collect()

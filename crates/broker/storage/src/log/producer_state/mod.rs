@@ -10,7 +10,7 @@ use std::sync::Arc;
 use host::HashMap;
 use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 
-pub(super) use history::{HISTORY_FILE, load_history, lose_history};
+pub(super) use history::{load_history, lose_history};
 
 use super::segments::snapshot_path;
 use super::{Log, Writer};

@@ -8,12 +8,11 @@ use bytes::Bytes;
 use protocol::records::{BatchError, Batches};
 
 use crate::error::StorageError;
+use crate::files::names;
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::log::segments::snapshot_path;
 use crate::log::{AppendError, Log};
 use crate::producers::Producers;
-
-pub(in crate::log) const LOADING_FILE: &str = "backup.loading";
 
 impl Log {
     /// Whether a load has begun and not finished, also before a restart. Such a log must get no role.
@@ -28,7 +27,7 @@ impl Log {
     pub fn begin_load(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         // A failed attempt can leave the file too.
         self.state.status.set_half_loaded(true);
-        self.segments.store_file(&self.dir().join(LOADING_FILE), &[])?;
+        self.segments.store_file(&self.dir().join(names::BACKUP_LOADING), &[])?;
         // The cleaner must keep the tombstones and markers that other replicas can lack.
         self.set_all_in_sync(false);
         self.clear_for_load(offset)
@@ -98,7 +97,7 @@ impl Log {
         if !self.is_empty() {
             self.state.context.work.checkpoint_and_wait()?;
         }
-        self.segments.remove_file(&self.dir().join(LOADING_FILE))?;
+        self.segments.remove_file(&self.dir().join(names::BACKUP_LOADING))?;
         self.state.status.set_half_loaded(false);
         Ok(())
     }

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 pub use backup::CleanerPause;
-pub(super) use backup_load::LOADING_FILE;
 pub(super) use copy::MoveState;
 pub use leadership::LeadershipError;
 pub(super) use leadership::{Leadership, Role};

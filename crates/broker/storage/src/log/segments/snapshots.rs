@@ -9,7 +9,7 @@ use super::{LockedSegments, LogSegments};
 use crate::error::StorageError;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::{names, remove_if_there, store_whole};
-use crate::log::producer_state::{HISTORY_FILE, PendingSnapshot};
+use crate::log::producer_state::PendingSnapshot;
 use crate::segment::PartitionDir;
 
 impl LogSegments {
@@ -106,7 +106,7 @@ impl LogSegments {
     /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
     pub(in crate::log) fn forget_history(&self, expired: &HashSet<i64>) -> Result<(), StorageError> {
         let disk = self.partition_dir.disk();
-        let path = self.partition_dir.path.join(HISTORY_FILE);
+        let path = self.partition_dir.path.join(names::PRODUCER_HISTORY);
         let _locked = self.lock();
         if expired.is_empty() || !self.state.status.is_open() {
             return Ok(());
@@ -124,7 +124,8 @@ impl LogSegments {
     pub(crate) fn has_lost_first_snapshot(&self) -> bool {
         let disk = self.partition_dir.disk();
         let path = snapshot_path(&self.partition_dir, self.first_base_offset());
-        producer_snapshot::load(disk, &path).is_err() || disk.exists(&self.partition_dir.path.join(HISTORY_FILE))
+        producer_snapshot::load(disk, &path).is_err()
+            || disk.exists(&self.partition_dir.path.join(names::PRODUCER_HISTORY))
     }
 
     pub(super) fn remove_snapshot(&self, offset: i64) {

@@ -29,11 +29,11 @@ impl BrokerEpoch {
 }
 
 fn file_in(dir: &Path) -> PathBuf {
-    dir.join(names::JOURNAL_DIR).join("broker-epoch")
+    dir.join(names::JOURNAL_DIR).join(names::BROKER_EPOCH)
 }
 
 fn incarnation_file_in(dir: &Path) -> PathBuf {
-    dir.join(names::JOURNAL_DIR).join("incarnation-id")
+    dir.join(names::JOURNAL_DIR).join(names::INCARNATION_ID)
 }
 
 /// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.

@@ -12,7 +12,7 @@ use protocol::Uuid;
 
 use super::broker_epoch::{self, BrokerEpoch};
 use super::lost_records::find_lost_records;
-use super::unopened::{INCOMPLETE, incomplete};
+use super::unopened::incomplete;
 use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLimits, UnopenedLog};
 use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
@@ -251,7 +251,7 @@ impl LogDir {
         opening: &Opening<'_>,
     ) -> Result<(), StorageError> {
         let known = names::partition_in(name).map(|(topic, number)| TopicPartition::new(topic, number));
-        let is_saved = self.context.host.disk.exists(&dir.join(INCOMPLETE));
+        let is_saved = self.context.host.disk.exists(&dir.join(names::INCOMPLETE));
         let Some(partition) = known.filter(|partition| is_saved || !opening.journaled.contains(partition)) else {
             let is_metadata = name == names::METADATA_DIR;
             return Err(if is_metadata {
@@ -291,8 +291,8 @@ impl LogDir {
             opening.report.deleted_logs += 1;
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
-        let mark = dir.join(INCOMPLETE);
-        if entries.iter().any(|entry| entry.name == INCOMPLETE) {
+        let mark = dir.join(names::INCOMPLETE);
+        if entries.iter().any(|entry| entry.name == names::INCOMPLETE) {
             return Err(incomplete(&mark));
         }
         let has_start = opening.log_starts.contains_key(&partition);

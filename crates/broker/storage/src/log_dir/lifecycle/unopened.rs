@@ -8,11 +8,7 @@ use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
 use crate::log_dir::LogDir;
 
-/// A log with this file lacks acknowledged records, so no start opens it.
-/// The file has the batches that the journal held.
-pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
-
-/// Returns the error for a log with the file [`INCOMPLETE`].
+/// Returns the error for a log with the file [`names::INCOMPLETE`].
 pub(super) fn incomplete(path: &Path) -> StorageError {
     let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
                   out of the log directory";

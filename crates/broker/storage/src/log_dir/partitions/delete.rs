@@ -22,11 +22,6 @@ use crate::log_dir::lifecycle::open::Logs;
 
 /// The longest directory name in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
-const NOTE: &str = "-pending-delete";
-/// Suffix of a stray partition directory. The broker removes it only if it has
-/// [quarantined records](crate::log_dir::strays::quarantine).
-pub(crate) const STRAY: &str = "-stray";
 
 /// The remaining work of deletions.
 #[derive(Default)]
@@ -117,7 +112,7 @@ impl LogDir {
 
     /// Returns the path that the note of a log's deletion has.
     pub(crate) fn note_of(&self, id: &TopicIdPartition) -> PathBuf {
-        unique_name(&self.context.dir.join(id.dir_name()), &id.topic_id.0, NOTE)
+        unique_name(&self.context.dir.join(id.dir_name()), &id.topic_id.0, names::PENDING_DELETION_DIR)
     }
 
     /// Flushes the name of a note, and then frees the space of its files.
@@ -211,7 +206,7 @@ impl LogDir {
 
     /// Renames the directory of a stray partition.
     pub(super) fn rename_stray(&self, dir: &Path) -> Result<(), StorageError> {
-        let stray = self.rename(dir, STRAY)?;
+        let stray = self.rename(dir, names::STRAY_DIR)?;
         self.context.work.name_added();
         tracing::warn!(
             dir = %stray.display(),
@@ -224,7 +219,7 @@ impl LogDir {
 
     /// Renames the directory of the metadata log, so that the node copies the log again.
     pub(crate) fn set_metadata_log_aside(&self, dir: &Path) -> Result<(), StorageError> {
-        let stray = self.rename(dir, STRAY)?;
+        let stray = self.rename(dir, names::STRAY_DIR)?;
         self.context.work.name_added();
         tracing::warn!(dir = %stray.display(), "set the metadata log aside. Delete this directory when the node works again");
         Ok(())
@@ -271,18 +266,18 @@ pub(crate) fn partition_of(topic: &str, name: &str) -> Option<i32> {
 
 /// Returns the partition of the note of a deletion.
 pub(crate) fn noted_partition(name: &str) -> Option<TopicPartition> {
-    let (topic, number) = names::partition_in(name.strip_suffix(NOTE)?.rsplit_once('.')?.0)?;
+    let (topic, number) = names::partition_in(name.strip_suffix(names::PENDING_DELETION_DIR)?.rsplit_once('.')?.0)?;
     Some(TopicPartition::new(topic, number))
 }
 
 /// Returns whether the directory is the note of a deletion.
 pub(crate) fn is_note(name: &str) -> bool {
-    name.ends_with(NOTE)
+    name.ends_with(names::PENDING_DELETION_DIR)
 }
 
 /// Returns whether the directory belongs to a stray partition.
 pub(crate) fn is_stray(name: &str) -> bool {
-    name.ends_with(STRAY)
+    name.ends_with(names::STRAY_DIR)
 }
 
 #[cfg(test)]

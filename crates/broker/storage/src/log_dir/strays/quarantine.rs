@@ -17,7 +17,6 @@ use crate::log::Log;
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
 
-const NOTE: &str = "yeoul.cut";
 const REPLACED: &str = " replaced";
 /// The saved records stay for this time after their replica is in sync again.
 const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
@@ -151,12 +150,12 @@ impl Quarantine {
     fn store_note(&self, dir: &Path, records: &QuarantinedRecords) -> Result<(), StorageError> {
         let text =
             format!("{} {}{}\n", records.partition, records.lagged_ms, if records.is_replaced { REPLACED } else { "" });
-        Ok(store_whole(&*self.disk, &dir.join(NOTE), text.as_bytes())?)
+        Ok(store_whole(&*self.disk, &dir.join(names::QUARANTINE_NOTE), text.as_bytes())?)
     }
 
     /// Reads the note of a stray directory. `None` if the directory has no valid note, so that it stays.
     fn load_note(&self, dir: &Path) -> Option<QuarantinedRecords> {
-        let text = String::from_utf8(load_whole(&*self.disk, &dir.join(NOTE)).ok()??).ok()?;
+        let text = String::from_utf8(load_whole(&*self.disk, &dir.join(names::QUARANTINE_NOTE)).ok()??).ok()?;
         let is_replaced = text.contains(REPLACED);
         let (partition, lagged_ms) = text.trim_end().trim_end_matches(REPLACED).split_once(' ')?;
         let topic_id = partition_metadata::load(&*self.disk, &dir.join(partition_metadata::NAME)).ok()??;

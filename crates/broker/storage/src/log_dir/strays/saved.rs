@@ -9,7 +9,7 @@ use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
 use crate::log::Log;
 use crate::log_dir::LogDir;
-use crate::log_dir::partitions::delete::{STRAY, unique_name};
+use crate::log_dir::partitions::delete::unique_name;
 
 /// Returns whether recovery has saved batches in this file.
 pub(crate) fn is_saved(entry: &DirEntry) -> bool {
@@ -75,7 +75,8 @@ impl LogDir {
         let disk = &*self.context.host.disk;
         let mut bits = [0; 16];
         self.context.host.random.fill(&mut bits);
-        let [incomplete, stray] = [names::DELETED_DIR, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
+        let [incomplete, stray] =
+            [names::DELETED_DIR, names::STRAY_DIR].map(|suffix| unique_name(log.dir(), &bits, suffix));
         disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;
         fill(&incomplete).inspect_err(|_| self.context.remove_after(vec![incomplete.clone()], Duration::ZERO))?;
         if !log.id().topic_id.is_zero() {
