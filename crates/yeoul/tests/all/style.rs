@@ -75,3 +75,19 @@ fn no_code_is_unfinished() {
     assert_absent("todo", "!(");
     assert_absent("unimplemented", "!(");
 }
+
+/// Returns the paths in a text that begin with the folder of the documentation and end with `.md`.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"/.-".contains(it));
+    words.map(|word| word.trim_end_matches('.')).filter(|word| word.starts_with("docs/") && word.ends_with(".md"))
+}
+
+#[test]
+fn messages_and_comments_name_existing_pages() {
+    let sources = sources();
+    let pages = Vec::from_iter(sources.iter().flat_map(|(path, text)| named_pages(text).map(move |page| (path, page))));
+    assert!(!pages.is_empty());
+    for (path, page) in pages {
+        assert!(root().join(page).is_file(), "{} names {page}, which does not exist", path.display());
+    }
+}
