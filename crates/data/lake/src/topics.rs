@@ -426,42 +426,39 @@ pub async fn report_offsets(mut cluster: Cluster, group: &str, workers: &Workers
     let mut has_warned = false;
     loop {
         sleep(DISCOVERY_INTERVAL).await;
-        let offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
-        if !offsets.is_empty() && !has_offsets(&mut cluster, group, &offsets).await {
-            match cluster.alter_group_offsets(group, &offsets).await {
-                Ok(()) => {}
-                Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) && !has_warned => {
-                    has_warned = true;
-                    warn!(
-                        "`yeoul lag` and `yeoul status` cannot see the lag of the tables. An administrator can run \
-                         `yeoul acls --add --allow-principal User:NAME --operation Read --group {group} \
-                         --resource-pattern-type prefixed`"
-                    );
-                }
-                Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
+        match update_group(&mut cluster, group, workers).await {
+            Ok(()) => {}
+            Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) && !has_warned => {
+                has_warned = true;
+                warn!(
+                    "`yeoul lag` and `yeoul status` cannot see the lag of the tables. An administrator can run \
+                     `yeoul acls --add --allow-principal User:NAME --operation Read --group {group} \
+                     --resource-pattern-type prefixed`"
+                );
             }
-        }
-        if let Err(error) = report_failed_starts(&mut cluster, group, workers).await {
-            debug!("cannot add the failed tables to group {group}: {error}");
+            Err(error) => debug!("cannot commit offsets for group {group}: {error}"),
         }
     }
 }
 
 /// Asks the group each time, because a late request of a former owner can overwrite its offsets.
-async fn has_offsets(cluster: &mut Cluster, group: &str, offsets: &[(TopicPartition, i64)]) -> bool {
-    let known = cluster.group_offsets(group).await.unwrap_or_default();
-    offsets.iter().all(|(partition, offset)| known.get(partition).is_some_and(|it| it.offset == *offset))
-}
-
-/// Gives a table that has never worked the first offsets of its topic, so that `yeoul status` sees its lag.
-async fn report_failed_starts(cluster: &mut Cluster, group: &str, workers: &Workers) -> Result<(), ClientError> {
+async fn update_group(cluster: &mut Cluster, group: &str, workers: &Workers) -> Result<(), ClientError> {
+    let mut offsets: Vec<(TopicPartition, i64)> = workers.all().iter().flat_map(committed_offsets).collect();
     let mut failed = workers.all();
     failed.retain(|handle| matches!(*handle.status.borrow(), Status { problem: Some(_), complete_as_of: None, .. }));
-    if failed.is_empty() {
+    if offsets.is_empty() && failed.is_empty() {
         return Ok(());
     }
     let known = cluster.group_offsets(group).await?;
+    offsets.retain(|(partition, offset)| known.get(partition).is_none_or(|it| it.offset != *offset));
     failed.retain(|handle| known.keys().all(|(name, _)| *name != handle.topic.name));
+    let altered = cluster.alter_group_offsets(group, &offsets).await;
+    let reported = report_failed_starts(cluster, group, failed).await;
+    altered.and(reported)
+}
+
+/// Gives a table that has never worked the first offsets of its topic, so that `yeoul status` sees its lag.
+async fn report_failed_starts(cluster: &mut Cluster, group: &str, failed: Vec<Handle>) -> Result<(), ClientError> {
     for Handle { topic, .. } in failed {
         let partitions = cluster.partitions(&topic.name, false).await?;
         let wanted = partitions.iter().map(|it| ((topic.name.clone(), it.partition), OffsetSpec::Earliest)).collect();
