@@ -47,6 +47,8 @@ pub enum LakeError {
         "the table is partly deleted. Unless that command still runs, run `yeoul lake drop --topic TOPIC --execute`"
     )]
     PartlyDropped,
+    #[error("`{0}` belongs to a dropped table, and hides the new table. If this error stays, delete only that file")]
+    LateVersion(String),
     #[error(
         "the upsert table is paused, because it has more than {0} keys. Each key needs about 80 bytes of memory. \
          Start the lake with a higher --upsert-keys-max"

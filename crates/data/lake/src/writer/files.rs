@@ -68,7 +68,20 @@ impl Files {
         let file = self.path(number);
         let metadata = read(&self.store, &file, decode).await?.ok_or(LakeError::PartlyDropped)?;
         check_location(&metadata.location, &self.location)?;
+        if self.previous_uuid().await?.is_some_and(|uuid| uuid != metadata.table_uuid) {
+            return Err(LakeError::LateVersion(file));
+        }
         Ok(Some(Version { number, file, metadata }))
+    }
+
+    /// Returns the table's UUID in the file before the newest. `None` if that file is missing or damaged.
+    async fn previous_uuid(&self) -> Result<Option<String>> {
+        let Some(&number) = self.versions.iter().nth_back(1) else { return Ok(None) };
+        match self.store.get(&self.path(number)).await {
+            Ok(file) => Ok(Metadata::decode(&file).map(|metadata| metadata.table_uuid)),
+            Err(LakeError::Storage(object_store::Error::NotFound { .. })) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
@@ -81,15 +94,21 @@ impl Files {
         }
     }
 
-    /// Fails if the table was dropped. A new table at the same location can have the same version.
+    /// Fails if the table was dropped.
     pub async fn check(&self, table_uuid: &str) -> Result<()> {
+        if self.has_last_version(table_uuid).await? {
+            return Ok(());
+        }
+        let is_gone = stored_versions(&self.store, &self.location).await?.is_empty();
+        Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
+    }
+
+    /// Whether the last known version still exists. A new table at the same location can have the same version.
+    async fn has_last_version(&self, table_uuid: &str) -> Result<bool> {
         match self.store.get_changed(&self.path(self.newest()), self.e_tag.clone()).await {
-            Ok(None) => Ok(()),
-            Ok(Some(file)) if str::from_utf8(&file).is_ok_and(|text| text.contains(table_uuid)) => Ok(()),
-            Ok(_) | Err(LakeError::Storage(object_store::Error::NotFound { .. })) => {
-                let is_gone = stored_versions(&self.store, &self.location).await?.is_empty();
-                Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
-            }
+            Ok(None) => Ok(true),
+            Ok(Some(file)) => Ok(str::from_utf8(&file).is_ok_and(|text| text.contains(table_uuid))),
+            Err(LakeError::Storage(object_store::Error::NotFound { .. })) => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -101,12 +120,14 @@ impl Files {
     /// Returns the path of the new metadata file.
     pub async fn commit(&mut self, version: u64, next: &Metadata) -> Result<String> {
         let path = self.path(version);
-        self.e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
+        let e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
         // A writer that was suspended for long can create a version that its successor has already deleted.
-        if version > 1 && !self.store.exists(&self.path(version - 1)).await? {
+        // After a drop, it can also create the next version of a new table.
+        if version > 1 && !self.has_last_version(&next.table_uuid).await? {
             self.store.delete(&[path]).await?;
             return Err(LakeError::Conflict);
         }
+        self.e_tag = e_tag;
         self.versions.push_back(version);
         self.store.put(&names::version_hint(&self.location), version.to_string().into()).await?;
         Ok(path)

@@ -56,6 +56,18 @@ async fn a_writer_cannot_commit_a_version_that_its_successor_has_deleted() {
 }
 
 #[tokio::test]
+async fn the_writer_of_a_dropped_table_cannot_commit_the_next_version_of_a_new_table() {
+    let directory = Directory::new();
+    let mut old = directory.open("topics/t").await.unwrap();
+    // The new file must not get the same inode, from which a directory derives the ETag.
+    let _first_version = std::fs::File::open(&old.file).unwrap();
+    crate::dropping::drop_tables(&directory.store, "t").await.unwrap();
+    let mut new = directory.open("topics/t").await.unwrap();
+    assert!(matches!(append(&mut old, 1).await, Err(LakeError::Conflict)));
+    append(&mut new, 2).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_moved_table_and_a_damaged_manifest_are_refused() {
     let directory = Directory::new();
     let mut writer = directory.open("t").await.unwrap();

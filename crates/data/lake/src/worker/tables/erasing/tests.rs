@@ -239,11 +239,15 @@ async fn a_late_file_of_a_dropped_table_vanishes_from_the_folder_of_its_successo
     let kept = lake.rows().await;
 
     store.put(&data, rows).await.unwrap();
-    let late_version = format!("{}/topics/t/metadata/v99.metadata.json", store.location());
-    store.put(&late_version, metadata).await.unwrap();
+    let newest = lake.tables.records.writer.version();
+    let late_versions = [newest.number + 1, 99].map(|number| names::metadata_file(&newest.metadata.location, number));
+    store.put(&late_versions[0], metadata.clone()).await.unwrap();
+    let purged = purge(&lake.shared, &lake.topic, 0, 0, &mut Default::default()).await;
+    assert!(matches!(purged, Err(LakeError::LateVersion(_))));
+    store.put(&late_versions[1], metadata).await.unwrap();
     lake.purge(0).await;
     assert_eq!(lake.rows().await.len(), 2, "a late version does not condemn the files of the new table");
-    store.delete(&[late_version]).await.unwrap();
+    store.delete(&late_versions).await.unwrap();
     lake.purge(0).await;
     assert_eq!(lake.rows().await, kept);
 }
