@@ -276,13 +276,14 @@ def random_kills(cluster):
 
 
 def unreadable_key(cluster):
-    """--key warns while a replica is out of sync, and its repetition erases the record that was above the high watermark"""
+    """--key exits with 1 while a replica is out of sync, and its repetition erases the record that was above the high watermark"""
     topic = Leak(cluster, "unreadable", [1, 2]).add(".x.")
     words = "--topic", topic.name, "--key", topic.secret.decode(), "--execute"
     cluster[2].stop()
     topic.wait_for(isr={1})
     topic.write("late", acks=1, key=topic.secret.decode())
-    expect_exit(run_erase(cluster[1], *words), 0, "unreadable-0 is out of sync")
+    expect_exit(run_erase(cluster[1], *words), 1, "unreadable-0 is out of sync")
+    check(1 not in topic.read(), "the command has not erased the readable record")
     cluster.start().wait_until_in_sync()
     cluster.until(lambda: 3 in topic.read(), "the late record is readable")
     check("out of sync" not in str(erase_json(cluster, *words, "--wait")), "the command warns although all replicas are in sync")

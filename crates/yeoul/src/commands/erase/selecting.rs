@@ -66,7 +66,7 @@ impl Found {
     /// keeps few of them.
     fn narrow(&mut self) {
         let has_failed = |topic: &String| self.unsearched.iter().any(|it| it.topic.as_ref() == Some(topic));
-        let reliable = self.selections.iter().filter(|it| it.under_replicated.is_empty() && !has_failed(&it.topic));
+        let reliable = self.selections.iter().filter(|it| !has_failed(&it.topic));
         let searched = BTreeSet::from_iter(reliable.map(|it| it.topic.clone()));
         let has_key = |it: &Selection| it.named().next().is_some();
         let copies =
@@ -136,7 +136,8 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
                 text::name_binary_keys(&mut reader.selection, given);
             }
             found.notices.extend(key.warnings());
-            found.unsearched.extend(key.failure().map(|reason| Unsearched { topic: Some(topic), reason }));
+            let reasons = key.failure().into_iter().chain(text::out_of_sync(&reader.selection));
+            found.unsearched.extend(reasons.map(|reason| Unsearched { topic: Some(topic.clone()), reason }));
             if !reader.selection.copy_topics.is_empty() {
                 sources.push((reader.selection.copy_topics.clone(), key));
             }

@@ -115,6 +115,16 @@ pub fn kept_copy(topic: &str, flags: &str) -> String {
     )
 }
 
+/// No client can read the records above the high watermark, or those that only a lagging replica has.
+pub fn out_of_sync(selection: &Selection) -> Option<String> {
+    let topic = &selection.topic;
+    let partitions = names(selection.under_replicated.iter().map(|partition| format!("{topic}-{partition}")))?;
+    Some(format!(
+        "A replica of {partitions} is out of sync, so some records can be unreadable. \
+         Repeat the command when all replicas are in sync."
+    ))
+}
+
 /// Returns what the user must know before the erasure.
 pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
     let topic = &selection.topic;
@@ -127,12 +137,6 @@ pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
             format!(
                 "{WARNING}no record is left at {offsets}: an erasure or compaction has removed it. After compaction, a follower \
                  or the table can still have it. To cover them, use --key, or --offsets with the column _timestamp."
-            )
-        }),
-        names(selection.under_replicated.iter().map(|partition| format!("{topic}-{partition}"))).map(|partitions| {
-            format!(
-                "{WARNING}a replica of {partitions} is out of sync, so the key can have further records that nobody can read yet. \
-                 They stay. Repeat the command when all replicas are in sync."
             )
         }),
         names(of_kind(Kind::NotInLog).map(place)).map(|offsets| {
