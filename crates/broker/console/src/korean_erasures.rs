@@ -105,6 +105,14 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The names of JSON fields, which remain in the schema of the table.",
         "테이블 스키마에 그대로 남는 JSON 필드 이름.",
     ),
+    (
+        "Tables in other locations, if their lake has not run since a migration from Apache Kafka.",
+        "Apache Kafka에서 이전한 뒤로 레이크를 실행하지 않은 다른 위치의 테이블.",
+    ),
+    (
+        "Files that a slow store or a paused process writes after the completion, until the next cleanup deletes them.",
+        "느린 저장소나 멈춰 있던 프로세스가 삭제 완료 후에 쓴 파일. 다음 정리 작업이 지울 때까지 남습니다.",
+    ),
     ("Restored topic", "복원된 토픽"),
     (
         "Records in the listed restored topics, which no selection has seen.",

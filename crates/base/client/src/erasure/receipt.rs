@@ -19,6 +19,9 @@ const FIELD_NAMES: &str = "The names of JSON fields, which remain in the schema 
 const CATALOG_FILES: &str =
     "The metadata files of an external Iceberg catalog, if the lake uses one. They can have checksums of batches.";
 const NO_TABLE: &str = "A table of this topic, because no lake has registered one.";
+const OTHER_TABLES: &str = "Tables in other locations, if their lake has not run since a migration from Apache Kafka.";
+const LATE_WRITES: &str =
+    "Files that a slow store or a paused process writes after the completion, until the next cleanup deletes them.";
 const UNKNOWN_GROUPS: &str =
     "Further groups and dead letter topics: a permission or a coordinator was missing, or the list was too long.";
 const COPIES: &str =
@@ -132,9 +135,12 @@ impl Receipt {
         let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
         let has_table = places.iter().any(|place| place.kind == "table");
+        let has_tier = places.iter().any(|place| place.kind == "tier");
         let limits = [
             Some(if has_table { FIELD_NAMES } else { NO_TABLE }),
             has_table.then_some(CATALOG_FILES),
+            has_table.then_some(OTHER_TABLES),
+            (has_table || has_tier).then_some(LATE_WRITES),
             (!request.dead_letter_topics.is_empty()).then_some(COPIES),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
             places

@@ -232,6 +232,19 @@ fn a_receipt_gives_reasons_and_limits_and_no_hash() {
 }
 
 #[test]
+fn a_receipt_names_the_copies_that_no_place_can_confirm() {
+    let names = |node_id: i32, words: &str| {
+        let places = vec![ErasurePlace { node_id, ..Default::default() }];
+        let erasure = DescribedErasure { places, ..Default::default() };
+        Receipt::new(&erasure, "").not_covered.iter().any(|limit| limit.contains(words))
+    };
+    let places = [1, ErasurePlace::TIER, ErasurePlace::TABLE];
+    assert_eq!(places.map(|place| names(place, "after the completion")), [false, true, true]);
+    assert_eq!(places.map(|place| names(place, "no lake has registered")), [true, true, false]);
+    assert_eq!(places.map(|place| names(place, "other locations")), [false, false, true]);
+}
+
+#[test]
 fn a_key_covers_the_table_of_an_empty_topic_in_its_first_epoch() {
     for has_table in [false, true] {
         let wanted = Wanted::Key { encodings: [Bytes::from_static(b"a")].into(), leader_epoch: 0 };
