@@ -6,9 +6,6 @@ use std::time::Duration;
 use super::LogDirs;
 use crate::node::{LastSuccess, Node, Phase};
 
-/// Twice the time for which librdkafka retries by default.
-const RETRIES_MS: i64 = 600_000;
-
 /// Checks periodically until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
     let work = |success| run(Arc::clone(node), Arc::clone(log_dirs), success);
@@ -16,30 +13,22 @@ pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
 }
 
 async fn run(node: Arc<Node>, log_dirs: Arc<LogDirs>, success: LastSuccess) {
-    let mut first_check_ms = None;
     loop {
         let pause_ms = node.config().logs.producer_id_expiration_check_interval_ms;
         tokio::time::sleep(Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1))).await;
         let uptime_ms = node.host.clock.uptime_ms();
-        let watched_ms = uptime_ms - *first_check_ms.get_or_insert(uptime_ms);
         let node = Arc::clone(&node);
         let log_dirs = Arc::clone(&log_dirs);
-        let expired = tasks::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms, watched_ms)).await;
+        let expired = tasks::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms)).await;
         success.record_if(expired.is_ok());
     }
 }
 
 /// Expires the inactive producers of all partitions. Each log is locked while its producers are checked.
-fn expire(node: &Node, log_dirs: &LogDirs, uptime_ms: i64, watched_ms: i64) {
+fn expire(node: &Node, log_dirs: &LogDirs, uptime_ms: i64) {
     let expiration_ms = i64::from(node.config().logs.producer_id_expiration_ms);
-    let logs = || log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
-    let mut expired: usize = logs().map(|log| log.expire_producers(uptime_ms, expiration_ms)).sum();
-    // A broker may never run for `expiration_ms`. Only the timestamps show how long a producer was idle before the
-    // first check.
-    if watched_ms >= RETRIES_MS && log_dirs.producers.is_half_full() {
-        let timestamp_max = node.host.clock.now_ms() - expiration_ms;
-        expired += logs().map(|log| log.expire_old_producers(uptime_ms, watched_ms, timestamp_max)).sum::<usize>();
-    }
+    let logs = log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
+    let expired: usize = logs.map(|log| log.expire_producers(uptime_ms, expiration_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired inactive producer ids");
         log_dirs.producers.recount(node, &log_dirs.directories);

@@ -27,7 +27,7 @@ const APPEND_WAIT_MS: i64 = 1_000;
 /// Clients do not retry after this error. After a retriable error, a later batch could overtake the rejected one.
 pub(crate) const NO_ROOM: ErrorCode = ErrorCode::PolicyViolation;
 /// The message for [`NO_ROOM`].
-pub(crate) const NO_ROOM_MESSAGE: &str = "the producers of this principal have used up their memory on the broker: reuse producers, or raise yeoul.state.producer.ids.bytes.max";
+pub(crate) const NO_ROOM_MESSAGE: &str = "the producers of this principal have used up their memory on the broker: reuse producers, lower producer.id.expiration.ms, or raise yeoul.state.producer.ids.bytes.max";
 
 /// The leases of all producers.
 pub(crate) struct ProducerMemory {
@@ -47,10 +47,6 @@ struct LogLeases {
 impl ProducerMemory {
     pub(crate) fn new(table: Arc<Table>) -> ProducerMemory {
         ProducerMemory { table, leases: Mutex::default() }
-    }
-
-    pub(super) fn is_half_full(&self) -> bool {
-        self.table.limit().bytes_max / 2 <= self.table.ledger.lock().bytes()
     }
 
     /// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.

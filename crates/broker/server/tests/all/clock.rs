@@ -1,4 +1,4 @@
-//! The system clock is changed while the broker runs. Timeouts must not change.
+//! Timeouts depend neither on changes of the system clock nor on the timestamps of clients.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -116,6 +116,27 @@ async fn sessions_members_and_waiting_fetches_are_not_affected_by_clock_jumps() 
         // The first request of a client must not be throttled.
         let telemetry = GetTelemetrySubscriptionsRequest::default();
         assert_eq!(client.request(&telemetry, 0).await.error_code, 0);
+    }
+    server.stop().await.unwrap();
+}
+
+/// The producers fill 64 % of their table, and their timestamps are from 1970.
+#[sim::test]
+async fn a_crowded_table_recognizes_late_retries_with_old_timestamps() {
+    let settings =
+        [("yeoul.state.producer.ids.bytes.max", "100000"), ("producer.id.expiration.check.interval.ms", "10000")];
+    let sockets = sockets();
+    let server = start_as(host(&SimDisk::new(), 1), &sockets, Path::new("/data"), 9092, &settings).await.unwrap();
+    let connect = async || Client::on(sockets.connect("localhost:9092").await.unwrap());
+    assert_eq!(connect().await.create_topic("t", 1).await, 0);
+    for silence_seconds in [0, 630] {
+        tokio::time::sleep(Duration::from_secs(silence_seconds)).await;
+        let mut client = connect().await;
+        for producer_id in 0..200 {
+            let produced = client.request(&produce("t", 0, batch("v", Some((producer_id, 0)))), 9).await;
+            let partition = &produced.responses[0].partition_responses[0];
+            assert_eq!((partition.error_code, partition.base_offset), (0, producer_id));
+        }
     }
     server.stop().await.unwrap();
 }

@@ -412,12 +412,8 @@ impl Producers {
         if let Some(attempts) = &mut self.attempts {
             attempts.expire(uptime_ms, expiration_ms);
         }
-        self.expire_old(uptime_ms, expiration_ms, i64::MAX)
-    }
-
-    pub(crate) fn expire_old(&mut self, uptime_ms: i64, idle_ms: i64, timestamp_max: i64) -> usize {
         let before = self.states.len();
-        self.states.retain(|_, state| !state.expires(uptime_ms, idle_ms, timestamp_max));
+        self.states.retain(|_, state| !state.expires(uptime_ms, expiration_ms));
         if self.states.is_empty() {
             self.states.shrink_to_fit();
         }

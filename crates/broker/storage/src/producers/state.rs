@@ -215,9 +215,8 @@ impl ProducerState {
         (self.transaction_first_offset >= 0).then_some(self.transaction_first_offset)
     }
 
-    pub(super) fn expires(&mut self, uptime_ms: i64, expiration_ms: i64, timestamp_max: i64) -> bool {
-        let is_idle = self.transaction().is_none() && self.idleness.measure_ms(uptime_ms) >= expiration_ms;
-        is_idle && self.last_timestamp <= timestamp_max
+    pub(super) fn expires(&mut self, uptime_ms: i64, expiration_ms: i64) -> bool {
+        self.transaction().is_none() && self.idleness.measure_ms(uptime_ms) >= expiration_ms
     }
 
     /// A new epoch starts at 0, which follows both -1 and the largest number.

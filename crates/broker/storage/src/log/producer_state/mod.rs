@@ -171,25 +171,14 @@ impl Log {
     /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their
     /// number. The time counts from the first call after the producer's last batch.
     pub fn expire_producers(&self, uptime_ms: i64, expiration_ms: i64) -> usize {
-        self.note_expired(|producers| producers.expire(uptime_ms, expiration_ms))
-    }
-
-    /// Like [`expire_producers`](Log::expire_producers), but keeps the producers whose last timestamp is above
-    /// `timestamp_max`.
-    pub fn expire_old_producers(&self, uptime_ms: i64, idle_ms: i64, timestamp_max: i64) -> usize {
-        self.note_expired(|producers| producers.expire_old(uptime_ms, idle_ms, timestamp_max))
-    }
-
-    /// Lets the shutdown replace the snapshot of an idle log too.
-    /// Otherwise each start would load the expired producers again.
-    fn note_expired(&self, expire: impl FnOnce(&mut Producers) -> usize) -> usize {
         let mut with_history = self.producers_with_history();
-        let count = expire(&mut self.writer.lock().producers);
+        let count = self.writer.lock().producers.expire(uptime_ms, expiration_ms);
         if count > 0 {
             with_history.retain(|id| !self.has_producer(*id));
             if let Err(error) = self.segments.forget_history(&with_history) {
                 tracing::warn!(log = %self.state.id, %error, "cannot remove expired producers, so the next start loads them again");
             }
+            // The shutdown must replace the snapshot of an idle log too, or the next start loads these producers.
             self.segments.set_finished(false);
         }
         count

@@ -683,7 +683,7 @@ fn first_roll(disk: &SimDisk, log: &Log) -> i64 {
 }
 
 #[sim::test]
-fn only_an_old_and_silent_producer_expires_early_and_no_start_loads_it_again() {
+fn a_silent_producer_expires_regardless_of_its_timestamp_and_no_start_loads_it_again() {
     let mut machine = Machine::new();
     let produce = |producer_id, sequence, age_ms: i64| {
         let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, sequence);
@@ -695,12 +695,12 @@ fn only_an_old_and_silent_producer_expires_early_and_no_start_loads_it_again() {
     dir.close().unwrap();
     drop((dir, log));
     let (dir, log) = machine.start(by_age(100 * HOUR_MS));
-    let expire = |uptime_ms| log.expire_old_producers(uptime_ms, HOUR_MS, NOW_MS - 24 * HOUR_MS);
-    assert_eq!([0, HOUR_MS - 1, HOUR_MS].map(expire), [0, 0, 1]);
+    let expire = |uptime_ms| log.expire_producers(uptime_ms, HOUR_MS);
+    assert_eq!([0, HOUR_MS - 1, HOUR_MS].map(expire), [0, 0, 2]);
     dir.close().unwrap();
     drop((dir, log));
     let (_dir, log) = machine.start(by_age(100 * HOUR_MS));
-    assert_eq!([1, 2].map(|id| log.has_producer(id)), [false, true]);
+    assert_eq!([1, 2].map(|id| log.has_producer(id)), [false, false]);
 }
 
 #[sim::test]
