@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::table::names;
 use crate::topics::is_topic_name;
 use crate::worker::tables::Kind;
-use crate::writer::{Entry, TOMBSTONE, newest_version, stored_versions};
+use crate::writer::{Entry, TOMBSTONE, dropped_version, newest_version, stored_versions};
 
 /// How often the command competes with a busy writer for the next version.
 const ATTEMPTS_MAX: usize = 100;
@@ -94,16 +94,24 @@ pub async fn drop_tables(store: &Store, topic: &str) -> Result<()> {
 }
 
 /// Takes the next version of a table, so that its writer cannot commit. Returns the path of that tombstone.
+/// A note keeps its number for the next table.
 pub async fn fence(store: &Store, location: &str) -> Result<String> {
     if let Some(entry) = Entry::at(store, location) {
         return entry.remove().await;
     }
     for _ in 0..ATTEMPTS_MAX {
-        let next = stored_versions(store, location).await?.last().map_or(1, |last| last.saturating_add(1));
+        let dropped = dropped_version(store, location).await?;
+        let next = stored_versions(store, location).await?.pop().unwrap_or(dropped).saturating_add(1);
         let path = names::metadata_file(location, next);
         match store.create(&path, TOMBSTONE.into()).await {
-            Err(LakeError::Conflict) => {}
-            created => return created.map(|_| path),
+            Err(LakeError::Conflict) => continue,
+            created => created?,
+        };
+        // After a pause, this command can have taken a version that the writer has already deleted.
+        if stored_versions(store, location).await?.last() == Some(&next) {
+            let note = format!("{}/{next}", names::drop_notes(store.location(), location));
+            store.put(&note, TOMBSTONE.into()).await?;
+            return Ok(path);
         }
     }
     Err(LakeError::Conflict)

@@ -34,7 +34,7 @@ use crate::table::names;
 use crate::topics::Workers;
 use crate::worker::Shared;
 use crate::worker::tables::{Kind, Tables, check_cluster};
-use crate::writer::{CleanFiles, Entry, check_own_files, delete_history, newest_version};
+use crate::writer::{CleanFiles, Entry, Version, check_own_files, delete_history, dropped_version, newest_version};
 
 const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str = "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --bootstrap-server BROKER --add --operation Alter`";
@@ -167,9 +167,7 @@ pub async fn purge(
         let marks = match &version {
             Some(version) => {
                 check_cluster(&version.metadata, &topic.cluster_id)?;
-                let paths = Vec::from_iter(stored.keys());
-                let late = names::of_dropped_tables(&paths, &version.metadata.table_uuid, version.number);
-                store.delete_durably(late).await?;
+                delete_predecessors(store, &location, &stored, version).await?;
                 marks::load(&version.metadata)
             }
             // Other programs mark the folders of a bucket with empty objects, which a drop cannot address.
@@ -207,6 +205,26 @@ pub async fn purge(
         }
     }
     Ok(due)
+}
+
+/// Deletes the files that dropped tables have left in the folder of their successor. Fails if it is unknown which
+/// table is the successor. The caller must list `stored` first, and then read `newest`.
+async fn delete_predecessors(
+    store: &Store,
+    location: &str,
+    stored: &BTreeMap<String, u64>,
+    newest: &Version,
+) -> Result<()> {
+    let late = Vec::from_iter(stored.keys().filter(|path| names::is_of_other_table(path, &newest.metadata.table_uuid)));
+    if store.catalog.is_none() && !late.is_empty() {
+        let dropped = dropped_version(store, location).await?;
+        if let Some(&path) =
+            late.iter().find(|path| newest.number <= dropped || names::written_for(path) > Some(dropped))
+        {
+            return Err(LakeError::TwoTables(path.clone(), newest.file.clone()));
+        }
+    }
+    store.delete_durably(late).await
 }
 
 /// Deletes the files that have arrived after a drop. Fails if other files remain.

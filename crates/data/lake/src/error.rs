@@ -47,8 +47,11 @@ pub enum LakeError {
         "the table is partly deleted. Unless that command still runs, run `yeoul lake drop --topic TOPIC --execute`"
     )]
     PartlyDropped,
-    #[error("`{0}` belongs to a dropped table, and hides the new table. If this error stays, delete only that file")]
-    LateVersion(String),
+    #[error(
+        "`{0}` and `{1}` belong to different tables. If this error stays, delete the file of the dropped table. \
+         Or run `yeoul lake drop`, which loses the rows that the topic lacks"
+    )]
+    TwoTables(String, String),
     #[error(
         "the upsert table is paused, because it has more than {0} keys. Each key needs about 80 bytes of memory. \
          Start the lake with a higher --upsert-keys-max"

@@ -31,7 +31,7 @@ use crate::table::names::{self, Names};
 use external::External;
 pub use external::{Entry, check_own_files};
 use files::Files;
-pub use files::stored_versions;
+pub use files::{dropped_version, stored_versions};
 
 /// The number of files that a commit writes at a time.
 const WRITES_MAX: usize = 32;
@@ -118,7 +118,12 @@ enum CommitPoint {
 }
 
 impl CommitPoint {
-    async fn open(store: &Store, location: &str, maintenance: Maintenance) -> Result<(CommitPoint, Option<Version>)> {
+    async fn open(
+        store: &Store,
+        location: &str,
+        maintenance: Maintenance,
+        dropped: u64,
+    ) -> Result<(CommitPoint, Option<Version>)> {
         if let Some(entry) = Entry::at(store, location) {
             let (external, version) = External::open(entry, maintenance).await?;
             return Ok((CommitPoint::External(external.into()), Some(version)));
@@ -126,8 +131,7 @@ impl CommitPoint {
         if maintenance == Maintenance::External {
             return Err(LakeError::NeedsMaintenance("the built-in catalog is read-only. Set --catalog".to_owned()));
         }
-        let files = Files::list(store, location).await?;
-        let version = files.newest_version().await?;
+        let (files, version) = Files::open(store, location, dropped).await?;
         Ok((CommitPoint::Files(files), version))
     }
 }
@@ -152,8 +156,9 @@ impl Writer {
         maintenance: Maintenance,
         now_ms: i64,
     ) -> Result<Writer> {
-        let (point, version) = CommitPoint::open(store, &location, maintenance).await?;
-        let names = Names::new(location, OsRandom.next_u64(), version.as_ref().map_or(0, |it| it.number));
+        let dropped = dropped_version(store, &location).await?;
+        let (point, version) = CommitPoint::open(store, &location, maintenance, dropped).await?;
+        let names = Names::new(location, OsRandom.next_u64(), version.as_ref().map_or(dropped, |it| it.number));
         let mut table = match version {
             None => Table::new(schema, names, random_uuid()),
             Some(Version { number: 0, metadata, .. }) => Table::new(schema, names, metadata.table_uuid),

@@ -1,7 +1,5 @@
 //! The names of a table's files. Each name contains the version of the commit for which it was written.
 
-use std::collections::BTreeSet;
-
 pub const DATA: &str = "data";
 pub const METADATA: &str = "metadata";
 /// A separate folder keeps the listing of metadata files short.
@@ -16,7 +14,7 @@ pub struct Names {
     table: String,
     /// A random number that distinguishes this writer from all others.
     writer: u64,
-    /// The version of the last metadata file; 0 for a new table.
+    /// The version of the last metadata file, which can belong to a dropped table; 0 in a new folder.
     version: u64,
     files: u64,
 }
@@ -91,16 +89,8 @@ fn table_tag(table_uuid: &str) -> String {
     table_uuid.to_lowercase().chars().rev().filter(char::is_ascii_hexdigit).take(8).collect()
 }
 
-/// Returns the files that a dropped table has left in the folder of its successor.
-/// The caller must list `stored` first, and then read the UUID and the number of the newest version.
-pub fn of_dropped_tables<'a>(stored: &[&'a String], table_uuid: &str, newest: u64) -> Vec<&'a String> {
-    let versions = BTreeSet::from_iter(stored.iter().filter_map(|path| version_of(path)));
-    // After a gap, the newest version can itself be a late file of the dropped table.
-    if versions.iter().any(|version| *version != newest && !versions.contains(&version.saturating_add(1))) {
-        return Vec::new();
-    }
-    let own = table_tag(table_uuid);
-    stored.iter().copied().filter(|path| tag_of(path).is_some_and(|tag| tag != own)).collect()
+pub fn is_of_other_table(path: &str, table_uuid: &str) -> bool {
+    tag_of(path).is_some_and(|tag| tag != table_tag(table_uuid))
 }
 
 /// `None` for the files of other programs, and of older versions of the lake.
@@ -129,6 +119,11 @@ pub fn is_metadata(path: &str) -> bool {
 /// Returns the file that reserves a folder for a table of an external catalog.
 pub fn claim(location: &str) -> String {
     format!("{location}/{METADATA}/{CLAIM}")
+}
+
+/// Returns the folder in which each drop of a table leaves a file, whose name is the version of its tombstone.
+pub fn drop_notes(lake: &str, location: &str) -> String {
+    format!("{lake}/dropped{}", location.strip_prefix(lake).unwrap_or(location))
 }
 
 pub fn metadata_file(location: &str, version: u64) -> String {

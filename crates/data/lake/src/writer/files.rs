@@ -25,6 +25,19 @@ pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> 
     }
 }
 
+/// Returns the highest version that a dropped table of this folder can still write, or 0.
+/// A new table starts above it, so no late file can hide that table.
+pub async fn dropped_version(store: &Store, location: &str) -> Result<u64> {
+    let notes = store.files(&names::drop_notes(store.location(), location)).await?;
+    Ok(notes.iter().filter_map(|path| path.rsplit('/').next()?.parse::<u64>().ok()).max().unwrap_or(0))
+}
+
+/// Whether a version is the newest of its folder, and no drop has passed it.
+async fn is_newest(store: &Store, location: &str, version: u64) -> Result<bool> {
+    let versions = stored_versions(store, location).await?;
+    Ok(versions.last() == Some(&version) && dropped_version(store, location).await? < version)
+}
+
 /// Fails if a table was written at another location.
 pub fn check_location(stored: &str, location: &str) -> Result<()> {
     let topic = stored.rsplit('/').next().unwrap_or(stored);
@@ -53,6 +66,18 @@ impl Files {
         Ok(Files { store: store.clone(), location: location.to_owned(), versions, e_tag: None })
     }
 
+    /// Also returns the version that a writer continues. `dropped` is the [`dropped_version`] from before this call.
+    pub async fn open(store: &Store, location: &str, dropped: u64) -> Result<(Files, Option<Version>)> {
+        let mut files = Files::list(store, location).await?;
+        // A table with rows stays, because an operator can have restored it, or an older build can have created it.
+        let version =
+            files.newest_version().await?.filter(|it| it.number > dropped || it.metadata.snapshot().is_some());
+        if version.is_none() {
+            files.versions.clear();
+        }
+        Ok((files, version))
+    }
+
     fn path(&self, version: u64) -> String {
         names::metadata_file(&self.location, version)
     }
@@ -68,20 +93,7 @@ impl Files {
         let file = self.path(number);
         let metadata = read(&self.store, &file, decode).await?.ok_or(LakeError::PartlyDropped)?;
         check_location(&metadata.location, &self.location)?;
-        if self.previous_uuid().await?.is_some_and(|uuid| uuid != metadata.table_uuid) {
-            return Err(LakeError::LateVersion(file));
-        }
         Ok(Some(Version { number, file, metadata }))
-    }
-
-    /// Returns the table's UUID in the file before the newest. `None` if that file is missing or damaged.
-    async fn previous_uuid(&self) -> Result<Option<String>> {
-        let Some(&number) = self.versions.iter().nth_back(1) else { return Ok(None) };
-        match self.store.get(&self.path(number)).await {
-            Ok(file) => Ok(Metadata::decode(&file).map(|metadata| metadata.table_uuid)),
-            Err(LakeError::Storage(object_store::Error::NotFound { .. })) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// Some servers ignore the condition of a PUT. They then receive the same content a second time.
@@ -103,7 +115,7 @@ impl Files {
         Err(if is_gone { LakeError::Dropped } else { LakeError::Conflict })
     }
 
-    /// Whether the last known version still exists. A new table at the same location can have the same version.
+    /// Whether the last known version still exists. Versions repeat if somebody deletes the folder by hand.
     async fn has_last_version(&self, table_uuid: &str) -> Result<bool> {
         match self.store.get_changed(&self.path(self.newest()), self.e_tag.clone()).await {
             Ok(None) => Ok(true),
@@ -122,8 +134,12 @@ impl Files {
         let path = self.path(version);
         let e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
         // A writer that was suspended for long can create a version that its successor has already deleted.
-        // After a drop, it can also create the next version of a new table.
-        if version > 1 && !self.has_last_version(&next.table_uuid).await? {
+        if self.versions.is_empty() {
+            // The file stays, because another writer can have continued it.
+            if !is_newest(&self.store, &self.location, version).await? {
+                return Err(LakeError::Conflict);
+            }
+        } else if !self.has_last_version(&next.table_uuid).await? {
             self.store.delete(&[path]).await?;
             return Err(LakeError::Conflict);
         }

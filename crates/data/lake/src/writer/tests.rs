@@ -61,10 +61,21 @@ async fn the_writer_of_a_dropped_table_cannot_commit_the_next_version_of_a_new_t
     let mut old = directory.open("topics/t").await.unwrap();
     // The new file must not get the same inode, from which a directory derives the ETag.
     let _first_version = std::fs::File::open(&old.file).unwrap();
-    crate::dropping::drop_tables(&directory.store, "t").await.unwrap();
+    std::fs::remove_dir_all(old.table.names.location()).unwrap();
     let mut new = directory.open("topics/t").await.unwrap();
     assert!(matches!(append(&mut old, 1).await, Err(LakeError::Conflict)));
     append(&mut new, 2).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_late_first_version_neither_commits_nor_starts_the_next_table() {
+    let directory = Directory::new();
+    let location = format!("{}/topics/t", directory.store.location());
+    let mut paused = Files::list(&directory.store, &location).await.unwrap();
+    let old = directory.open("topics/t").await.unwrap();
+    crate::dropping::drop_tables(&directory.store, "t").await.unwrap();
+    assert!(matches!(paused.commit(1, &old.table.metadata).await, Err(LakeError::Conflict)));
+    assert_eq!(directory.open("topics/t").await.unwrap().version().number, 3);
 }
 
 #[tokio::test]

@@ -74,7 +74,8 @@ impl Lake {
     }
 
     async fn files(&self) -> Vec<String> {
-        self.shared.store.all_files(self.shared.store.location()).await.unwrap().into_keys().collect()
+        let stored = self.shared.store.all_files(self.shared.store.location()).await.unwrap();
+        stored.into_keys().filter(|path| !path.contains("/dropped/")).collect()
     }
 
     /// Returns the rows of all stored files, used or not.
@@ -232,24 +233,33 @@ async fn a_late_file_of_a_dropped_table_vanishes_from_the_folder_of_its_successo
     let store = lake.shared.store.clone();
     let data = lake.first_file();
     let rows = store.get(&data).await.unwrap();
-    let metadata = store.get(&lake.tables.records.writer.version().file).await.unwrap();
+    for _ in 0..5 {
+        lake.restart().await;
+    }
+    let old = lake.tables.records.writer.version();
+    let metadata = store.get(&old.file).await.unwrap();
     drop_tables(&store, "t").await.unwrap();
     lake.restart().await;
     lake.commit(vec![row(1, 1, b"a", "{}")]).await;
     let kept = lake.rows().await;
 
-    store.put(&data, rows).await.unwrap();
-    let newest = lake.tables.records.writer.version();
-    let late_versions = [newest.number + 1, 99].map(|number| names::metadata_file(&newest.metadata.location, number));
-    store.put(&late_versions[0], metadata.clone()).await.unwrap();
-    let purged = purge(&lake.shared, &lake.topic, 0, 0, &mut Default::default()).await;
-    assert!(matches!(purged, Err(LakeError::LateVersion(_))));
-    store.put(&late_versions[1], metadata).await.unwrap();
-    lake.purge(0).await;
-    assert_eq!(lake.rows().await.len(), 2, "a late version does not condemn the files of the new table");
-    store.delete(&late_versions).await.unwrap();
-    lake.purge(0).await;
-    assert_eq!(lake.rows().await, kept);
+    // Each version that a writer of the old table can have begun.
+    for number in 1..=old.number + 1 {
+        store.put(&data, rows.clone()).await.unwrap();
+        store.create(&names::metadata_file(&old.metadata.location, number), metadata.clone()).await.unwrap();
+        lake.purge(0).await;
+        assert_eq!(lake.rows().await, kept);
+    }
+
+    // The drop of an older build leaves no note.
+    std::fs::remove_dir_all(names::drop_notes(store.location(), &old.metadata.location)).unwrap();
+    let newest = lake.tables.records.writer.version().number;
+    for number in [newest + 1, newest + 2, 99] {
+        store.put(&names::metadata_file(&old.metadata.location, number), metadata.clone()).await.unwrap();
+        let purged = purge(&lake.shared, &lake.topic, 0, 0, &mut Default::default()).await;
+        assert!(matches!(purged, Err(LakeError::TwoTables(..))));
+        assert_eq!(lake.rows().await, kept);
+    }
 }
 
 #[tokio::test]
