@@ -143,6 +143,7 @@ class TlsBroker(Broker):
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "allow.everyone.if.no.acl.found": "true",
             "super.users": "User:ANONYMOUS",
+            "log.retention.ms": "-1",
             **{f"listener.name.{name.lower()}.{key}": value for name, settings in self.listeners.items() for key, value in settings.items()},
         }
 

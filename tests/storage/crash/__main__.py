@@ -183,7 +183,7 @@ def start_leaves_no_segment_open(broker):
 def main():
     suite = Suite("crash")
     dice = random.Random(int(os.environ.get("SEED", "7")))
-    with tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home, Broker(home) as broker:
+    with tempfile.TemporaryDirectory(prefix="yeoul-crash-") as home, Broker(home, properties={"log.retention.ms": "-1"}) as broker:
         rounds = int(os.environ.get("ROUNDS", "2" if broker.kind == "apache-kafka" else "12"))
         writers = [Writer(partition) for partition in range(WRITERS)]
         held = suite.step("create the topic", create_topic, broker)
