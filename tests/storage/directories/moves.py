@@ -19,6 +19,9 @@ PARTITIONS = 3
 # One byte per second: data that exceeds one copy step is never copied completely during a check.
 SLOWLY, FAST = (("--replica-alter-log-dirs-throttle", rate) for rate in ("1", "1000000000"))
 LINE_BYTES, LINES = 100_000, 30
+# Java's shutdown hook can close the producer before or during its last send, which then never reaches the broker.
+CLOSED = {"Cannot perform operation after producer has been closed", "Producer closed while send in progress",
+          "Producer closed while allocating memory"}
 
 
 class Plan:
@@ -83,8 +86,7 @@ class Producer(Runner):
         """Stops the producer and returns its events."""
         self.process.terminate()
         self.process.wait(SECONDS_MAX)
-        # Java's shutdown hook can close the producer before its last send, which then never reaches the broker.
-        errors = [it for it in self.events("producer_send_error") if "after producer has been closed" not in it["message"]]
+        errors = [it for it in self.events("producer_send_error") if it["message"] not in CLOSED]
         check(not errors, f"the producer reported {errors[:2]}")
         return self.sent()
 
