@@ -11,11 +11,12 @@ PRODUCE = 0
 class Proxy:
     """Listens on a loopback port that the broker advertises as its own."""
 
-    def __init__(self):
+    def __init__(self, losing_api=PRODUCE):
+        self.losing_api = losing_api
         self.broker_port = None
         # {client id: {API key: newest version}}
         self.used = defaultdict(dict)
-        # The client whose next Produce request is forwarded, but gets no response.
+        # The client whose next request of `losing_api` is forwarded, but gets no response.
         self.losing = set()
         self.lost = set()
         # The time for which each response is held back.
@@ -59,7 +60,7 @@ class Proxy:
             key, version, correlation_id, client_id = header(frame)
             self.used[client_id][key] = max(version, self.used[client_id].get(key, 0))
             self.on_request(frame)
-            if key == PRODUCE and client_id in self.losing:
+            if key == self.losing_api and client_id in self.losing:
                 self.losing.discard(client_id)
                 doomed.add(correlation_id)
                 self.lost.add(client_id)

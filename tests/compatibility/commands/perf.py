@@ -2,9 +2,12 @@
 
 import re
 
+from tests.compatibility.clients.proxy import Proxy
 from tests.compatibility.commands.cases import Case
+from tests.harness.broker import Broker
 from tests.harness.checks import check
 
+LIST_OFFSETS = 2
 RECORDS = 20
 TOPIC = "--bootstrap-server {broker} --topic paced-{me}"
 # Measured values are masked except for their decimal places. Record counts are not masked.
@@ -105,6 +108,18 @@ def run(commands, suite):
         suite.step(case.title, compare, commands, case)
     for case in METRICS:
         suite.step(case.title, counted, commands, case)
+    suite.step("e2e-latency: the first record arrives after a failed ListOffsets", lost_end_offset, commands)
+
+
+def lost_end_offset(commands):
+    """The tool must know the end of the topic before it sends."""
+    with Proxy(LIST_OFFSETS) as proxy, Broker(commands.home / "proxied", "yeoul", {"advertised.listeners": f"PLAINTEXT://{proxy.bootstrap}"}) as broker:
+        proxy.broker_port = broker.port
+        proxy.losing.add("yeoul-e2e-latency")
+        words = f"--bootstrap-server {proxy.bootstrap} --topic measured --num-records 1 --producer-acks all --record-size 10"
+        code, _, error = commands.call("e2e-latency", words.split())
+        check(proxy.lost, "the proxy has dropped no response")
+        check(code == 0, f"it exited with {code}: {error}")
 
 
 def counted(commands, case):

@@ -12,7 +12,7 @@ use host::OsRandom;
 use protocol::ErrorCode;
 use protocol::records::Header;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::payload::Payload;
 use super::percentile;
@@ -28,8 +28,10 @@ const EXAMPLES: &str = "\
   yeoul e2e-latency --bootstrap-server 127.0.0.1:9092 --topic measured --num-records 10000 --producer-acks 1 --record-size 100 \\
       --record-key-size 8 --num-headers 2 --record-header-key-size 4 --record-header-size 16";
 
-/// The time limit for the arrival of a record.
+/// The time limit for the arrival of a record, or of the end offsets.
 const READ_WITHIN: Duration = Duration::from_secs(60);
+/// The pause after a failed request for the end offsets.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The arguments of `e2e-latency`.
 #[derive(Args, Clone, Debug)]
@@ -110,8 +112,20 @@ async fn clients(args: &LatencyArgs) -> Result<(Producer, Consumer), Failure> {
     let places = (0..partitions).map(|partition| (args.topic.clone(), partition, Start::Latest)).collect();
     let producer = Producer::new(cluster.duplicate().await?, producer_options(&settings)?);
     let mut consumer = Consumer::assign(cluster, consumer_options(&settings, Start::Latest)?, places);
-    consumer.poll().await?;
+    let found = timeout(READ_WITHIN, find_end_offsets(&mut consumer)).await;
+    found.map_err(|_| Failure::Failed(format!("timed out before finding the end offsets of {}", args.topic)))??;
     Ok((producer, consumer))
+}
+
+/// A poll also succeeds after a retriable error. If it found the end after the first send, it would skip that record.
+async fn find_end_offsets(consumer: &mut Consumer) -> Result<(), ClientError> {
+    loop {
+        consumer.poll().await?;
+        if consumer.offsets().len() == consumer.assignment().len() {
+            return Ok(());
+        }
+        sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Returns the number of the topic's partitions. Creates the topic with one partition if it does not exist.
