@@ -166,6 +166,20 @@ def needs_consent(cluster):
         source.expect([], 1)
 
 
+def obeys_validation(cluster):
+    """One broker leads both partitions. A null value needs no schema."""
+    cluster.create_topic("dlq.validated", [[1]], {**ENABLED, "yeoul.value.schema.validation": "true"})
+    source = Source(cluster, "validated", "dlq.validated", copy_record_enable="true")
+    source.produce([b"no schema"])
+    source.settle({0: REJECT})
+    give_up_letters(source)
+    source.expect([], 1)
+    source = Source(cluster, "valid", "dlq.validated")
+    source.produce([b"not copied"])
+    source.settle({0: REJECT})
+    source.expect([source.letter(0)], 1)
+
+
 def survives_a_new_leader(cluster):
     """KAFKA-20672. The dead letter topic is offline until the source has another leader."""
     cluster.create_topic("dlq.moved", [[3]], ENABLED)
@@ -204,6 +218,7 @@ def run(suite):
             suite.step("letters name their record and its cause, in a topic that the broker creates", describes_both_causes, cluster),
             suite.step("letters contain the records that fit", copies_records, cluster),
             suite.step("a topic without the setting or the prefix receives no letters", needs_consent, cluster),
+            default_kind() != "yeoul" or suite.step("a topic that validates schemas also validates letters", obeys_validation, cluster),
             # Apache Kafka gives up at once if the dead letter topic has no leader.
             default_kind() != "yeoul" or suite.step("the next leader writes the outstanding letters", survives_a_new_leader, cluster),
             suite.step("the pruned share state survives kill -9", prunes_the_state, cluster)]

@@ -64,6 +64,10 @@ pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: 
 
 async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
     let partition = broker.partition_by_id(destination.topic_id, destination.index)?;
+    // Only the handler of Produce validates schemas.
+    if partition.key_validation.or(partition.value_validation).is_some() {
+        return send(broker, destination, batch).await;
+    }
     partition.check(replica::Replica::check_produce)?;
     let now_ms = broker.node.host.clock.now_ms();
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin: Origin::Client };
