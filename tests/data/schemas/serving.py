@@ -235,6 +235,21 @@ def cluster_of(home, roles):
     return cluster
 
 
+def a_lone_controller_confirms_nothing(home):
+    """It cannot tell paused voters from voters that have elected its successor."""
+    with cluster_of(home / "lone", [COMBINED] * 3) as cluster:
+        active = cluster.active_controller()
+        same(active.registry.get("/subjects"), [])
+        others = [node for node in cluster.nodes if node is not active]
+        for node in others:
+            node.pause()
+        answer = active.registry.call("GET", "/subjects")
+        for node in others:
+            node.resume()
+        fails(answer, 50001)
+        cluster.until(lambda: active.registry.call("GET", "/subjects") == (200, []), "the registry answers again")
+
+
 def every_broker_checks_and_audits(home):
     cluster = cluster_of(home / "logins", [COMBINED] * 3)
     for node in cluster.nodes:
@@ -341,6 +356,7 @@ def run(suite):
         suite.step("serving: a tenant cannot take the ids, the group or the connections", a_tenant_blocks_nobody, home)
         suite.step("serving: with HTTPS, a certificate is a login", a_certificate_is_a_login, home)
         suite.step("serving: every broker checks logins and ACLs, and audits changes", every_broker_checks_and_audits, home)
+        suite.nightly_step("serving: a controller without a majority confirms no state", a_lone_controller_confirms_nothing, home)
         suite.nightly_step("serving: the uncommitted record of another writer keeps its id", an_uncommitted_record_keeps_its_id, home)
         suite.nightly_step("serving: killed leaders lose and reuse no id", killed_leaders_lose_no_id, home, [COMBINED] * 3, 5)
         suite.nightly_step("serving: the same with a witness", killed_leaders_lose_no_id, home, WITH_WITNESS, 3)

@@ -29,7 +29,7 @@ use quorum::CommittedImage;
 use tokio::sync::{Semaphore, mpsc};
 
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
-pub(crate) use quorum_read::answer_metadata_end;
+pub(crate) use quorum_read::{answer_metadata_end, confirm_published};
 pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;

@@ -43,21 +43,42 @@ impl Voters {
     }
 }
 
+/// Whether a voter of Apache Kafka counts for the majority, although it does not tell the end of its log.
+#[derive(Clone, Copy, PartialEq)]
+enum KafkaVoters {
+    Ignored,
+    Counted,
+}
+
 /// Returns when the newest metadata of this broker has each change that was committed before the call.
 pub(super) async fn confirm_metadata(broker: &Broker) -> Result<(), Obstacle> {
+    confirm(broker, KafkaVoters::Ignored).await
+}
+
+/// The same for the published metadata. It also succeeds with voters of Apache Kafka, but then proves nothing.
+pub(crate) async fn confirm_published(broker: &Broker) -> Result<(), Obstacle> {
+    confirm(broker, KafkaVoters::Counted).await?;
+    let offset = broker.node.quorum.image().offset;
+    match timeout(TIMEOUT, broker.node.await_published(offset)).await {
+        Ok(Ok(())) => Ok(()),
+        _ => Err("this broker has not applied the newest metadata".into()),
+    }
+}
+
+async fn confirm(broker: &Broker, kafka: KafkaVoters) -> Result<(), Obstacle> {
     if broker.node.quorum.is_only_voter() && broker.node.is_active_controller() {
         return Ok(());
     }
-    timeout(TIMEOUT, Box::pin(reach_majority(broker))).await.or(Err(UNCONFIRMED))?
+    timeout(TIMEOUT, Box::pin(reach_majority(broker, kafka))).await.or(Err(UNCONFIRMED))?
 }
 
-async fn reach_majority(broker: &Broker) -> Result<(), Obstacle> {
+async fn reach_majority(broker: &Broker, kafka: KafkaVoters) -> Result<(), Obstacle> {
     let quorum = &broker.node.quorum;
     let voters = quorum.other_voters().await.or(Err(UNCONFIRMED))?;
     let majority = voters.majority.ok_or_else(|| Obstacle { reason: NO_VOTERS.to_owned(), is_lasting: true })?;
-    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None)]);
+    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None, kafka)]);
     for (voter_id, address) in &voters.nodes {
-        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone())));
+        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), kafka));
     }
     let mut reached = BTreeSet::new();
     while reached.len() < majority {
@@ -71,10 +92,10 @@ async fn reach_majority(broker: &Broker) -> Result<(), Obstacle> {
 
 /// Returns the voter's id when this broker's metadata has reached the end of the voter's log.
 /// This node has no address, and counts only if it votes.
-async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>) -> Option<i32> {
+async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>, kafka: KafkaVoters) -> Option<i32> {
     let node = &broker.node;
     let end_offset = match address {
-        Some(address) => ask(broker, voter_id, address).await?,
+        Some(address) => ask(broker, voter_id, address, kafka).await?,
         None => node.quorum.voter_log_end()?,
     };
     if node.quorum.image().offset < end_offset {
@@ -83,7 +104,7 @@ async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>)
     Some(voter_id)
 }
 
-async fn ask(broker: &Broker, voter_id: i32, address: Address) -> Option<i64> {
+async fn ask(broker: &Broker, voter_id: i32, address: Address, kafka: KafkaVoters) -> Option<i64> {
     let voters = &broker.lookups.voters;
     let is_spare = {
         let last_majority = voters.last_majority.lock();
@@ -100,8 +121,12 @@ async fn ask(broker: &Broker, voter_id: i32, address: Address) -> Option<i64> {
     };
     let pool = voters.pool(voter_id);
     let lease = pool.lease(&broker.node, &Destination { epoch: 0, address }).await.ok()?;
-    // A response with an error has no payload.
-    lease.call(&request, TIMEOUT).await.ok()?.payload.try_get_i64().ok()
+    match lease.call(&request, TIMEOUT).await {
+        // A response with an error has no payload.
+        Ok(mut response) => response.payload.try_get_i64().ok(),
+        Err(client::ClientError::UnsupportedApi(_)) if kafka == KafkaVoters::Counted => Some(0),
+        Err(_) => None,
+    }
 }
 
 /// Answers another broker with the end of the metadata log. Fails unless this node is the voter that it means.

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::feed::{self, Bookmark, Portion};
 use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
 use crate::Broker;
+use crate::lookups::confirm_published;
 use crate::membership::health;
 use crate::node::{Node, Phase, Retry, long_work, topic_settings};
 
@@ -68,15 +69,21 @@ async fn run_rounds(broker: Arc<Broker>) {
         let round = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
         // Old metadata could name a deposed leader, or lack the topic.
         // Without the controller, the read still adds known ids.
-        let has_metadata = broker.node.catches_up(CATCH_UP_TIMEOUT).await;
-        let has_metadata = has_metadata && !health::refuses_reads(&broker.node);
-        let confirm = |()| has_metadata.then_some(()).ok_or_else(|| Unavailable::now("no controller answers"));
-        let result = update(&broker, &mut replay).await.and_then(confirm);
+        let confirmed = update_metadata(&broker).await;
+        let result = update(&broker, &mut replay).await.and(confirmed);
         let lasting = |result: Result<(), Unavailable>| result.err().filter(|error| error.is_lasting);
         if let (None, Some(error)) = (lasting(rounds.ended.send_replace((round, result.clone())).1), lasting(result)) {
             tracing::warn!("{error}");
         }
     }
+}
+
+async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
+    if !broker.node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(&broker.node) {
+        return Err(Unavailable::now("no controller answers"));
+    }
+    // The controller that has answered may have a successor.
+    confirm_published(broker).await.map_err(|obstacle| Unavailable::now(obstacle.reason))
 }
 
 /// Requests a round after each write, so that this broker knows the ids before an outage begins.
