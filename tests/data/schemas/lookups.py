@@ -146,6 +146,9 @@ def unreachable_registry(broker):
     for topic, key in [("stock", "forged"), ("AVRO", quote('{"id":7}'))]:
         reason = look_up(broker, topic, f"key={key}", 503)["message"]
         check("is unavailable" in reason, reason)
+    command = [yeoul_binary(), "status", "--bootstrap-server", broker.bootstrap]
+    wait_until(lambda: b"cannot update the index" in subprocess.run(command, capture_output=True, timeout=SECONDS_MAX).stdout,
+               SECONDS_MAX, "yeoul status reports the stuck index")
 
 
 def run(suite):

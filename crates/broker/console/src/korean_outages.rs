@@ -193,6 +193,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:",
         "한도를 높이세요. BYTES에는 키 조회를 켠 모든 토픽의 키 수에 25를 곱한 값 이상을 넣습니다:",
     ),
+    ("Broker {id} cannot update the index of a topic's keys", "{id}번 브로커가 토픽의 키 인덱스를 갱신하지 못합니다"),
+    (
+        "Look up any key of the topic with `yeoul get`. Its error names the cause.",
+        "`yeoul get`으로 이 토픽의 아무 키나 조회하세요. 오류 메시지에 원인이 나옵니다.",
+    ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (
         "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",

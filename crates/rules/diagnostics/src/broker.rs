@@ -97,10 +97,12 @@ pub enum Fault {
     LoadingFollower,
     /// A replica has no index for lookups, because the indexes exceed `yeoul.get.bytes.max`.
     LostIndex,
+    /// A leader cannot add the next record to its index for lookups.
+    StuckIndex,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 15] = [
+    pub(crate) const ALL: [Fault; 16] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -116,6 +118,7 @@ impl Fault {
         Fault::LoadingLeader,
         Fault::LoadingFollower,
         Fault::LostIndex,
+        Fault::StuckIndex,
     ];
 
     /// Whether clients of the partition fail while the fault lasts.

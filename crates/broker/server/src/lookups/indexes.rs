@@ -56,13 +56,19 @@ pub(super) async fn follow(broker: &Arc<Broker>, topic: &IndexedTopic) {
         let due = topic.indexes.lock().await.due_partitions(broker, known);
         let mut is_loading = false;
         let mut failure = None;
+        let mut failing_since_ms = BTreeMap::new();
         for partition in due {
             let number = partition.log.id().partition;
             match step(broker, topic, partition).await {
                 Ok(is_done) => is_loading |= !is_done,
-                Err(error) => failure = Some(format!("partition {number}: {error}")),
+                Err(error) => {
+                    failure = Some(format!("partition {number}: {error}"));
+                    let since_ms = topic.failing_since_ms.lock().get(&number).copied();
+                    failing_since_ms.insert(number, since_ms.unwrap_or_else(|| broker.node.host.clock.uptime_ms()));
+                }
             }
         }
+        *topic.failing_since_ms.lock() = failing_since_ms;
         topic.is_loading.store(is_loading, Ordering::Relaxed);
         match failure {
             Some(reason) if warnings.should_warn() => {

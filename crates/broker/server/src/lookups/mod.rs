@@ -42,6 +42,8 @@ use crate::partitions::replication::faults::of_log;
 const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 const TURNS: usize = 8;
+/// An election can cause a shorter failure of an index.
+const STUCK_MS: i64 = 5000;
 
 /// The lookups of a broker.
 pub(crate) struct Lookups {
@@ -70,6 +72,8 @@ struct IndexedTopic {
     /// The job and the rounds take turns.
     indexes: Arc<tokio::sync::Mutex<indexes::Indexes>>,
     is_loading: AtomicBool,
+    /// The partitions whose indexes cannot advance, each with the uptime of its first failure.
+    failing_since_ms: Mutex<BTreeMap<i32, i64>>,
 }
 
 impl Lookups {
@@ -123,11 +127,25 @@ pub(crate) fn loading_count(broker: &Arc<Broker>) -> usize {
     broker.lookups.topics.lock().values().filter(|topic| topic.is_loading.load(Ordering::Relaxed)).count()
 }
 
-/// Returns a fault for each replica whose topic has lost its index.
+/// Returns a fault for each replica whose topic has lost its index, and for each leader whose index is stuck.
 pub(crate) fn faults(broker: &Broker) -> Vec<ReplicaFault> {
     let evicted = broker.lookups.budget.lock().evicted();
     let replicas = evicted.into_iter().flat_map(|id| broker.partitions.served.of_topic(id));
-    replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, broker.node.id)).collect()
+    let lost = replicas.map(|replica| of_log(&replica.log, Fault::LostIndex, broker.node.id));
+    let leaders =
+        stuck_partitions(broker).into_iter().filter_map(|(id, number)| broker.partitions.served.get(id, number));
+    lost.chain(leaders.map(|leader| of_log(&leader.log, Fault::StuckIndex, broker.node.id))).collect()
+}
+
+fn stuck_partitions(broker: &Broker) -> Vec<(Uuid, i32)> {
+    let now_ms = broker.node.host.clock.uptime_ms();
+    let mut stuck = Vec::new();
+    for topic in broker.lookups.topics.lock().values() {
+        let failing = topic.failing_since_ms.lock();
+        let lasting = failing.iter().filter(|(_, since_ms)| now_ms - **since_ms >= STUCK_MS);
+        stuck.extend(lasting.map(|(number, _)| (topic.id, *number)));
+    }
+    stuck
 }
 
 fn discover(broker: &Arc<Broker>) {
@@ -148,7 +166,14 @@ fn indexed(broker: &Arc<Broker>, known: &Topic) -> Arc<IndexedTopic> {
     let (waiting, waiters) = mpsc::unbounded_channel();
     let indexes = Arc::new(tokio::sync::Mutex::new(indexes::Indexes::new(broker, known)));
     let name = Arc::clone(&known.name);
-    let topic = Arc::new(IndexedTopic { id: known.id, name, waiting, indexes, is_loading: true.into() });
+    let topic = Arc::new(IndexedTopic {
+        id: known.id,
+        name,
+        waiting,
+        indexes,
+        is_loading: true.into(),
+        failing_since_ms: Mutex::default(),
+    });
     topics.insert(known.id, Arc::clone(&topic));
     broker.node.scheduler.spawn("lookups", Phase::Broker, run(Arc::clone(broker), Arc::clone(&topic), waiters));
     topic

@@ -257,6 +257,9 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
             .then(say!("Raise the limit. Replace BYTES, and allow 25 bytes for each key of all topics with lookups:").run(
                 Command::new("configs", connection).flag("--alter").flag("--broker-defaults").option("--add-config", "yeoul.get.bytes.max=BYTES"),
             )),
+        Fault::StuckIndex => about(say!("Broker {id} cannot update the index of a topic's keys", id = id()))
+            .because(say!("The topic's lookups fail while this broker leads one of its partitions. Writes continue."))
+            .then(say!("Look up any key of the topic with `yeoul get`. Its error names the cause.")),
         Fault::SlowFollower => about(say!("Broker {id} is too slow to stay in sync", id = id()))
             .because(say!("It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace."))
             .then(check_machine),
