@@ -86,7 +86,8 @@ def checklist(cluster):
     same((backup.returncode, {it["name"]: it["passes"] for it in json.loads(backup.stdout)["checks"]}), (1, {"store": False, "backup": False}))
     same(yeoul(cluster[1], "alice", "backup").returncode, 1)
     check(not checks("alice") and "orders" not in str(checks("bob")), "the checklist shows too much")
-    check("클라이언트가" in yeoul(cluster[1], "admin", "status", locale="ko_KR.UTF-8").stdout, "the verdict is not Korean")
+    korean = yeoul(cluster[1], "admin", "status", locale="ko_KR.UTF-8").stdout
+    check("클라이언트가" in korean and "동기화된 파티션" in korean and "problems." not in korean, f"the summary is not Korean: {korean}")
 
 
 def outages(suite, home):

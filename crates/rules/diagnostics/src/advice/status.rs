@@ -77,6 +77,9 @@ pub struct WitnessStatus {
     pub unprotected_topics: usize,
     /// The same in sentences. The first has the state.
     pub summary: Vec<String>,
+    /// The parts of these sentences, for a translation.
+    #[serde(default)]
+    pub phrases: Vec<Phrase>,
 }
 
 /// A broker, the witness or a voter.
@@ -201,6 +204,7 @@ impl Sample {
             lasts_ms,
             unprotected_topics: self.unprotected_topics().count(),
             summary: self.witness_summary().iter().map(ToString::to_string).collect(),
+            phrases: self.witness_summary().iter().filter_map(Phrase::of).collect(),
         }
     }
 

@@ -99,7 +99,8 @@ pub struct Phrase {
 }
 
 impl Phrase {
-    pub(super) fn of(sentence: &Sentence) -> Option<Phrase> {
+    /// Returns `None` for a sentence without values.
+    pub fn of(sentence: &Sentence) -> Option<Phrase> {
         let ms = |value: &Value| if let Value::Duration(ms) = value { Some(*ms) } else { None };
         let values =
             Vec::from_iter(sentence.values.iter().map(|(name, it)| ((*name).to_owned(), it.to_string(), ms(it))));

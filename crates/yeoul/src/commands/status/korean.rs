@@ -1,6 +1,18 @@
-//! The Korean findings and fixes of the launch checklist. The broker's English line is the key.
+//! The Korean summary of `yeoul status`, and the texts of its checklist. The English line is the key.
 
 pub const TEXTS: &[(&str, &str)] = &[
+    ("Partitions in sync: SOME of ALL", "동기화된 파티션: ALL개 중 SOME개"),
+    ("There are no topics that you may describe", "조회할 수 있는 토픽이 없습니다"),
+    ("Further problems:", "그 밖의 문제:"),
+    ("Advice:", "권장 사항:"),
+    (
+        "Without the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.",
+        "클러스터의 Describe 권한이 없어 디스크, 컨트롤러, 복제본 장애는 표시하지 않습니다.",
+    ),
+    (
+        "A topic has no backup. Add --production for the remedy and the other launch checks.",
+        "백업이 없는 토픽이 있습니다. 해결 방법과 나머지 점검 항목을 보려면 --production을 추가하세요.",
+    ),
     ("Fix:", "해결 방법:"),
     ("a listener lacks TLS or logins", "TLS나 로그인이 없는 리스너가 있습니다"),
     ("clients need no ACL to read or delete a topic", "클라이언트가 ACL 없이 토픽을 읽거나 삭제할 수 있습니다"),
@@ -140,6 +152,7 @@ mod tests {
         let code = concat!(
             include_str!("../../../../broker/server/src/monitoring/checklist.rs"),
             include_str!("../../../../broker/server/src/monitoring/checklist/fixes.rs"),
+            include_str!("../../../../broker/server/src/api/report.rs"),
             include_str!("text.rs"),
         );
         for (english, _) in super::TEXTS {

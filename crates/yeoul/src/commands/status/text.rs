@@ -1,6 +1,6 @@
 //! The output of `yeoul status` (pure).
 
-use diagnostics::advice::{Check, NodeState, NodeStatus, ReportedProblem, StatusReport, grouped};
+use diagnostics::advice::{Check, NodeState, NodeStatus, Phrase, ReportedProblem, StatusReport, grouped};
 use diagnostics::{Severity, WitnessState};
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
@@ -11,34 +11,42 @@ pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can
 
 /// Formats the verdict, the nodes and the problems.
 pub fn status(report: &StatusReport, has_checklist: bool, language: Language) -> String {
+    let say = |text: &str| language.say(text, &[]);
     let verdict = match report.clients_work {
         Some(true) => "Clients can work.",
         Some(false) => "Clients fail.",
         None => "It is unknown whether clients can work.",
     };
-    let mut text = format!("{} {}.\n\n", language.say(verdict, &[]), in_sync(report));
+    let mut text = format!("{} {}.\n\n", say(verdict), in_sync(report, language));
     let witness = report.witness.as_ref();
     let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
     text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
-    text.extend(witness.map(|witness| format!("\n{}\n", witness.summary.join("\n  "))));
-    text.extend(report.backup.as_ref().map(|backup| format!("\n{}\n", backup.summary())));
+    if let Some(witness) = witness {
+        let lines = Vec::from_iter(witness.summary.iter().map(|line| language.say(line, &witness.phrases)));
+        text += &format!("\n{}\n", lines.join("\n  "));
+    }
+    if let Some(backup) = &report.backup {
+        let summary = backup.summary();
+        text += &format!("\n{}\n", language.say(&summary.to_string(), Phrase::of(&summary).as_slice()));
+    }
     text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {
-        text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
+        text += &format!("\n{} {}\n", say("Further problems:"), report.omitted);
     }
     if report.problems.is_empty() {
         let is_complete = report.clients_work.is_some()
             && report.nodes.iter().all(|node| node.state == NodeState::Running)
             && report.backup.as_ref().is_none_or(|it| it.lag_ms.is_some());
-        text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
+        text += &format!("\n{}.\n", say(if is_complete { "No problems" } else { "No known problems" }));
     }
     if has_checklist && !report.checks.is_empty() {
         text += &checklist(&report.checks, language);
     } else {
-        text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
+        text.extend(report.advice.iter().map(|advice| format!("\n{} {}\n", say("Advice:"), say(advice))));
     }
     if report.can_stop_node.is_none() {
-        text += "\nWithout the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.\n";
+        let note = "Without the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.";
+        text += &format!("\n{}\n", say(note));
     }
     text
 }
@@ -102,12 +110,12 @@ pub fn checklist(checks: &[Check], language: Language) -> String {
     text
 }
 
-fn in_sync(report: &StatusReport) -> String {
+fn in_sync(report: &StatusReport, language: Language) -> String {
     if report.partitions == 0 {
-        return "There are no topics that you may describe".to_owned();
+        return language.say("There are no topics that you may describe", &[]);
     }
     let [some, all] = [report.partitions_in_sync, report.partitions].map(|count| grouped(count as i128));
-    format!("Partitions in sync: {some} of {all}")
+    language.say("Partitions in sync: SOME of ALL", &[]).replace("SOME", &some).replace("ALL", &all)
 }
 
 fn node(node: &NodeStatus, is_witness: bool) -> Vec<String> {
