@@ -27,7 +27,7 @@ DOCUMENTS = [
     "docs/get.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
 # A translation has the same blocks, so they run only once.
 TRANSLATIONS = {name: name.replace(".md", ".ko.md") for name in ["README.md", "docs/questions.md", *GUIDE]}
-# A reader can begin at any section of these documents.
+# A reader can begin at any section of these documents, and repeat it.
 WITH_INDEPENDENT_SECTIONS = ["docs/questions.md"]
 TROUBLESHOOTING = "docs/guide/troubleshooting.md"
 SYMPTOMS = "tests/onboarding/examples/symptoms.md"
@@ -44,11 +44,19 @@ def follow(suite, name, rewrites):
         if not rewrites:
             block.check_output(outputs[block])
 
+    def repeat(terminal, part):
+        terminal.stop_servers()
+        for block in part:
+            block.check_output(terminal.run(block.commands))
+
     wanted = [block for block in outputs if not block.is_nightly or suite.nightly(block.place)]
-    for _, part in itertools.groupby(wanted, lambda block: name in WITH_INDEPENDENT_SECTIONS and block.section):
+    for section, group in itertools.groupby(wanted, lambda block: name in WITH_INDEPENDENT_SECTIONS and block.section):
+        part = list(group)
         with new_terminal() as terminal:
             for block in part:
                 suite.step(f"{block.place}: {block.commands.splitlines()[0]}", run, terminal, block)
+            if section and not rewrites:
+                suite.nightly_step(f"{name}: a second run in the same home: {section}", repeat, terminal, part)
     translation = TRANSLATIONS.get(name)
     if rewrites:
         for page in filter(None, [name, translation]):

@@ -81,12 +81,16 @@ class Terminal:
         check(process.returncode == 0, f"exit code {process.returncode}\n{indented(text)}\nprinted\n{indented(shortened(printed, PRINTED_MAX))}")
         return re.sub(rf":{self.values['port']}\b", ":9092", printed).replace(str(self.home), "/home/you")
 
+    def stop_servers(self):
+        """Presses Ctrl-C in the other terminals. All files stay."""
+        for program in ["lake", "broker"]:
+            subprocess.run(["stop_broker"], env={**self.environment, "PROGRAM": program})
+
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        for program in ["lake", "broker"]:
-            subprocess.run(["stop_broker"], env={**self.environment, "PROGRAM": program})
+        self.stop_servers()
 
 
 def indented(text):
