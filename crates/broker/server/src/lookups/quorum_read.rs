@@ -43,21 +43,21 @@ impl Voters {
     }
 }
 
-/// Whether a voter of Apache Kafka counts for the majority, although it does not tell the end of its log.
+/// Whether the majority includes voters that cannot tell the end of their log: Apache Kafka, and older builds.
 #[derive(Clone, Copy, PartialEq)]
-enum KafkaVoters {
+enum OldVoters {
     Ignored,
     Counted,
 }
 
 /// Returns when the newest metadata of this broker has each change that was committed before the call.
 pub(super) async fn confirm_metadata(broker: &Broker) -> Result<(), Obstacle> {
-    confirm(broker, KafkaVoters::Ignored).await
+    confirm(broker, OldVoters::Ignored).await
 }
 
-/// The same for the published metadata. It also succeeds with voters of Apache Kafka, but then proves nothing.
+/// The same for the published metadata. It also succeeds with old voters, but then proves nothing.
 pub(crate) async fn confirm_published(broker: &Broker) -> Result<(), Obstacle> {
-    confirm(broker, KafkaVoters::Counted).await?;
+    confirm(broker, OldVoters::Counted).await?;
     let offset = broker.node.quorum.image().offset;
     match timeout(TIMEOUT, broker.node.await_published(offset)).await {
         Ok(Ok(())) => Ok(()),
@@ -65,20 +65,20 @@ pub(crate) async fn confirm_published(broker: &Broker) -> Result<(), Obstacle> {
     }
 }
 
-async fn confirm(broker: &Broker, kafka: KafkaVoters) -> Result<(), Obstacle> {
+async fn confirm(broker: &Broker, old: OldVoters) -> Result<(), Obstacle> {
     if broker.node.quorum.is_only_voter() && broker.node.is_active_controller() {
         return Ok(());
     }
-    timeout(TIMEOUT, Box::pin(reach_majority(broker, kafka))).await.or(Err(UNCONFIRMED))?
+    timeout(TIMEOUT, Box::pin(reach_majority(broker, old))).await.or(Err(UNCONFIRMED))?
 }
 
-async fn reach_majority(broker: &Broker, kafka: KafkaVoters) -> Result<(), Obstacle> {
+async fn reach_majority(broker: &Broker, old: OldVoters) -> Result<(), Obstacle> {
     let quorum = &broker.node.quorum;
     let voters = quorum.other_voters().await.or(Err(UNCONFIRMED))?;
     let majority = voters.majority.ok_or_else(|| Obstacle { reason: NO_VOTERS.to_owned(), is_lasting: true })?;
-    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None, kafka)]);
+    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None, old)]);
     for (voter_id, address) in &voters.nodes {
-        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), kafka));
+        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), old));
     }
     let mut reached = BTreeSet::new();
     while reached.len() < majority {
@@ -92,10 +92,10 @@ async fn reach_majority(broker: &Broker, kafka: KafkaVoters) -> Result<(), Obsta
 
 /// Returns the voter's id when this broker's metadata has reached the end of the voter's log.
 /// This node has no address, and counts only if it votes.
-async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>, kafka: KafkaVoters) -> Option<i32> {
+async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>, old: OldVoters) -> Option<i32> {
     let node = &broker.node;
     let end_offset = match address {
-        Some(address) => ask(broker, voter_id, address, kafka).await?,
+        Some(address) => ask(broker, voter_id, address, old).await?,
         None => node.quorum.voter_log_end()?,
     };
     if node.quorum.image().offset < end_offset {
@@ -104,7 +104,7 @@ async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>,
     Some(voter_id)
 }
 
-async fn ask(broker: &Broker, voter_id: i32, address: Address, kafka: KafkaVoters) -> Option<i64> {
+async fn ask(broker: &Broker, voter_id: i32, address: Address, old: OldVoters) -> Option<i64> {
     let voters = &broker.lookups.voters;
     let is_spare = {
         let last_majority = voters.last_majority.lock();
@@ -121,10 +121,12 @@ async fn ask(broker: &Broker, voter_id: i32, address: Address, kafka: KafkaVoter
     };
     let pool = voters.pool(voter_id);
     let lease = pool.lease(&broker.node, &Destination { epoch: 0, address }).await.ok()?;
+    let untold_end = (old == OldVoters::Counted).then_some(0);
     match lease.call(&request, TIMEOUT).await {
+        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => untold_end,
         // A response with an error has no payload.
         Ok(mut response) => response.payload.try_get_i64().ok(),
-        Err(client::ClientError::UnsupportedApi(_)) if kafka == KafkaVoters::Counted => Some(0),
+        Err(client::ClientError::UnsupportedApi(_)) => untold_end,
         Err(_) => None,
     }
 }

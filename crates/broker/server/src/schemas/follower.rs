@@ -83,7 +83,13 @@ async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
         return Err(Unavailable::now("no controller answers"));
     }
     // The controller that has answered may have a successor.
-    confirm_published(broker).await.map_err(|obstacle| Unavailable::now(obstacle.reason))
+    confirm_published(broker).await.map_err(|obstacle| {
+        if obstacle.is_lasting {
+            Unavailable::lasting(format!("The schema registry is unavailable: {}", obstacle.reason))
+        } else {
+            Unavailable::now(obstacle.reason)
+        }
+    })
 }
 
 /// Requests a round after each write, so that this broker knows the ids before an outage begins.
