@@ -198,6 +198,14 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Look up any key of the topic with `yeoul get`. Its error names the cause.",
         "`yeoul get`으로 이 토픽의 아무 키나 조회하세요. 오류 메시지에 원인이 나옵니다.",
     ),
+    (
+        "Broker {id} has a fault that only a newer version can describe",
+        "{id}번 브로커에 새 버전에서만 확인할 수 있는 장애가 있습니다",
+    ),
+    (
+        "Run `yeoul status` with the address of an upgraded broker.",
+        "업그레이드한 브로커의 주소로 `yeoul status`를 실행하세요.",
+    ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (
         "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",

@@ -99,10 +99,12 @@ pub enum Fault {
     LostIndex,
     /// A leader cannot add the next record to its index for lookups.
     StuckIndex,
+    /// A broker with a newer version has reported a fault that this version does not know.
+    Unknown = 255,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 16] = [
+    pub(crate) const ALL: [Fault; 17] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -119,6 +121,7 @@ impl Fault {
         Fault::LoadingFollower,
         Fault::LostIndex,
         Fault::StuckIndex,
+        Fault::Unknown,
     ];
 
     /// Whether clients of the partition fail while the fault lasts.

@@ -15,8 +15,9 @@ use crate::{
     WitnessDisk,
 };
 
-/// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 12;
+/// A broker with another version counts as silent, which disturbs a rolling upgrade. Two changes need no new version:
+/// a further [`Fault`] that is only a warning, and a field at the end of a payload, if its reader accepts its absence.
+const VERSION: u8 = 11;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -34,11 +35,11 @@ pub fn encode(value: &impl Wire) -> Vec<u8> {
     out
 }
 
-/// Decodes a payload. Returns `None` if it is invalid or has another version.
+/// Decodes a payload. Returns `None` if it is invalid or has another version. Ignores the bytes after the value.
 /// Allocates memory only for values that the bytes contain.
 pub fn decode<T: Wire>(payload: &[u8]) -> Option<T> {
     let mut input = payload.strip_prefix(&[VERSION])?;
-    T::take(&mut input).filter(|_| input.is_empty())
+    T::take(&mut input)
 }
 
 impl Wire for u64 {
@@ -244,7 +245,7 @@ impl Wire for Fault {
 
     fn take(input: &mut &[u8]) -> Option<Self> {
         let number = *input.split_off_first()?;
-        Fault::ALL.into_iter().find(|fault| *fault as u8 == number)
+        Some(Fault::ALL.into_iter().find(|fault| *fault as u8 == number).unwrap_or(Fault::Unknown))
     }
 }
 

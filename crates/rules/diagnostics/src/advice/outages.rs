@@ -260,6 +260,8 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
         Fault::StuckIndex => about(say!("Broker {id} cannot update the index of a topic's keys", id = id()))
             .because(say!("The topic's lookups fail while this broker leads one of its partitions. Writes continue."))
             .then(say!("Look up any key of the topic with `yeoul get`. Its error names the cause.")),
+        Fault::Unknown => about(say!("Broker {id} has a fault that only a newer version can describe", id = id()))
+            .then(say!("Run `yeoul status` with the address of an upgraded broker.")),
         Fault::SlowFollower => about(say!("Broker {id} is too slow to stay in sync", id = id()))
             .because(say!("It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace."))
             .then(check_machine),

@@ -20,8 +20,15 @@ fn a_payload_must_be_complete_and_have_this_version() {
     let payload = encode(&reading);
     assert_eq!(decode(&payload), Some(reading));
     assert!((0..payload.len()).all(|len| decode::<Reading>(&payload[..len]).is_none()));
-    assert_eq!(decode::<Reading>(&[&payload[..], &[0]].concat()), None);
     assert_eq!(decode::<Reading>(&[&[payload[0] + 1], &payload[1..]].concat()), None);
+}
+
+#[test]
+fn a_newer_broker_can_add_a_fault_or_a_last_field() {
+    let reading = cluster().reading(1);
+    let longer = [encode(&reading), vec![7]].concat();
+    assert_eq!(decode::<Reading>(&longer), Some(reading));
+    assert_eq!(decode::<crate::Fault>(&encode(&100_u64)), Some(crate::Fault::Unknown));
 }
 
 #[test]
