@@ -23,6 +23,7 @@ from tests.replication.faults.chain import Chain
 from tests.replication.faults.disks import Disk
 from tests.replication.faults.network import Network
 from tests.replication.faults.sample_histories import check_samples
+from tests.replication.faults.upgrading import UpgradeWorkload
 from tests.replication.faults.workload import Workload
 
 SECONDS = int(os.environ.get("FAULT_SECONDS", "0"))
@@ -56,7 +57,11 @@ def restart(suite, home, part="restart", program=None):
 
 
 def upgrade(suite, home):
-    restart(suite, home, "upgrade", rolling.old_program())
+    program = rolling.old_program()
+    restart(suite, tempfile.mkdtemp(dir=home), "upgrade", program)
+    workload = UpgradeWorkload(home, program)
+    run_workload(suite, "upgrade with a store", workload, "transactions, the tier and the backup continue", workload.roll)
+    suite.step("upgrade with a store: a restore has exactly the committed records", workload.check_restore)
 
 
 def if_allowed(suite, faults, prepare):

@@ -10,8 +10,8 @@ from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
 from tests.stress.soak.actor import CLIENTS
 
-# The subject of the first commit that ran three brokers. Unlike the hash, it stays the same in a rebase.
-FIRST_CLUSTER = "Let nodes form a quorum, register and send heartbeats"
+# The subject of b3225a78, the commit that completed the backup. Unlike the hash, it stays the same in a rebase.
+OLD_COMMIT = "List two open bugs of the printed advice"
 ROUNDS = int(os.environ.get("ROUNDS", "1"))
 PROPERTIES = {"leader.imbalance.check.interval.seconds": 1}
 # Each consumer has its own group, because a rebalance can reject a commit without any restart.
@@ -19,16 +19,19 @@ MEMBERS = [(client, client) for client in CLIENTS]
 SETTINGS = {("read", client): ["session.timeout.ms=45000", "heartbeat.interval.ms=3000"] for client in CLIENTS}
 
 
+def restart_node(workload, node):
+    """The node returns with the tested program. All clients must continue while it is down, and after it leads again."""
+    node.stop()
+    workload.wait_for_all_clients()
+    node.program = None
+    workload.cluster.start().wait_for_preferred_leaders()
+    workload.wait_for_all_clients()
+
+
 def restart_each_node(workload):
-    """Each node returns with the tested program. All clients must continue while it is down, and after it leads again."""
-    cluster = workload.cluster
-    cluster.wait_until_in_sync()
-    for node in cluster.nodes * ROUNDS:
-        node.stop()
-        workload.wait_for_all_clients()
-        node.program = None
-        cluster.start().wait_for_preferred_leaders()
-        workload.wait_for_all_clients()
+    workload.cluster.wait_until_in_sync()
+    for node in workload.cluster.nodes * ROUNDS:
+        restart_node(workload, node)
     check(not workload.errors, f"{len(workload.errors)} errors reached the applications: {workload.errors[:10]}")
 
 
@@ -37,11 +40,11 @@ def output_of(*command, **options):
 
 
 def old_program():
-    """The path in OLD_YEOUL, or else a build of the first commit that ran three brokers. The cache keeps that build."""
+    """The path in OLD_YEOUL, or else a build of OLD_COMMIT. The cache keeps that build."""
     if "OLD_YEOUL" in os.environ:
         return os.environ["OLD_YEOUL"]
-    commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={FIRST_CLUSTER}", text=True).split()
-    check(commits, f"the git history has no commit {FIRST_CLUSTER!r}: fetch the whole history, or set OLD_YEOUL")
+    commits = output_of("git", "log", "--format=%H", "--fixed-strings", f"--grep={OLD_COMMIT}", text=True).split()
+    check(commits, f"the git history has no commit {OLD_COMMIT!r}: fetch the whole history, or set OLD_YEOUL")
     program = Path(os.environ["YEOUL_CACHE"]) / f"yeoul-{commits[-1]}"
     if not program.exists():
         with tempfile.TemporaryDirectory(dir=program.parent) as source:
