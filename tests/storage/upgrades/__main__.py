@@ -1,8 +1,11 @@
 """Starts the program on log directories that earlier versions wrote, after a clean stop and after kill -9.
+At night, it also continues their stores and tables.
 
 `YEOUL=OLD_PROGRAM tests/run upgrades --store=NAME` writes new directories with another version, to `stored/NAME`.
+That version's `yeoul-lake` must be in the same folder as OLD_PROGRAM.
 """
 
+import importlib
 import sys
 import tempfile
 
@@ -66,15 +69,22 @@ def upgrade(suite, dumper, version, state):
         broker.kill()
 
 
+def shop():
+    """Imports the module late, because it loads DuckDB, which the short checks do not need."""
+    return importlib.import_module("tests.storage.upgrades.shop")
+
+
 def main():
     stores = [word.removeprefix("--store=") for word in sys.argv[1:] if word.startswith("--store=")]
     if stores:
-        return store(stores[0])
+        store(stores[0])
+        return shop().store(stores[0])
     suite = Suite("upgrades")
     with KafkaTools() as tools:
         for folder in sorted(FOLDER.iterdir()):
             for state in STATES:
                 upgrade(suite, Dumper(tools), folder.name, state)
+            suite.nightly_step(f"{folder.name}: restores the store, and continues it and the tables", lambda: shop().check_upgrade(folder.name))
     return suite.end()
 
 
