@@ -288,12 +288,38 @@ def short_keys_without_schema(cluster):
 
 
 def late_schema(cluster):
-    """a key gets its text when its schema reaches the registry later"""
-    stock = Stock(cluster, "late")
-    number = cluster[1].registry.register("late-key", record("Late", name="string")) + 1
-    schema = record("Late", name=["string", "null"])
-    key = avro(number, schema, {"name": "pencil"})
-    stock.write({key: "1"})
-    same(stock.get("--key-hex", key.hex()).stdout, "1\n")
-    same(cluster[1].registry.register("late-key", schema), number)
-    cluster.until(lambda: stock.first_answer('{"name": "pencil"}')["found"], "the index has the text")
+    """the first lookup after the late arrival of a key's schema has the newest value"""
+    stock = Stock(cluster, "late", partitions=1)
+    registry = cluster[1].registry
+    first, second = record("Late", name="string"), record("Late", name=["string", "null"])
+    number = registry.register("late-key", first)
+    stock.write({avro(number, first, {"name": name}): "old" for name in ("pencil", "eraser", "ruler")})
+    key = avro(number + 1, second, {"name": "pencil"})
+    stock.write({key: "new"})
+    same(stock.get("--key-hex", key.hex()).stdout, "new\n")
+    same(registry.register("late-key", second), number + 1)
+    same(text_of(stock.first_answer('{"name": "pencil"}')), "new")
+
+
+def long_keys(cluster):
+    """numbers that resemble many missing schema ids have their values"""
+    stock = Stock(cluster, "longs", partitions=1)
+    numbers = [number << 24 for number in range(1, 150)]
+    stock.write({struct.pack(">q", number): str(number) for number in numbers})
+    stock.first_answer("0")
+    stock.expect({str(number): str(number) for number in numbers[::10]})
+
+
+def late_first_schema(cluster):
+    """a key of 8 bytes gets its text with the topic's first schema, and stays a number after that of another topic"""
+    registry = cluster[1].registry
+    number = registry.register("earlier-value", record("Earlier", id="int")) + 1
+    schema = record("First", id="int")
+    key = avro(number, schema, {"id": 10_000})
+    own, other = (Stock(cluster, name, partitions=1) for name in ("first", "first-other"))
+    for stock in (own, other):
+        stock.write({key: "1", "pen": "2", "ink": "3"})
+        stock.expect({"pen": "2"})
+    same(registry.register("first-key", schema), number)
+    same([text_of(stock.first_answer('{"id": 10000}')) for stock in (own, other)], ["1", None])
+    same(other.get("--key-hex", key.hex()).stdout, "1\n")

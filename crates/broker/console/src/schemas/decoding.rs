@@ -119,6 +119,7 @@ fn frames_of<'a>(record: &RecordRef<'a>) -> [Option<Frame<'a>>; 2] {
 
 /// The decoder of a topic for a viewer. It starts no process before the first known schema.
 pub(crate) struct Decoding {
+    pub(super) client: Client,
     decoders: [Decoder<(Origin, Source)>; 2],
     /// The schemas that the registry has denied or failed to send, and those that have ended a child.
     failures: BTreeMap<SchemaId, String>,
@@ -139,6 +140,7 @@ impl Decoding {
         let decoders = [Part::Key, Part::Value]
             .map(|part| Decoder::with(client.clone(), topic, part, |source, origin| Ok((origin, source))));
         Decoding {
+            client: client.clone(),
             decoders,
             failures: BTreeMap::new(),
             undecoded: None,
@@ -165,6 +167,11 @@ impl Decoding {
     /// Whether the registry has sent this schema of a key.
     pub(super) fn knows_key_schema(&self, id: SchemaId) -> bool {
         self.decoders[Part::Key as usize].knows(id)
+    }
+
+    /// Replaces what the cache has for the schema of a key. Blocks.
+    pub(super) fn fetch_key_schema(&mut self, frame: &Frame) -> Result<(), String> {
+        Handle::current().block_on(self.decoders[Part::Key as usize].fetch(frame)).map_err(|error| error.to_string())
     }
 
     /// Whether a field that names the schema `id`, or none, lacks the topic's schema.

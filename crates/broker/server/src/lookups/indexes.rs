@@ -26,7 +26,6 @@ const NEEDS_TEXT: &str = "its keys have their schema ids in headers. Give the ke
 
 /// The pause of a job that has caught up. It grows after failures. A round reads the newest records itself.
 const PAUSE: Retry = Retry::exponential(Duration::from_millis(100), Duration::from_secs(1));
-const SCHEMA_RETRY: Retry = Retry::after(Duration::from_secs(10));
 /// A longer step continues without its turn, so that a hanging disk or registry stops no other topic.
 const TURN_DURATION_MAX: Duration = Duration::from_millis(250);
 /// After this many bytes of batches, the remaining keys wait for the next round.
@@ -97,18 +96,6 @@ async fn step(broker: &Arc<Broker>, topic: &IndexedTopic, partition: Arc<Partiti
     work.await?
 }
 
-/// Discards the indexes when a missing key schema appears, because they have hashed its keys as bytes.
-pub(super) async fn await_schemas(broker: &Arc<Broker>, topic: &IndexedTopic) {
-    loop {
-        SCHEMA_RETRY.wait().await;
-        let undecoded = Vec::from_iter(topic.indexes.lock().await.undecoded().into_values());
-        let texts = keys::decode(broker, &topic.name, &undecoded).await.unwrap_or_default();
-        if texts.iter().any(|text| matches!(text, KeyText::Decoded(_))) {
-            topic.indexes.lock().await.clear();
-        }
-    }
-}
-
 impl Indexes {
     pub(super) fn new(broker: &Broker, topic: &Topic) -> Indexes {
         let keys = Keys::new(&topic.name, &*broker.node.host.random);
@@ -116,11 +103,24 @@ impl Indexes {
     }
 
     fn undecoded(&self) -> Undecoded {
-        let mut all = Undecoded::new();
-        for replica in self.replicas.values() {
-            keys::add_undecoded(&mut all, replica.undecoded.clone());
+        let all: BTreeMap<_, _> = self.replicas.values().flat_map(|replica| &replica.undecoded).collect();
+        all.into_iter().take(keys::MISSING_SCHEMAS_MAX).map(|(id, key)| (*id, key.clone())).collect()
+    }
+
+    /// Discards the indexes if a missing key schema has arrived, because they have hashed its keys as bytes.
+    fn check_missing_schemas(&mut self, broker: &Arc<Broker>) -> Result<(), Obstacle> {
+        while self.replicas.values().any(|replica| !replica.undecoded.is_empty()) {
+            let late = keys::decode_late(broker, &self.keys.topic, self.undecoded())?;
+            let Some((id, text)) = late else { break };
+            if text != KeyText::Plain {
+                self.clear();
+                return Err("a key schema has arrived, so the index loads again".into());
+            }
+            for replica in self.replicas.values_mut() {
+                replica.undecoded.remove(&Some(id));
+            }
         }
-        all
+        Ok(())
     }
 
     fn clear(&mut self) {
@@ -214,6 +214,7 @@ impl Indexes {
     ) -> Result<Vec<RoundFinding>, Obstacle> {
         self.eviction.clone().map_or(Ok(()), Err)?;
         self.with_each(broker, led, ReplicaIndex::make_current)?;
+        self.check_missing_schemas(broker)?;
         let mut findings = Vec::new();
         let mut read_bytes = 0;
         for key in keys {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use columns::Reader;
 use columns::key::{Selector, Widths};
 use config::BrokerConfig;
+use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
 use futures::future::BoxFuture;
 use lookup::KeyHash;
 use protocol::messages::{GetValueRequest, KeyForm, RoundKey};
@@ -14,6 +15,7 @@ use protocol::records::RecordRef;
 use registry::wire::{KEY_HEADER, SchemaId};
 use tokio::runtime::Handle;
 
+use super::quorum_read::confirm_metadata;
 use crate::{Broker, schemas};
 
 /// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
@@ -21,7 +23,7 @@ const DECODED_BYTES_MAX: usize = 16 << 10;
 const NEEDS_SCHEMAS: &str = "the registry lacks the schemas of most keys. Name their registry in \
                              yeoul.console.registry.url, or give the key as hexadecimal bytes";
 /// Binary keys can resemble millions of schema ids.
-const MISSING_SCHEMAS_MAX: usize = 64;
+pub(super) const MISSING_SCHEMAS_MAX: usize = 64;
 const UNDECODED_BYTES_MAX: usize = 2 * DECODED_BYTES_MAX;
 
 /// Decodes keys with a schema id, outside of the broker's process.
@@ -34,6 +36,14 @@ pub trait KeyDecoder: Debug + Send + Sync {
         topic: &'a str,
         keys: &'a [EncodedKey],
     ) -> BoxFuture<'a, Result<Vec<KeyText>, String>>;
+
+    /// Decodes one of the keys whose schema the registry has now. It never trusts an earlier miss.
+    fn decode_late<'a>(
+        &'a self,
+        registry: &'a OwnRegistry,
+        topic: &'a str,
+        keys: Vec<EncodedKey>,
+    ) -> BoxFuture<'a, Result<Option<(SchemaId, KeyText)>, String>>;
 }
 
 /// A key that seems to name a schema.
@@ -243,7 +253,7 @@ impl KeyCounts {
     }
 }
 
-pub(super) async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
+async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
     let (Some(decoder), [_, ..]) = (&broker.lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
     let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
     let mut stopping = broker.node.stopping.clone();
@@ -256,6 +266,44 @@ pub(super) async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey
             Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
         },
     }
+}
+
+/// Decodes a key whose schema has arrived before this call. Blocks.
+pub(super) fn decode_late(
+    broker: &Arc<Broker>,
+    topic: &str,
+    keys: Undecoded,
+) -> Result<Option<(SchemaId, KeyText)>, String> {
+    let mut stopping = broker.node.stopping.clone();
+    Handle::current().block_on(async {
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => Err("the broker is stopping".to_owned()),
+            late = ask_again(broker, topic, keys) => late.map_err(|why| format!("a key may need its schema: {why}")),
+        }
+    })
+}
+
+/// With the cluster's registry, the schemas that are still missing need no decoder.
+async fn ask_again(
+    broker: &Arc<Broker>,
+    topic: &str,
+    mut keys: Undecoded,
+) -> Result<Option<(SchemaId, KeyText)>, String> {
+    let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
+    if registry.config.get(YEOUL_CONSOLE_REGISTRY_URL).is_none_or(|url| url.is_empty()) {
+        if !registry.exists() {
+            // Another broker can have created the topic `_schemas` a moment ago.
+            confirm_metadata(broker).await.map_err(|obstacle| obstacle.reason)?;
+        }
+        if !registry.exists() {
+            return Ok(None);
+        }
+        let snapshot = schemas::catch_up(broker).await.map_err(|error| error.to_string())?;
+        keys.retain(|id, _| id.is_some_and(|id| snapshot.state.source(id).is_some()));
+    }
+    let Some(decoder) = broker.lookups.decoder.as_ref().filter(|_| !keys.is_empty()) else { return Ok(None) };
+    decoder.decode_late(&registry, topic, keys.into_values().collect()).await
 }
 
 /// Returns the normal forms that the key of a request selects.

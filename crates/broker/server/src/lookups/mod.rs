@@ -184,7 +184,6 @@ async fn run(broker: Arc<Broker>, topic: Arc<IndexedTopic>, waiters: mpsc::Unbou
         biased;
         () = indexes::follow(&broker, &topic) => {}
         () = rounds::run(&broker, topic.id, waiters) => {}
-        () = indexes::await_schemas(&broker, &topic) => {}
     }
     broker.lookups.budget.lock().remove(topic.id);
     broker.lookups.topics.lock().remove(&topic.id);
