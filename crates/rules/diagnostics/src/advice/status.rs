@@ -228,6 +228,8 @@ impl Sample {
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
             && self.nodes().all(works)
+            // The faults of a silent broker are unknown.
+            && self.silent.is_empty()
             // A witness frees its space some seconds after the brokers are in sync.
             && self.witness.as_ref().is_none_or(|it| !it.state.is_unusable() && it.state != WitnessState::Storing)
             && !self.is_taken_over

@@ -38,6 +38,13 @@ fn a_healthy_cluster_can_spare_a_node() {
 }
 
 #[test]
+fn a_silent_broker_delays_a_restart() {
+    let mut cluster = healthy();
+    cluster.silent.insert(2);
+    assert!(!cluster.sample().can_stop_node());
+}
+
+#[test]
 fn a_minimum_of_one_is_a_warning_that_delays_no_restart() {
     let sample = healthy().with_topic("loose", &[1]).sample();
     assert!(text(&sample).starts_with("Warning: One lost disk can lose messages of topic loose"));
