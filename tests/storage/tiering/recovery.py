@@ -257,7 +257,7 @@ def way_back(cluster):
     advice = cluster.yeoul("storage", "download", "--check", code=1).stderr
     check(advice.count("yeoul configs --bootstrap-server ") == 2, f"each topic needs a command for this cluster: {advice}")
     for topic in (idle, history):
-        # Apache Kafka can fail on a tiny index that has overflowed: see docs/known-issues.md.
+        # Apache Kafka can fail on a tiny index that has overflowed.
         topic.configure(READ_ONLY | {"segment.index.bytes": 1 << 20})
         topic.keep_local()
     for node in cluster.brokers:
