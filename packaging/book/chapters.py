@@ -100,7 +100,7 @@ def chapters(pages, unplaced):
     """The chapters of those pages that are in `unplaced`, which then loses them. The README of a folder in docs/ lists its subchapters."""
     for page in filter(unplaced.__contains__, pages):
         unplaced.remove(page)
-        children = [path for path in linked(page) if path.parent == page.parent] if page.match("docs/*/README.md") else []
+        children = [path for path in linked(page) if path.parent == page.parent] if page.match("docs/*/*/README.md") else []
         title = re.search(r"^# (.*)", markdown(page), re.MULTILINE)
         yield item(title[1].replace("`", "") if title else str(page), content(page), str(location(page)), list(chapters(children, unplaced)))
 

@@ -20,11 +20,14 @@ from tests.onboarding.examples.help_texts import every_help
 from tests.onboarding.examples.replacements import GIVEN, REJECTED
 from tests.onboarding.examples.terminal import Terminal
 
-GUIDE = [f"docs/guide/{page}.md" for page in ["concepts", "topics", "production", "troubleshooting"]]
+GUIDE = ["docs/guide/concepts.md", "docs/guide/topics.md", "docs/guide/production.md", "docs/guide/troubleshooting.md"]
 DOCUMENTS = [
-    "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/demo.md", "docs/cluster.md", "docs/scaling.md",
-    "docs/two-brokers.md", "docs/sql.md", "docs/schemas.md", "docs/upsert.md", "docs/erasure.md", "docs/tiering.md",
-    "docs/get.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+    "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/demo.md", "docs/local-cluster.md",
+    *[f"docs/how-to/operate/{page}.md" for page in ["scaling", "two-brokers", "erasure", "tiering"]],
+    *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert", "get"]],
+    "docs/schemas.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+# The commands of the second page need the cluster of the first.
+SEQUELS = {"docs/local-cluster.md": ["docs/cluster.md"]}
 # A translation has the same blocks, so they run only once.
 TRANSLATIONS = {name: name.replace(".md", ".ko.md") for name in ["README.md", "docs/questions.md", *GUIDE]}
 # A reader can begin at any section of these documents, and repeat it.
@@ -49,7 +52,8 @@ def follow(suite, name, rewrites):
         for block in part:
             block.check_output(terminal.run(block.commands))
 
-    wanted = [block for block in outputs if not block.is_nightly or suite.nightly(block.place)]
+    sequel = [block for page in SEQUELS.get(name, []) if not rewrites for block in blocks(page)]
+    wanted = [block for block in [*outputs, *sequel] if not block.is_nightly or suite.nightly(block.place)]
     for section, group in itertools.groupby(wanted, lambda block: name in WITH_INDEPENDENT_SECTIONS and block.section):
         part = list(group)
         with new_terminal() as terminal:
