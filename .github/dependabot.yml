@@ -1,4 +1,4 @@
-# The clients of the tests are absent on purpose: docs/reports/clients.md names their versions, so a person updates both.
+# The clients of the tests are absent on purpose: docs/reference/reports/clients.md names their versions, so a person updates both.
 version: 2
 updates:
   - package-ecosystem: cargo

@@ -1,4 +1,4 @@
-"""Measures the move of docs/migration.md on a secured cluster of three nodes: python -m bench.migration [--gigabytes 10].
+"""Measures the move of docs/how-to/operate/migration.md on a secured cluster of three nodes: python -m bench.migration [--gigabytes 10].
 
 Prints the duration of each step, and the longest wait of each producer during it. A rolling restart of Apache Kafka is the reference.
 A wait is the time from `send` to the acknowledgement, or the duration of a whole transaction. The clients have their default settings.

@@ -1,4 +1,4 @@
-# Builds and publishes a release when a tag such as v0.1.0 is pushed. See docs/releasing.md.
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. See docs/internals/releasing.md.
 name: release
 on:
   push:

@@ -1,4 +1,4 @@
-// A test with its own broker. docs/testing.md explains how to run it.
+// A test with its own broker. docs/how-to/develop/testing.md explains how to run it.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";

@@ -529,7 +529,7 @@ tests:
           - exp_labels: {severity: warning, job: shop, instance: "a:9095", job_name: retention}
             exp_annotations:
               summary: "The job retention of a:9095 has had no success for an hour"
-              description: "Look for its error in the log of the node. docs/metrics.md explains each job."
+              description: "Look for its error in the log of the node. docs/reference/metrics.md explains each job."
 
   - interval: 1m
     input_series:

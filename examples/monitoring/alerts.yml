@@ -293,7 +293,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The job {{ $labels.job_name }} of {{ $labels.instance }} has had no success for an hour"
-          description: "Look for its error in the log of the node. docs/metrics.md explains each job."
+          description: "Look for its error in the log of the node. docs/reference/metrics.md explains each job."
 
       - alert: YeoulCertificateExpires
         expr: yeoul_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -4,7 +4,7 @@ global:
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: yeoul
-    # A secured broker needs a user with Describe on the cluster: see docs/metrics.md.
+    # A secured broker needs a user with Describe on the cluster: see docs/reference/metrics.md.
     # basic_auth: {username: prometheus, password_file: /etc/prometheus/yeoul.password}
     static_configs:
       - targets: ["127.0.0.1:9095"]

@@ -1,5 +1,5 @@
 # A configuration of Prometheus with the labels by which Strimzi's dashboards and alerts select a cluster and its nodes.
-# The name of each node must start with the name of the cluster. On Kubernetes, the chart sets these labels: see docs/metrics.md.
+# The name of each node must start with the name of the cluster. On Kubernetes, the chart sets these labels: see docs/reference/metrics.md.
 global:
   scrape_interval: 15s
 scrape_configs:

@@ -112,7 +112,7 @@ def book():
     for title, pages in parts():
         items += [{"PartTitle": title}, *chapters(pages, unplaced)]
     if missing := sorted(str(page) for page in unplaced if page.is_relative_to("docs") and page.is_file()):
-        sys.exit(f"No index lists {', '.join(missing)}. Add a row to {INDEX}, {KOREAN_INDEX} or docs/decisions/README.md.")
+        sys.exit(f"No index lists {', '.join(missing)}. Add a row to {INDEX}, {KOREAN_INDEX} or docs/internals/decisions/README.md.")
     others = sorted(unplaced, key=location)
     listing = "# Files of the repository\n\n" + "".join(f"- [`{path}`]({location(path)})\n" for path in others)
     return {"items": [*items, "Separator", item("Files of the repository", listing, "files.md", list(chapters(others, unplaced)))]}

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/how-to/operate/kubernetes.md explains these values.
 
 # 1 is a single node. 2 adds a third pod, the witness. From 3 on, each partition has three replicas.
 brokers: 3

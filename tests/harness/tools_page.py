@@ -1,4 +1,4 @@
-"""Writes docs/reports/tools.md: the calls of Apache Kafka's command lines, with a section for each suite.
+"""Writes docs/reference/reports/tools.md: the calls of Apache Kafka's command lines, with a section for each suite.
 
 A suite fails if its section contains a call that the suite does not make. It only reports calls that are missing on the page.
 """
@@ -7,7 +7,7 @@ A suite fails if its section contains a call that the suite does not make. It on
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
 
-PAGE = REPOSITORY / "docs" / "reports" / "tools.md"
+PAGE = REPOSITORY / "docs/reference/reports/tools.md"
 HEAD = """# Tested command lines of Apache Kafka
 
 The test suites run Apache Kafka 4.4.0's own tools with these flags. The tables omit values and the address of the broker. Some calls are
@@ -91,12 +91,12 @@ def finish(run, suite, calls, words):
         return
     if "--page" in words:
         write(suite, calls)
-    run.step("docs/reports/tools.md is up to date", compare, suite, calls)
+    run.step("docs/reference/reports/tools.md is up to date", compare, suite, calls)
 
 
 def compare(suite, calls):
     """Fails if the page contains other calls. Returns the number of calls that are missing on the page."""
     untrue = stale(suite, calls)
-    check(told(suite) and not untrue, f"docs/reports/tools.md is out of date. Update it with: tests/run {suite} --page. Calls that do not exist: {untrue[:3]}")
+    check(told(suite) and not untrue, f"docs/reference/reports/tools.md is out of date. Update it with: tests/run {suite} --page. Calls that do not exist: {untrue[:3]}")
     new = [line for line in rows(calls) if line not in told(suite)]
     return f"{len(rows(calls))} different calls" + (f", {len(new)} of them not on the page" if new else "")

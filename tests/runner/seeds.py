@@ -1,4 +1,4 @@
-"""Searches for seeds with which the simulated cluster fails. See docs/simulation.md.
+"""Searches for seeds with which the simulated cluster fails. See docs/internals/simulation.md.
 
   tests/seeds search --minutes 10     new seeds of the last commit, on all cores, at low priority
   tests/seeds status                  the searched ranges, and the failed seeds without an explanation

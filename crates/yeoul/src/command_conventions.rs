@@ -5,7 +5,7 @@ use clap::{Arg, Command};
 use crate::command_line::{normalized, program};
 
 /// The page that describes all commands in a table, one row for each.
-const PAGE: &str = include_str!("../../../docs/commands.md");
+const PAGE: &str = include_str!("../../../docs/reference/commands.md");
 
 /// A command without subcommands, and the words that select it.
 struct Leaf {
@@ -30,11 +30,11 @@ impl Leaf {
         self.command.get_before_help().map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Returns the cells of the command's row in `docs/commands.md`, without the name.
+    /// Returns the cells of the command's row in `docs/reference/commands.md`, without the name.
     fn row(&self) -> Vec<&'static str> {
         let begin = format!("| `{}` |", self.name());
         let row = PAGE.lines().find_map(|line| line.strip_prefix(&begin));
-        let row = row.unwrap_or_else(|| panic!("docs/commands.md has no row for `{}`", self.name()));
+        let row = row.unwrap_or_else(|| panic!("docs/reference/commands.md has no row for `{}`", self.name()));
         row.trim().trim_end_matches('|').split('|').map(str::trim).collect()
     }
 }
@@ -139,6 +139,9 @@ fn docs_commands_md_lists_the_output_and_exit_codes_of_every_command() {
     let rows = PAGE.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
     for (name, _) in rows.filter(|(name, _)| known.iter().any(|it| it.split(' ').next() == name.split(' ').next())) {
         let plain = name.split(" --").next().unwrap_or_default();
-        assert!(known.iter().any(|it| it == plain), "docs/commands.md lists `{name}`, which is not a command");
+        assert!(
+            known.iter().any(|it| it == plain),
+            "docs/reference/commands.md lists `{name}`, which is not a command"
+        );
     }
 }

@@ -109,7 +109,7 @@ impl Defaults {
         self.servers.is_some() || self.profile.is_some() || self.profiles.current() != Ok(None)
     }
 
-    /// Chooses in the order of `docs/commands.md`.
+    /// Chooses in the order of `docs/reference/commands.md`.
     ///
     /// # Errors
     /// A file or a profile that would decide is unusable. No other cluster takes its place.

@@ -1,4 +1,4 @@
-"""Starts a temporary Kafka-compatible broker for a test. See docs/testing.md in Yeoul's repository."""
+"""Starts a temporary Kafka-compatible broker for a test. See docs/how-to/develop/testing.md in Yeoul's repository."""
 
 import json
 import os

@@ -1,6 +1,6 @@
 """Kafka's clients on a running broker: tests/run alone clients [--page] [CLIENT | kafka-tools | consumer-protocol ...]
 
-`--page` runs all of them against Yeoul and against Apache Kafka, and updates docs/reports/clients.md.
+`--page` runs all of them against Yeoul and against Apache Kafka, and updates docs/reference/reports/clients.md.
 """
 
 import copy
@@ -97,8 +97,8 @@ def run_all(suite, kind, names):
 
 
 def is_fresh(kind, results):
-    """Checks that docs/reports/clients.md contains the results for this broker."""
-    check(page.is_fresh(kind, results), "docs/reports/clients.md is out of date. Update it with: tests/run clients --page")
+    """Checks that docs/reference/reports/clients.md contains the results for this broker."""
+    check(page.is_fresh(kind, results), "docs/reference/reports/clients.md is out of date. Update it with: tests/run clients --page")
 
 
 def main(words):
@@ -111,7 +111,7 @@ def main(words):
     if "--page" in words:
         page.write(*results.values())
     elif names == EVERYTHING:
-        suite.step("docs/reports/clients.md is up to date", is_fresh, kinds[0], results[kinds[0]])
+        suite.step("docs/reference/reports/clients.md is up to date", is_fresh, kinds[0], results[kinds[0]])
     if TOOLS in names:
         tools_page.finish(suite, "clients", results[kinds[0]].called, words)
     return suite.end()

@@ -1,11 +1,11 @@
-"""Writes docs/reports/clients.md: the result of every check of every client, and the APIs that each client used."""
+"""Writes docs/reference/reports/clients.md: the result of every check of every client, and the APIs that each client used."""
 
 from dataclasses import dataclass
 
 from tests.harness.broker import KAFKA_VERSION, REPOSITORY
 from tests.harness.schema import apis
 
-PAGE = REPOSITORY / "docs" / "reports" / "clients.md"
+PAGE = REPOSITORY / "docs/reference/reports/clients.md"
 PASSED, FAILED = "passed", "failed"
 SIGNS = {PASSED: "✓", FAILED: "**✗**"}
 TITLES = {"yeoul": "Yeoul", "apache-kafka": f"Apache Kafka {KAFKA_VERSION}"}
@@ -20,7 +20,7 @@ HEAD = """# Tested clients
 
 `tests/run clients` runs the same checks with ten Kafka clients that are independent of Yeoul, against Yeoul and against Apache Kafka. Each
 client also reads the records of all other clients, if it supports their codecs. With Yeoul, each client also reads past
-[erased records](../erasure.md).
+[erased records](../../how-to/operate/erasure.md).
 
 | sign | meaning |
 |---|---|

@@ -492,7 +492,7 @@ def main(words):
             fetches.run(commands, suite, home)
             share_consumers.run(commands, suite)
             if suite.nightly("the tools for share groups, and the tools on Apache Kafka's internal topics and on damaged files"):
-                # Another JVM, because docs/reports/tools.md lists only the calls of every run.
+                # Another JVM, because docs/reference/reports/tools.md lists only the calls of every run.
                 with Kafka() as nightly:
                     share_consumers.compare(Commands(broker, home, nightly), suite)
                     kafka_internal_topics.run(Commands(broker, home, nightly), suite, Path(home))

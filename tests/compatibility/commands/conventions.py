@@ -1,4 +1,4 @@
-"""Checks rules that apply to every command: help, exit codes, shell completion, the JSON output in docs/commands.md, and output on a
+"""Checks rules that apply to every command: help, exit codes, shell completion, the JSON output in docs/reference/commands.md, and output on a
 terminal."""
 
 import json
@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.harness.broker import CLUSTER_ID, KAFKA_VERSION, REPOSITORY, Broker, yeoul_binary
 from tests.harness.checks import check, wait_until
 
-PAGE = REPOSITORY / "docs" / "commands.md"
+PAGE = REPOSITORY / "docs/reference/commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
 OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
@@ -89,7 +89,7 @@ class Conventions:
             check((told == f"{KAFKA_VERSION}\n") == (path[0] not in OWN), f"{path} printed {told}")
 
     def nonsense(self):
-        """An invalid argument: nothing on standard output, and the exit code in docs/commands.md."""
+        """An invalid argument: nothing on standard output, and the exit code in docs/reference/commands.md."""
         for path in self.helps:
             done = run(*path, "--no-such-flag")
             wanted = 2 if path[0] in OWN else 1

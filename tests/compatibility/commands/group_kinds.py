@@ -178,7 +178,7 @@ class GroupKinds:
         return self.state()
 
     def json_fields(self, tool):
-        """The JSON of a tool has the fields in docs/commands.md."""
+        """The JSON of a tool has the fields in docs/reference/commands.md."""
         found = set().union(*[conventions.names(json.loads(self.call(tool, f"{line} --output json")[1])) for line in JSON_CALLS[tool]])
         documented = conventions.fields(tool, conventions.rows()) - ABSENT_FIELDS
         check(found == documented, f"missing on the page: {found - documented}, only on the page: {documented - found}")

@@ -1,7 +1,7 @@
 """Sends the same requests to Apache Kafka 4.4.0 and to Yeoul, and compares the responses: tests/run alone differential [PATTERN]
 
 PATTERN is a regular expression for `API: title`. `fuzz` runs only the random requests, for FUZZ_SECONDS and with the seed FUZZ_SEED.
-`--page` updates docs/reports/apis.md.
+`--page` updates docs/reference/reports/apis.md.
 """
 
 import os
@@ -127,10 +127,10 @@ def compare_all(suite, judge, pattern):
 
 
 def nothing_is_stale(judge):
-    """Checks that every permitted difference still exists, and that docs/reports/apis.md is up to date."""
+    """Checks that every permitted difference still exists, and that docs/reference/reports/apis.md is up to date."""
     unused = [f"{meant.api}: {meant.title}" for meant in [*MEANT, *MISSING] if not meant.used]
     check(not unused, f"permitted differences that do not exist: {unused}")
-    check(page.is_fresh(*judge.advertised), "docs/reports/apis.md is out of date. Update it with: tests/run differential --page")
+    check(page.is_fresh(*judge.advertised), "docs/reference/reports/apis.md is out of date. Update it with: tests/run differential --page")
 
 
 def main(words):

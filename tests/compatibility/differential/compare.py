@@ -99,7 +99,7 @@ class Reader:
         return value
 
     def advertised(self, keys):
-        """The versions that both brokers support. docs/reports/apis.md shows all versions."""
+        """The versions that both brokers support. docs/reference/reports/apis.md shows all versions."""
         def shared(one):
             both = self.common[one["api_key"]]
             return {**one, "min_version": max(one["min_version"], both[0]), "max_version": min(one["max_version"], both[1])}

@@ -1,4 +1,4 @@
-"""The permitted differences between responses of Apache Kafka and Yeoul, with the sentences that docs/reports/apis.md shows."""
+"""The permitted differences between responses of Apache Kafka and Yeoul, with the sentences that docs/reference/reports/apis.md shows."""
 
 import re
 
@@ -41,7 +41,7 @@ MEANT = [
             "A batch behind a gap in its producer's sequence gets `NOT_LEADER_OR_FOLLOWER`, and only its repetition gets Kafka's answer. Also, "
             "old timestamps alone do not let a producer expire, and snapshots and compaction keep five of its batches. "
             "After a leader change, an older retry gets its offset, `DUPLICATE_SEQUENCE_NUMBER` or `REQUEST_TIMED_OUT`. "
-            "See [the reasons](../decisions/producers.md)"),
+            "See [the reasons](../../internals/decisions/producers.md)"),
     Allowed("Produce", "two transactional producers", r".*error_message",
             "If a request contains transactional batches of two producers, Yeoul returns the error code without a message"),
     Allowed("Produce", "offsets with gaps", ".*",
@@ -52,7 +52,7 @@ MEANT = [
             "The error message for an unknown resource type contains the type"),
     Allowed("CreateTopics|DescribeConfigs", ANY, r".*\.configs\.\*",
             "The response also contains the settings `yeoul.*`. "
-            "If a broker's [disk ignores case](../durability.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
+            "If a broker's [disk ignores case](../../concepts/durability.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
             only_in_yeoul),
     Allowed("Metadata", "a topic that is created|versions that always create topics|an internal topic", r"topics\..*",
             "Yeoul creates a missing topic before it responds, so the client does not need to retry"),

@@ -1,4 +1,4 @@
-"""Writes docs/reports/apis.md: the APIs and versions of Apache Kafka and Yeoul, their test cases, and all differences."""
+"""Writes docs/reference/reports/apis.md: the APIs and versions of Apache Kafka and Yeoul, their test cases, and all differences."""
 
 
 from tests.compatibility.differential.cases import AREAS
@@ -6,7 +6,7 @@ from tests.compatibility.differential.meant import MEANT, MISSING
 from tests.harness.broker import KAFKA_VERSION, REPOSITORY
 from tests.harness.schema import broker_apis
 
-PAGE = REPOSITORY / "docs" / "reports" / "apis.md"
+PAGE = REPOSITORY / "docs/reference/reports/apis.md"
 CLIENTS = PAGE.parent / "clients.md"
 # The suites, except `differential` and `clients`, in which Kafka's own programs use an API.
 SUITES = {
@@ -35,13 +35,13 @@ NOT_ADVERTISED = {71, 72}
 COMPACTION = """
 ## Differences in compacted logs
 
-- While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../decisions/compaction.md#the-cleaner-waits-for-all-replicas).
+- While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../../internals/decisions/compaction.md#the-cleaner-waits-for-all-replicas).
 - If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start and at the end of each epoch. Apache Kafka removes that batch with its last record.
 """
 ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
 
-It does not compare [dead letters](../share-groups.md#dead-letters), for which Yeoul keeps a record that Apache Kafka gives up,
-or [the limits for long lists](../client-budgets.md#requests-with-long-lists).
+It does not compare [dead letters](../../how-to/develop/share-groups.md#dead-letters), for which Yeoul keeps a record that Apache Kafka gives up,
+or [the limits for long lists](../../how-to/secure/client-budgets.md#requests-with-long-lists).
 To join the group `schema-registry` as a registry, a client needs [a further permission](../permissions.md)."""
 HEAD = """# APIs
 
@@ -52,28 +52,28 @@ dash means that the broker does not advertise the API.
 |---|---|
 | cases | The number of test cases. Each sends the same requests to Apache Kafka and Yeoul, in every version that both support, and compares the responses field by field |
 | clients | The number of [tested clients](clients.md) that use the API, and whether Apache Kafka's command lines use it |
-| other tests | Other [test suites](../../tests/README.md) in which Kafka's own programs use the API. For an unsupported API, the missing feature |
+| other tests | Other [test suites](../../../tests/README.md) in which Kafka's own programs use the API. For an unsupported API, the missing feature |
 
 Yeoul responds to GetTelemetrySubscriptions and PushTelemetry, but does not advertise them, because it cannot export client metrics yet. Apache
 Kafka without a metrics receiver does the same.
 
 `tests/run differential --page` generates this page. The suite fails if the page is out of date.
 
-Without settings, new topics get [up to three replicas and a minimum of 2](../cluster.md#defaults-for-replication), and DescribeConfigs shows
+Without settings, new topics get [up to three replicas and a minimum of 2](../../how-to/operate/cluster.md#defaults-for-replication), and DescribeConfigs shows
 these values. Apache Kafka uses 1 for both, and three replicas for internal topics. Its controller also ignores the files of the brokers.
-DescribeConfigs marks [Yeoul's own topic settings](../decisions/topic-settings.md) as read-only, although requests can change them.
-Yeoul refuses to [tier](../tiering.md) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
+DescribeConfigs marks [Yeoul's own topic settings](../../internals/decisions/topic-settings.md) as read-only, although requests can change them.
+Yeoul refuses to [tier](../../how-to/operate/tiering.md) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
 
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |
 |---|---|---|---|---|---|---|
 """
 ISOLATED = """
-An [isolated or resumed broker](../cluster.md#an-isolated-broker) differs too. Apache Kafka answers from its old state. Yeoul returns
+An [isolated or resumed broker](../../how-to/operate/cluster.md#an-isolated-broker) differs too. Apache Kafka answers from its old state. Yeoul returns
 `NOT_LEADER_OR_FOLLOWER` for Fetch, ShareFetch, ListOffsets and OffsetForLeaderEpoch, and `NOT_COORDINATOR` for OffsetFetch.
 It keeps no fetch session.
 """
 STORAGE_ERRORS = """
-After a [storage error](../repair.md), a consumer's Fetch or ShareFetch waits up to 100 ms, so that its retries cause no busy loop.
+After a [storage error](../../how-to/operate/repair.md), a consumer's Fetch or ShareFetch waits up to 100 ms, so that its retries cause no busy loop.
 Apache Kafka returns the error at once.
 """
 
@@ -102,7 +102,7 @@ def proving(name):
 
 
 def users(name):
-    """The number of clients that use an API, from docs/reports/clients.md. The last column there is Apache Kafka's command lines."""
+    """The number of clients that use an API, from docs/reference/reports/clients.md. The last column there is Apache Kafka's command lines."""
     cells = next((line.split(" | ")[1:] for line in CLIENTS.read_text().splitlines() if line.startswith(f"| {name} | ")), [])
     used = [bool(cell.strip(" |")) for cell in cells]
     return " + ".join([f"{sum(used[:-1])}"] * any(used[:-1]) + ["command lines"] * any(used[-1:]))
@@ -133,5 +133,5 @@ def page(kafka, yeoul):
 
 
 def is_fresh(kafka, yeoul):
-    """Returns whether docs/reports/apis.md is up to date."""
+    """Returns whether docs/reference/reports/apis.md is up to date."""
     return PAGE.exists() and PAGE.read_text() == page(kafka, yeoul)

@@ -256,8 +256,8 @@ class Erasures:
             self.drop(name, "--execute", code=1)
         preview = json.loads(self.drop(topic, "--output", "json"))
         same((preview["files"], preview["dropped"], self.files(topic)), (len(files), False, files))
-        (row,) = (line for line in (REPOSITORY / "docs" / "commands.md").read_text().splitlines() if line.startswith("| `lake drop`"))
-        check(all(f"`{field}`" in row for field in preview), f"docs/commands.md lacks a field of {preview}")
+        (row,) = (line for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines() if line.startswith("| `lake drop`"))
+        check(all(f"`{field}`" in row for field in preview), f"docs/reference/commands.md lacks a field of {preview}")
 
         check("yeoul.table.enable" in self.drop(topic, "--execute"), "the command does not say that the table returns")
         self.lake.complete(topic)

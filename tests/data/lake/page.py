@@ -1,4 +1,4 @@
-"""The commands and the Python cells of docs/lake.md work as they are written."""
+"""The commands and the Python cells of docs/how-to/analyze/lake.md work as they are written."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, load_extension
 from tests.harness.broker import REPOSITORY, yeoul_binary
 from tests.harness.checks import check, same
 
-PAGE = (REPOSITORY / "docs" / "lake.md").read_text()
+PAGE = (REPOSITORY / "docs/how-to/analyze/lake.md").read_text()
 
 
 def blocks(language):

@@ -20,19 +20,19 @@ from tests.onboarding.examples.help_texts import every_help
 from tests.onboarding.examples.replacements import GIVEN, REJECTED
 from tests.onboarding.examples.terminal import Terminal
 
-GUIDE = ["docs/guide/concepts.md", "docs/guide/topics.md", "docs/guide/production.md", "docs/guide/troubleshooting.md"]
+GUIDE = ["docs/concepts/concepts.md", "docs/concepts/topics.md", "docs/tutorials/production.md", "docs/how-to/troubleshooting.md"]
 DOCUMENTS = [
-    "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/demo.md", "docs/local-cluster.md",
+    "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/tutorials/demo.md", "docs/tutorials/local-cluster.md",
     *[f"docs/how-to/operate/{page}.md" for page in ["scaling", "two-brokers", "erasure", "tiering"]],
     *[f"docs/how-to/analyze/{page}.md" for page in ["sql", "upsert", "get"]],
-    "docs/schemas.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+    "docs/how-to/develop/schemas.md", *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
 # The commands of the second page need the cluster of the first.
-SEQUELS = {"docs/local-cluster.md": ["docs/cluster.md"]}
+SEQUELS = {"docs/tutorials/local-cluster.md": ["docs/how-to/operate/cluster.md"]}
 # A translation has the same blocks, so they run only once.
 TRANSLATIONS = {name: name.replace(".md", ".ko.md") for name in ["README.md", "docs/questions.md", *GUIDE]}
 # A reader can begin at any section of these documents, and repeat it.
 WITH_INDEPENDENT_SECTIONS = ["docs/questions.md"]
-TROUBLESHOOTING = "docs/guide/troubleshooting.md"
+TROUBLESHOOTING = "docs/how-to/troubleshooting.md"
 SYMPTOMS = "tests/onboarding/examples/symptoms.md"
 HELP = "--help"
 PAGE = "--page"
@@ -119,7 +119,7 @@ def provoke(section, messages):
 
 def reject_payment():
     """The guide shows only acknowledged payments, but a reader also copies the code for a failure."""
-    (program,) = [block.commands for block in blocks("docs/guide/production.md") if "cat > pay.py" in block.commands]
+    (program,) = [block.commands for block in blocks("docs/tutorials/production.md") if "cat > pay.py" in block.commands]
     with new_terminal() as terminal:
         terminal.run("yeoul server\nyeoul topics create payments --config max.message.bytes=20\npython3 -m venv .venv\n")
         printed = terminal.run(f"export BROKERS=$BOOTSTRAP_SERVERS\n{program.rstrip()} || echo exit code $?\n")

@@ -1,4 +1,4 @@
-"""A user's test starts a broker, as docs/testing.md describes. `--only=pip` compiles a release build in CARGO_TARGET_DIR."""
+"""A user's test starts a broker, as docs/how-to/develop/testing.md describes. `--only=pip` compiles a release build in CARGO_TARGET_DIR."""
 
 import importlib
 import sys

@@ -13,7 +13,7 @@ from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX
 from tests.harness.checks import check, wait_until
 from tests.onboarding.examples.documents import blocks
 
-PAGE = "docs/testing.md"
+PAGE = "docs/how-to/develop/testing.md"
 # The broker suggests the correct name, so this text cannot come from a wrapper.
 WRONG_SETTING = "num.partitons"
 SUGGESTION = "num.partitions"

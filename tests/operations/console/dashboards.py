@@ -209,8 +209,8 @@ def prometheus_evaluates(broker):
 
 
 def prometheus_logs_in(home):
-    """Follows docs/metrics.md, with other ports and paths."""
-    port, folder, page = reserve_server_port(), home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
+    """Follows docs/reference/metrics.md, with other ports and paths."""
+    port, folder, page = reserve_server_port(), home / "secure", (REPOSITORY / "docs/reference/metrics.md").read_text()
     commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
     yeoul("security", "init", folder, "--port", port)
     (folder / "yeoul.password").write_text("CHOOSE-ONE\n")

@@ -73,7 +73,7 @@ def metrics_work_without_a_console(home):
 
 def the_compose_example_has_a_login(home):
     port = reserve_server_port()
-    page = re.sub(r":(909\d)", lambda found: f":{int(found[1]) - 9092 + port}", (REPOSITORY / "docs" / "console.md").read_text())
+    page = re.sub(r":(909\d)", lambda found: f":{int(found[1]) - 9092 + port}", (REPOSITORY / "docs/how-to/operate/console.md").read_text())
     variables = dict(re.findall(r'^ +(KAFKA_\w+): "?(.+?)"?$', page, re.MULTILINE))
     with server(home / "compose.log", f"Console: http://localhost:{port + 3}", "--port", port, "--data", home / "compose", "--environment", **variables):
         Browser(SimpleNamespace(http_port=port + 3)).sign_in("admin", "CHOOSE-ONE").api("/changes")

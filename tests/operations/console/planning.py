@@ -31,7 +31,7 @@ def totals(*words):
 
 
 def the_document_has_real_output():
-    command, shown = re.search(r"^\$ yeoul plan (.*?)\n(.*?)^…", (REPOSITORY / "docs/planning.md").read_text(), re.M | re.S).groups()
+    command, shown = re.search(r"^\$ yeoul plan (.*?)\n(.*?)^…", (REPOSITORY / "docs/how-to/operate/planning.md").read_text(), re.M | re.S).groups()
     output = plan(*command.split())
     check(output.startswith(shown), output)
 
@@ -107,7 +107,7 @@ def the_page_agrees_with_its_command(broker):
 
 
 def run(suite):
-    suite.step("docs/planning.md has the real output of `yeoul plan`", the_document_has_real_output)
+    suite.step("docs/how-to/operate/planning.md has the real output of `yeoul plan`", the_document_has_real_output)
     suite.step("`yeoul plan` rejects nonsense", nonsense_names_its_flag)
     with console_broker() as broker:
         suite.step("`yeoul plan --prices` replaces the prices", own_prices_replace_the_built_in_prices, broker.home)

@@ -1,4 +1,4 @@
-"""Makes the pictures of docs/console.md and of the demo: `tests/run console --only=screenshots`. It is not part of the suite."""
+"""Makes the pictures of docs/how-to/operate/console.md and of the demo: `tests/run console --only=screenshots`. It is not part of the suite."""
 
 import subprocess
 import tempfile

@@ -115,8 +115,8 @@ def mistakes():
 
 
 def page():
-    """the chart accepts the values of docs/kubernetes.md"""
-    examples = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/kubernetes.md").read_text(), re.S)
+    """the chart accepts the values of docs/how-to/operate/kubernetes.md"""
+    examples = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/how-to/operate/kubernetes.md").read_text(), re.S)
     values = [example for example in map(yaml.safe_load, examples) if "kind" not in example]
     check(values, "the page has no values")
     for example in values:

@@ -125,7 +125,7 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     topic.produce(2)
     groups = [Group(topic, f"lagging-{name}", settings) for name, settings in PROTOCOLS.items()]
     groups += [Group(topic, f"pattern-{name}", PROTOCOLS[name], pattern="^ord.*") for name in ("eager", "kip848")]
-    # A growth during a cooperative revocation makes librdkafka ignore later rebalances: see docs/clients.md.
+    # A growth during a cooperative revocation makes librdkafka ignore later rebalances: see docs/how-to/develop/clients.md.
     poll_until(groups, lambda group: all(len(member.assignment()) == 1 for member in group.members), "each member has one partition")
     same(topic.grow(4, "1s").stderr, "")
     topic.produce(2)

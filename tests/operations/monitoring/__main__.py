@@ -226,9 +226,9 @@ def periodic_jobs(broker):
     jobs = {dict(labels)["job_name"]: at for (metric, labels), at in samples(broker).items() if metric == name}
     check(max(jobs.values()) <= time.time(), f"a success is in the future: {jobs}")
     check(jobs["metadata-backup"] == 0, "a backup has succeeded without tiered topics")
-    page = (REPOSITORY / "docs" / "metrics.md").read_text()
+    page = (REPOSITORY / "docs/reference/metrics.md").read_text()
     for job in jobs:
-        check(f"`{job.split(':')[0]}" in page, f"docs/metrics.md lacks the job {job}")
+        check(f"`{job.split(':')[0]}" in page, f"docs/reference/metrics.md lacks the job {job}")
 
 
 def slow_requests(broker):

@@ -46,9 +46,9 @@ class Trail:
         [entry] = self.take()
         expected = {"resource": resource, "change": change, "outcome": outcome, **fields}
         check({key: entry.get(key) for key in expected} == expected, f"expected {expected}, found {entry}")
-        page = (REPOSITORY / "docs" / "audit.md").read_text()
+        page = (REPOSITORY / "docs/how-to/secure/audit.md").read_text()
         undocumented = [word for word in (*entry, *resource, *change, resource["type"], change["action"]) if f"`{word}`" not in page]
-        check(not undocumented, f"docs/audit.md lacks {undocumented}")
+        check(not undocumented, f"docs/how-to/secure/audit.md lacks {undocumented}")
         return entry
 
 

@@ -1,4 +1,4 @@
-"""The defaults and the procedures of docs/two-brokers.md. A producer writes during each procedure."""
+"""The defaults and the procedures of docs/how-to/operate/two-brokers.md. A producer writes during each procedure."""
 
 import re
 

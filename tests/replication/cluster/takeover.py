@@ -1,4 +1,4 @@
-"""One of exactly two machines continues alone. docs/take-over.md describes the steps."""
+"""One of exactly two machines continues alone. docs/how-to/operate/two-brokers.md describes the steps."""
 
 from tests.replication.cluster.topics import NO_LEADER, Topic, expect, retried
 from tests.replication.cluster.voters import expect_exit, run_replacement, wait_for_line, wait_for_voters, yeoul

@@ -1,4 +1,4 @@
-"""The hosts of docs/migration.md: a secured cluster whose nodes run the commands of that page.
+"""The hosts of docs/how-to/operate/migration.md: a secured cluster whose nodes run the commands of that page.
 
 Each host has its own `/etc` and `/usr` below its home. The host itself plays systemd, because a test cannot create system services.
 It reads the unit with its drop-in files, runs `ExecStart=`, and waits for the notification of a service with `Type=notify`.
@@ -21,7 +21,7 @@ from tests.harness.clusters import BROKER, COMBINED
 from tests.operations.security.secured import jaas, key_store, of_listener, openssl, trust_store, write_settings
 from tests.operations.security.secured_cluster import NODE_PASSWORD, SETTINGS, SecuredCluster, SecuredNode
 
-PAGE = REPOSITORY / "docs" / "migration.md"
+PAGE = REPOSITORY / "docs/how-to/operate/migration.md"
 BLOCK = re.compile(r"^ *```sh\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 COMMAND_SECONDS_MAX = 240
 

@@ -1,4 +1,4 @@
-"""Follows "Move to new machines" in docs/migration.md. Only the nightly run has time for it."""
+"""Follows "Move to new machines" in docs/how-to/operate/migration.md. Only the nightly run has time for it."""
 
 from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER

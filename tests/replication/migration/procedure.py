@@ -1,4 +1,4 @@
-"""Follows docs/migration.md under load, to Yeoul and back. Kafka's Java clients compare the state before and after each direction.
+"""Follows docs/how-to/operate/migration.md under load, to Yeoul and back. Kafka's Java clients compare the state before and after each direction.
 
 It needs NIGHTLY. Further variants have Apache Kafka 4.3.1, separate controllers, and a node of Apache Kafka that is killed.
 """
@@ -139,7 +139,7 @@ def follow_the_page(suite, title, release, roles, kills_apache_kafka=False):
 
 
 def run(suite):
-    if not suite.nightly("a secured cluster follows docs/migration.md there and back"):
+    if not suite.nightly("a secured cluster follows docs/how-to/operate/migration.md there and back"):
         return
     variants = [
         ("combined nodes", "apache-kafka", [COMBINED] * 3),

@@ -24,7 +24,7 @@ def yeoul(*words, **options):
 
 
 class Verdict:
-    """The JSON report. Its exit code must agree with its findings, and docs/commands.md must list its fields."""
+    """The JSON report. Its exit code must agree with its findings, and docs/reference/commands.md must list its fields."""
 
     def __init__(self, bootstrap, *flags, environment=None):
         done = call("migrate", "check", "--bootstrap-server", bootstrap, "--output", "json", *flags, environment=environment)
@@ -33,9 +33,9 @@ class Verdict:
         self.programs = {node["id"]: node["program"] for node in self.report["nodes"]}
         self.can_move = self.report["canMove"]
         check(self.can_move == (not self.findings("blocker")) and done.returncode == int(not self.can_move), f"{done.returncode}: {self.text}")
-        (row,) = re.findall(r"^\| `migrate check` \|.*", (REPOSITORY / "docs" / "commands.md").read_text(), re.M)
+        (row,) = re.findall(r"^\| `migrate check` \|.*", (REPOSITORY / "docs/reference/commands.md").read_text(), re.M)
         fields = {field for part in [self.report, *self.report["nodes"], *self.report["findings"]] for field in part}
-        check(all(f"`{field}`" in row for field in fields), f"docs/commands.md lacks one of {fields}")
+        check(all(f"`{field}`" in row for field in fields), f"docs/reference/commands.md lacks one of {fields}")
 
     def findings(self, severity):
         """Each finding as one line: problem, subjects and remedy."""

@@ -1,4 +1,4 @@
-//! Prints `docs/settings.md`.
+//! Prints `docs/reference/settings.md`.
 
 fn main() {
     print!("{}", config::reference_page());

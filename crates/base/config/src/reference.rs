@@ -13,7 +13,7 @@ properties file. You can change some of them at run time with `yeoul configs`, `
 Yeoul accepts settings that it does not support yet. It stores them, and logs a warning when a node starts with them or a client changes
 them.
 
-This page is generated from `schemas/settings*.tsv`: `cargo run -p yeoul-config --example settings > docs/settings.md`.
+This page is generated from `schemas/settings*.tsv`: `cargo run -p yeoul-config --example settings > docs/reference/settings.md`.
 ";
 
 /// The page as Markdown.

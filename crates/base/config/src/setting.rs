@@ -176,7 +176,7 @@ impl Setting {
         self.name.starts_with("yeoul.") || self.name.starts_with("confluent.")
     }
 
-    /// Whether the brokers keep their own state in the setting. See `docs/decisions/topic-settings.md`.
+    /// Whether the brokers keep their own state in the setting. See `docs/internals/decisions/topic-settings.md`.
     pub fn is_state(&self) -> bool {
         use crate::keys::topic::{YEOUL_GROWTH_ENDS, YEOUL_GROWTH_STEPS, YEOUL_REGISTRY_HIGHEST_ID};
         [YEOUL_GROWTH_STEPS.name, YEOUL_GROWTH_ENDS.name, YEOUL_REGISTRY_HIGHEST_ID.name].contains(&self.name)

@@ -87,7 +87,8 @@ fn option<Key: FromStr>(name: &str) -> Result<Key, StoreError> {
             "`{name}` has no effect, because the URL names the bucket. Remove it"
         )));
     }
-    let unknown = |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/tiering.md"));
+    let unknown =
+        |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/how-to/operate/tiering.md"));
     normalized(name).parse().map_err(unknown)
 }
 

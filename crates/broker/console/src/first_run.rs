@@ -159,7 +159,7 @@ fn client_settings(cx: &Locale, properties: &str) -> Markup {
             h2 { (t!(cx, "Client settings")) }
             p { (t!(cx, "Adapt this example, and save it as `client.properties`. Java uses the same settings. Other libraries have their own names for them.")) }
             (ui::code(cx, properties))
-            p { (t!(cx, "`docs/security.md` describes client certificates and the other login mechanisms.")) }
+            p { (t!(cx, "`docs/how-to/secure/security.md` describes client certificates and the other login mechanisms.")) }
         }
     }
 }

@@ -306,8 +306,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "이 예시를 환경에 맞게 고쳐 `client.properties` 파일로 저장하세요. Java도 같은 설정을 사용합니다. 다른 라이브러리는 설정 이름이 다릅니다.",
     ),
     (
-        "`docs/security.md` describes client certificates and the other login mechanisms.",
-        "클라이언트 인증서와 다른 로그인 방식은 `docs/security.md` 문서에 설명되어 있습니다.",
+        "`docs/how-to/secure/security.md` describes client certificates and the other login mechanisms.",
+        "클라이언트 인증서와 다른 로그인 방식은 `docs/how-to/secure/security.md` 문서에 설명되어 있습니다.",
     ),
     ("Produce your first message", "첫 메시지 보내기"),
     ("Message", "메시지"),

@@ -74,11 +74,11 @@ pub enum VerifyError {
     #[error(
         "{} has the partitions of a broker with ZooKeeper, and the node has no metadata log. Yeoul cannot read topics from ZooKeeper. \
          Nothing was changed. Use an empty directory or volume, or first migrate the cluster to KRaft: see \"Supported combinations\" \
-         in docs/migration.md", .0.display()
+         in docs/how-to/operate/migration.md", .0.display()
     )]
     NotMigrated(PathBuf),
     /// A `meta.properties` is malformed.
-    #[error("{0}. Restore this file, or write it again: see \"A lost meta.properties\" in docs/durability.md")]
+    #[error("{0}. Restore this file, or write it again: see \"A lost meta.properties\" in docs/concepts/durability.md")]
     Damaged(FileError),
     /// A file cannot be read or written.
     #[error(transparent)]

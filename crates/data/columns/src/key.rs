@@ -1,4 +1,4 @@
-//! The text of a key, and the keys that a text selects. `docs/erasure.md` has the rules for users.
+//! The text of a key, and the keys that a text selects. `docs/how-to/operate/erasure.md` has the rules for users.
 //!
 //! The text must never change, because upsert tables identify their stored rows by it.
 //! So a selection compares *normal forms*.

@@ -1,4 +1,5 @@
-//! Apache Avro, with the rules of its Java library 1.12. `docs/decisions/schemas.md` explains why this uses no library.
+//! Apache Avro, with the rules of its Java library 1.12.
+//! `docs/internals/decisions/schemas.md` explains why this uses no library.
 
 mod compare;
 mod decode;

@@ -1,4 +1,5 @@
-//! The rules of tables that hold the newest row of each key (pure). `docs/decisions/schemas.md` explains them.
+//! The rules of tables that hold the newest row of each key (pure).
+//! `docs/internals/decisions/schemas.md` explains them.
 //!
 //! 1. `rows` converts each record to a row, as for any table, and gives it an [`Effect`].
 //! 2. [`keys::Keys`] finds the row that it replaces.

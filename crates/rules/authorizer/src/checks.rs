@@ -20,7 +20,7 @@ pub struct Check {
     pub error: ErrorCode,
 }
 
-/// The rows of the table in `docs/permissions.md`.
+/// The rows of the table in `docs/reference/permissions.md`.
 pub const DOCUMENTATION: &str = include_str!(concat!(env!("OUT_DIR"), "/checks.md"));
 
 /// Returns whether an API has a check. `None` if the table has no line for the API.

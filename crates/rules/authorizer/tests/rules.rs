@@ -151,7 +151,7 @@ fn the_authorized_operations_are_kafkas() {
 #[test]
 fn the_documentation_ends_with_the_table_of_checks() {
     const HEAD: &str = "| API | permission | without it | notes |\n|---|---|---|---|\n";
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/permissions.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/permissions.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (text, table) = page.split_once(HEAD).unwrap();
     if std::env::var_os("UPDATE_DOCS").is_some() {

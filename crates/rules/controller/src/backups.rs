@@ -1,4 +1,4 @@
-//! `yeoul.backup.enable`: which topics have a copy in the store. `docs/decisions/backup.md` has the reasons.
+//! `yeoul.backup.enable`: which topics have a copy in the store. `docs/internals/decisions/backup.md` has the reasons.
 //!
 //! Only the values in the metadata count, so that the files of the nodes cannot disagree.
 
@@ -107,7 +107,7 @@ fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
         if has_default || !(broker.fenced || cluster.has_tier_store(broker.broker_id)) {
             return invalid(format!(
                 "Broker {} has no store outside its log directories, so a backup would not survive the loss of its disk. \
-                 Restart it with `remote.log.storage.system.enable=true` and `rsm.config.url`. See docs/backup.md.",
+                 Restart it with `remote.log.storage.system.enable=true` and `rsm.config.url`. See docs/how-to/operate/backup.md.",
                 broker.broker_id
             ));
         }

@@ -1,5 +1,5 @@
-//! The membership of a witness. `partition_change` has its rules for partitions, and `docs/decisions/witness.md` the
-//! reasons.
+//! The membership of a witness.
+//! `partition_change` has its rules for partitions, and `docs/internals/decisions/witness.md` the reasons.
 
 use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
 use protocol::ErrorCode;
@@ -59,7 +59,7 @@ pub(crate) fn check_voter(
     }
     let message = format!(
         "Witness {id} is not in controller.quorum.voters of the other nodes, and that list must not change. Stop it, and make the \
-         quorum dynamic first: see docs/two-brokers.md."
+         quorum dynamic first: see docs/how-to/operate/two-brokers.md."
     );
     Err(Refusal::new(ErrorCode::InvalidRegistration, message))
 }

@@ -11,7 +11,7 @@ use crate::{Group, GroupType, Member, Skip};
 /// Two applications in a group. All texts are short, and have no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GroupIdCollision {
-    /// The rule of `docs/shared-groups.md`, from `A` to `F`.
+    /// The rule of `docs/how-to/develop/group-collisions.md`, from `A` to `F`.
     pub rule: String,
     /// The observation that meets the rule.
     pub kind: CollisionKind,
@@ -169,7 +169,7 @@ impl GroupIdCollision {
         Separation { new_group, rewind, copy, reserve }
     }
 
-    /// No later offset is known to precede all missed records: see `docs/decisions/shared-groups.md`.
+    /// No later offset is known to precede all missed records: see `docs/internals/decisions/group-collisions.md`.
     fn rewind(&self, group_id: &str) -> Option<Vec<String>> {
         if matches!(self.kind, CollisionKind::RejectedJoin | CollisionKind::ForeignAssignment | CollisionKind::Topics) {
             return None;

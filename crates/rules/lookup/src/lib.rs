@@ -1,5 +1,5 @@
-//! The rules for the current value of a key. `server::lookups` executes them, and `docs/decisions/get.md` has the
-//! reasons.
+//! The rules for the current value of a key.
+//! `server::lookups` executes them, and `docs/internals/decisions/get.md` has the reasons.
 //!
 //! Each replica has an [`Index`] within the broker's [`Budget`]. A round asks the leaders of a [`View`], whose
 //! [verdict](View::verdict) says whether their replies prove an answer.

@@ -1,4 +1,4 @@
-//! The erasures of single records, and their progress. `docs/decisions/erasure.md` explains the design.
+//! The erasures of single records, and their progress. `docs/internals/decisions/erasure.md` explains the design.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

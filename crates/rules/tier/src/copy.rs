@@ -1,4 +1,5 @@
-//! How a leader keeps the copy of a backed-up partition equal to its log. `docs/decisions/backup.md` has the reasons.
+//! How a leader keeps the copy of a backed-up partition equal to its log.
+//! `docs/internals/decisions/backup.md` has the reasons.
 
 use protocol::messages::{TierAbort, TierPointer};
 

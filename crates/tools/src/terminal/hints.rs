@@ -13,7 +13,7 @@ use crate::scripts::is_called_as_script;
 /// The risk of a key in several partitions, and the remedies.
 pub(crate) const RETURNING_KEYS: &str = "In a compacted topic, an old value returns when the tombstone of its key \
     expires in another partition. When you delete a key, write a tombstone in each partition, or set a long \
-    delete.retention.ms: see docs/get.md.";
+    delete.retention.ms: see docs/how-to/analyze/get.md.";
 
 /// Returns the warning for a key with values outside the `partition` of its newest record.
 pub fn for_conflicts(partition: i32, conflicts: &[i32]) -> String {

@@ -1,4 +1,4 @@
-"""Runs the `docker` commands of README.md and docs/containers.md as they are written."""
+"""Runs the `docker` commands of README.md and docs/how-to/operate/containers.md as they are written."""
 
 import contextlib
 import json
@@ -12,7 +12,7 @@ from tests.harness.checks import check, same, wait_until
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import console_status, read, write
 
-PAGE = "docs/containers.md"
+PAGE = "docs/how-to/operate/containers.md"
 
 
 def commands_of(page, heading=None):

@@ -25,7 +25,7 @@ def keeps_records(project, volume, *anonymous, **service):
 
 
 def each_path_of_the_page_keeps_the_records(project):
-    table = (REPOSITORY / "docs" / "containers.md").read_text().partition("| volume at |")[2].partition("\n\n")[0]
+    table = (REPOSITORY / "docs/how-to/operate/containers.md").read_text().partition("| volume at |")[2].partition("\n\n")[0]
     paths = sorted(set(re.findall(r"`(/[^`]+)`", table)))
     same(len(paths), 14)
     for number, path in enumerate(paths):

@@ -1,4 +1,4 @@
-//! The current value of a key, which only Yeoul's brokers know. See `docs/get.md`.
+//! The current value of a key, which only Yeoul's brokers know. See `docs/how-to/analyze/get.md`.
 
 use std::time::Duration;
 

@@ -94,7 +94,7 @@ fn without_effect(names: &[&str]) -> Option<Notice> {
     Some(Notice {
         key: names.join(","),
         message,
-        hint: Some("docs/settings.md lists the supported settings".to_owned()),
+        hint: Some("docs/reference/settings.md lists the supported settings".to_owned()),
     })
 }
 

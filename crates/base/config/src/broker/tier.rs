@@ -94,7 +94,9 @@ pub(super) fn check(config: &BrokerConfig) -> Option<ConfigError> {
         return Some(ConfigError::new(message).with_hint(hint));
     }
     let hint = match config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
-        true => "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/tiering.md",
+        true => {
+            "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/how-to/operate/tiering.md"
+        }
         false => "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`",
     };
     (config.get(enable) && config.tier.url.is_none() && roles.broker && !roles.witness)

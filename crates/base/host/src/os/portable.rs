@@ -1,4 +1,5 @@
-//! The twin of `linux.rs`, which documents the purpose of each item. `docs/platforms.md` lists what users lose.
+//! The twin of `linux.rs`, which documents the purpose of each item.
+//! `docs/reference/platforms.md` lists what users lose.
 
 #![expect(clippy::missing_errors_doc, reason = "the summary of each function names its error")]
 

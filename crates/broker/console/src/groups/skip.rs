@@ -1,6 +1,6 @@
 //! Previews and executes the skip of a single message, while the group runs.
 //!
-//! Unlike `yeoul consumer-groups --skip`, this saves no copy: see `docs/decisions/console.md`.
+//! Unlike `yeoul consumer-groups --skip`, this saves no copy: see `docs/internals/decisions/console.md`.
 
 use client::TopicPartition;
 

@@ -28,7 +28,7 @@ const QUERY_BYTES_MAX: usize = 256 << 10;
 pub(super) const REPORTS_MAX: usize = 2;
 const NO_BACKUP: &str = "A topic has no backup. Add --production for the remedy and the other launch checks.";
 const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
-    each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/client-budgets.md.";
+    each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/how-to/secure/client-budgets.md.";
 
 /// Whether a call comes from a connection that a command has opened for Report.
 pub(super) fn is_offered(call: &Call) -> bool {

@@ -1,4 +1,4 @@
-//! `--take-over`: one of two voters continues alone. `docs/decisions/witness.md` has the reasons.
+//! `--take-over`: one of two voters continues alone. `docs/internals/decisions/witness.md` has the reasons.
 //!
 //! 1. [`Takeover::run`] changes the metadata log before the node joins the quorum.
 //! 2. The broker registers as usual. The controller elects it where it has all committed records, and [`report`] lists
@@ -104,7 +104,7 @@ pub(super) fn report(node: &Node) {
     }
     for names in offline.values() {
         tracing::error!(
-            hint = "they return with the other machine. If its disk is lost, see docs/take-over.md",
+            hint = "they return with the other machine. If its disk is lost, see docs/how-to/operate/two-brokers.md#continue-on-one-of-two-machines",
             "these partitions stay offline, because this node may lack their records: {}",
             names.join(", ")
         );

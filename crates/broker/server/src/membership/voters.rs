@@ -33,7 +33,7 @@ const LOST_QUORUM_HINT: &str = ". A controller that has lost its metadata log do
      see `yeoul storage recover-quorum --help`";
 const TAKEOVER_HINT: &str = "start the other node. If that is impossible, switch its machine off, and restart this node with \
      `yeoul server FILE --take-over`. If the other machine has taken over, this node is outdated and must never do that. \
-     See docs/take-over.md";
+     See docs/how-to/operate/two-brokers.md#continue-on-one-of-two-machines";
 /// The interval at which one of two voters checks the other, unless it is the active controller.
 const ALONE_INTERVAL: Duration = Duration::from_secs(4);
 /// The endpoint type of controllers in DescribeCluster.

@@ -1,5 +1,5 @@
 //! Reads and verifies the batches of a response that are in a segment file.
-//! `docs/decisions/cold-reads.md` has the reasons.
+//! `docs/internals/decisions/cold-reads.md` has the reasons.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Executes the erasures of the metadata on this broker. `docs/decisions/erasure.md` has the reasons.
+//! Executes the erasures of the metadata on this broker. `docs/internals/decisions/erasure.md` has the reasons.
 //!
 //! 1. The publisher [hides](Erasures::hide) the records before any log gets a role.
 //!    From then on, no log stores a new copy.

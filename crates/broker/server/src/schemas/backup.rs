@@ -254,7 +254,7 @@ async fn add_lost(
         Err(reason) => tracing::warn!(
             reason,
             "the topic _schemas is in conflict with its backup in the store, so tiered records can lack their schemas. \
-             See \"Restore the schemas\" in docs/schemas.md"
+             See \"Restore the schemas\" in docs/how-to/develop/schemas.md"
         ),
     }
     writer::save_id(&broker.node, skipped).await

@@ -2,7 +2,7 @@
 //! broker stops several times: cleanly, because its process is killed, or because the power fails. No record that a
 //! client has seen may be lost. The module `cluster` simulates several servers.
 //!
-//! A failure prints the command that replays it. `docs/simulation.md` explains the log.
+//! A failure prints the command that replays it. `docs/internals/simulation.md` explains the log.
 
 mod clients;
 mod cluster;

@@ -2,7 +2,7 @@
 //! received.
 //!
 //! Batches of several logs share a received frame. They have the same age, so they leave the window together and free
-//! the frame. `docs/decisions/the-tail-is-a-window.md` has the reasons.
+//! the frame. `docs/internals/decisions/the-tail-is-a-window.md` has the reasons.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 

@@ -1,5 +1,5 @@
-//! Rewrites the segments that have erased records. Reads hide these records already. `docs/decisions/erasure.md` has
-//! the reasons.
+//! Rewrites the segments that have erased records. Reads hide these records already.
+//! `docs/internals/decisions/erasure.md` has the reasons.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

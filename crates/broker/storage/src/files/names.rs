@@ -1,4 +1,4 @@
-//! Names of files and directories. `docs/files.md` says what the loss of each of Yeoul's own files means.
+//! Names of files and directories. `docs/reference/files.md` says what the loss of each of Yeoul's own files means.
 
 /// Name of the metadata log's directory.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";

@@ -1,4 +1,4 @@
-//! Rebuilds transaction indexes from the batches. `docs/decisions/transaction-index.md` has the reasons.
+//! Rebuilds transaction indexes from the batches. `docs/internals/decisions/transaction-index.md` has the reasons.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! small append does not wake it then, but makes an offer to the broker. If the offer stays unanswered, the journal's
 //! thread writes the append when it wakes up.
 //!
-//! For measurements, see `docs/decisions/one-record.md`.
+//! For measurements, see `docs/internals/decisions/one-record.md`.
 
 use std::time::Duration;
 

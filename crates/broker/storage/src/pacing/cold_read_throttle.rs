@@ -2,7 +2,7 @@
 //!
 //! A large read delays the next write of the journal, and producers wait for that write. So while the broker receives
 //! records, the readers of a log directory take turns and read one small chunk each. If the journal is still slow, they
-//! also pause. At other times, reads are unlimited. For measurements, see `docs/decisions/cold-reads.md`.
+//! also pause. At other times, reads are unlimited. For measurements, see `docs/internals/decisions/cold-reads.md`.
 
 use std::time::Duration;
 

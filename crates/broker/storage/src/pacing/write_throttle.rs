@@ -3,7 +3,7 @@
 //! After a large write, a disk delays the next synchronous write. Producers wait for the synchronous writes of the
 //! journal. So segments are flushed in small chunks with pauses between them, at a few times the journal's speed. There
 //! are no pauses if the journal is too fast for them or nearly full. Segments are then written in large chunks, which a
-//! checkpoint flushes. For measurements, see `docs/decisions/one-journal-and-a-memory-tail.md`.
+//! checkpoint flushes. For measurements, see `docs/internals/decisions/one-journal-and-a-memory-tail.md`.
 
 use std::time::Duration;
 

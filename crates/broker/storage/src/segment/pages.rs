@@ -1,4 +1,4 @@
-//! Reads a log file through the page cache. `docs/decisions/cold-reads.md` has the reasons.
+//! Reads a log file through the page cache. `docs/internals/decisions/cold-reads.md` has the reasons.
 
 use std::io;
 use std::ops::Range;

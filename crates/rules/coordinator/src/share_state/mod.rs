@@ -11,8 +11,8 @@
 //! | Summarize | group coordinator | | |
 //!
 //! The topic is not compacted. Instead, a snapshot replaces every few hundredth update, and the broker deletes the
-//! records before the oldest snapshot that is still current ([`Prune`]). `docs/decisions/share-state.md` lists the
-//! differences from Apache Kafka.
+//! records before the oldest snapshot that is still current ([`Prune`]).
+//! `docs/internals/decisions/share-state.md` lists the differences from Apache Kafka.
 
 mod batches;
 mod key;

@@ -13,7 +13,7 @@ use super::Erasure;
 pub const WARNING: &str = "Warning: ";
 /// It has no command to copy, because disabling the feature drops all receipts.
 pub const RAISED_FEATURE: &str = "This first erasure has raised the feature yeoul.erasure.version. \
-    Apache Kafka nodes can join only after you disable it: see docs/erasure.md.";
+    Apache Kafka nodes can join only after you disable it: see docs/how-to/operate/erasure.md.";
 pub const HIDDEN_TOPICS: &str = "The cluster can have topics that you may not describe. Ask a user with Read and Delete on all topics. \
      The kept copies of deleted topics need Describe on the cluster.";
 const ROWS_MAX: usize = 1000;

@@ -1,4 +1,5 @@
-//! The habits of other Kafka images, which a node follows in Yeoul's image. `docs/containers.md` describes them.
+//! The habits of other Kafka images, which a node follows in Yeoul's image.
+//! `docs/how-to/operate/containers.md` describes them.
 
 pub mod listeners;
 pub mod volumes;

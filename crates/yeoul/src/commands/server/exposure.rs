@@ -23,7 +23,7 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
     let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
     let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
     let remedy = match super::container::is_inside() {
-        true => "For TLS and logins, see docs/containers.md or docs/kubernetes.md",
+        true => "For TLS and logins, see docs/how-to/operate/containers.md or docs/how-to/operate/kubernetes.md",
         false => "Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1",
     };
     Some(format!("{lack}: everyone who can connect to {addresses} {result}. {remedy}"))

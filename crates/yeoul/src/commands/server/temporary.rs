@@ -1,4 +1,4 @@
-//! `yeoul server --temporary`: a broker for one test. `docs/commands.md` has its contract.
+//! `yeoul server --temporary`: a broker for one test. `docs/reference/commands.md` has its contract.
 
 use std::io::{self, ErrorKind, Write};
 use std::thread;

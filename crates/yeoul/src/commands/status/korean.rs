@@ -75,8 +75,8 @@ pub const TEXTS: &[(&str, &str)] = &[
         "새 클러스터를 만드는 것이 가장 빠릅니다. 브로커가 두 대라면 HOST3을 --witness에 지정하고 --racks에서 C를 빼세요.",
     ),
     (
-        "Or grow this cluster (docs/controllers.md). You cannot undo the first command. The second prints the ID:",
-        "또는 이 클러스터를 확장하세요(docs/controllers.md). 첫 명령은 되돌릴 수 없습니다. 두 번째 명령은 ID를 출력합니다.",
+        "Or grow this cluster (docs/how-to/operate/controllers.md). You cannot undo the first command. The second prints the ID:",
+        "또는 이 클러스터를 확장하세요(docs/how-to/operate/controllers.md). 첫 명령은 되돌릴 수 없습니다. 두 번째 명령은 ID를 출력합니다.",
     ),
     (
         "Restart each node with listeners that the others can reach, and with this line instead of controller.quorum.voters:",
@@ -88,8 +88,8 @@ pub const TEXTS: &[(&str, &str)] = &[
     ),
     ("Copy the topics to the new brokers:", "토픽을 새 브로커에 복제하세요."),
     (
-        "These steps keep the records, but stop the cluster once. docs/security.md also has rolling restarts.",
-        "다음 단계는 레코드를 보존하지만 클러스터를 한 번 멈춥니다. 롤링 재시작 방법은 docs/security.md에 있습니다.",
+        "These steps keep the records, but stop the cluster once. docs/how-to/secure/security.md also has rolling restarts.",
+        "다음 단계는 레코드를 보존하지만 클러스터를 한 번 멈춥니다. 롤링 재시작 방법은 docs/how-to/secure/security.md에 있습니다.",
     ),
     (
         "Create certificates, with one --host for each node. Copy DIR/node.pem and DIR/ca.crt to all nodes:",
@@ -116,16 +116,16 @@ pub const TEXTS: &[(&str, &str)] = &[
         "애플리케이션마다 권한을 주세요. 토픽이나 그룹에 첫 ACL이 생기면 다른 사용자는 모두 차단됩니다.",
     ),
     (
-        "The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/client-budgets.md):",
-        "logins의 해결 방법에 포함되어 있습니다. 따로 하려면 다음 설정을 덧붙여 롤링 재시작하세요(docs/client-budgets.md).",
+        "The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/how-to/secure/client-budgets.md):",
+        "logins의 해결 방법에 포함되어 있습니다. 따로 하려면 다음 설정을 덧붙여 롤링 재시작하세요(docs/how-to/secure/client-budgets.md).",
     ),
     (
         "Give NODES the protocol and the listener.name.* settings of the old listener. In a second rolling restart, set:",
         "NODES에 기존 리스너의 프로토콜과 listener.name.* 설정을 지정하세요. 두 번째 롤링 재시작에서 다음을 설정하세요.",
     ),
     (
-        "Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/tiering.md).",
-        "버킷을 고르거나, 모든 브로커가 공유하는 다른 디스크의 file:///DIR을 고르세요(docs/tiering.md).",
+        "Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/how-to/operate/tiering.md).",
+        "버킷을 고르거나, 모든 브로커가 공유하는 다른 디스크의 file:///DIR을 고르세요(docs/how-to/operate/tiering.md).",
     ),
     (
         "If a log directory has the folder yeoul.tier, stop its broker and copy the content there. Restart each broker with:",

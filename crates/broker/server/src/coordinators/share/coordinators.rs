@@ -1,4 +1,4 @@
-//! The share coordinators of this broker. `docs/decisions/share-state.md` explains their design.
+//! The share coordinators of this broker. `docs/internals/decisions/share-state.md` explains their design.
 
 use std::sync::Arc;
 

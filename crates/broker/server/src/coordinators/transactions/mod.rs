@@ -1,4 +1,4 @@
-//! The transaction coordinators of this broker. `docs/decisions/transactions.md` explains their design.
+//! The transaction coordinators of this broker. `docs/internals/decisions/transactions.md` explains their design.
 //!
 //! # A transaction
 //!

@@ -8,7 +8,7 @@ pub(super) fn nodes(connection: &[String]) -> String {
         "\
 A new cluster is the shortest way. For two brokers, give HOST3 to --witness, and omit rack C:
   yeoul security init DIR --nodes HOST1,HOST2,HOST3 --racks A,B,C --store URL --backup --no-auto-create-topics
-Or grow this cluster (docs/controllers.md). You cannot undo the first command. The second prints the ID:
+Or grow this cluster (docs/how-to/operate/controllers.md). You cannot undo the first command. The second prints the ID:
   {features} upgrade --feature kraft.version=1
   {cluster} cluster-id
 Restart each node with listeners that the others can reach, and with this line instead of controller.quorum.voters:
@@ -27,7 +27,7 @@ Copy the topics to the new brokers:
 pub(super) fn logins(connection: &[String]) -> String {
     format!(
         "\
-These steps keep the records, but stop the cluster once. docs/security.md also has rolling restarts.
+These steps keep the records, but stop the cluster once. docs/how-to/secure/security.md also has rolling restarts.
 Create certificates, with one --host for each node. Copy DIR/node.pem and DIR/ca.crt to all nodes:
   yeoul security init DIR --host HOST
 Add a user. Put its password and your address into DIR/client.properties:
@@ -69,7 +69,7 @@ Restart each node with:
 }
 
 pub(super) const LISTENER: &str = "\
-The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/client-budgets.md):
+The fix for logins includes this. Otherwise, extend these lines in a rolling restart (docs/how-to/secure/client-budgets.md):
   listeners=...,NODES://:9094
   advertised.listeners=...,NODES://HOST:9094
   listener.security.protocol.map=...,NODES:PROTOCOL
@@ -77,7 +77,7 @@ Give NODES the protocol and the listener.name.* settings of the old listener. In
   inter.broker.listener.name=NODES";
 
 pub(super) const STORE: &str = "\
-Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/tiering.md).
+Choose a bucket, or a file:///DIR on another disk that all brokers share (docs/how-to/operate/tiering.md).
 If a log directory has the folder yeoul.tier, stop its broker and copy the content there. Restart each broker with:
   remote.log.storage.system.enable=true
   rsm.config.url=s3://BUCKET/PREFIX";

@@ -71,7 +71,7 @@ async fn cache(State(status): State<Arc<BrokerStatus>>, Extension(names): Extens
         return json(StatusCode::SERVICE_UNAVAILABLE, &Health { status: "not ready", reasons });
     };
     if names == Names::Hidden {
-        let reason = "This path shows names, so it needs a login with a password or a client certificate. See docs/metrics.md.\n";
+        let reason = "This path shows names, so it needs a login with a password or a client certificate. See docs/reference/metrics.md.\n";
         return (StatusCode::FORBIDDEN, reason).into_response();
     }
     json(StatusCode::OK, &caches::view(&serving.broker).await)

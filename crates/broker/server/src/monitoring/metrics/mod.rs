@@ -1,5 +1,5 @@
 //! Metrics as OpenMetrics text, collected when they are requested.
-//! `docs/metrics.md` describes the names, which are Kafka's.
+//! `docs/reference/metrics.md` describes the names, which are Kafka's.
 
 mod audit;
 mod budgets;

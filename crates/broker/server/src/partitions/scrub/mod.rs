@@ -1,5 +1,5 @@
 //! Finds damaged and missing records in the segments, and repairs them from other replicas.
-//! `docs/decisions/repair.md` has the reasons.
+//! `docs/internals/decisions/repair.md` has the reasons.
 //!
 //! | module | task |
 //! |---|---|

@@ -1,7 +1,8 @@
 //! Decides how appended records reach the disk.
 //!
 //! Small appends share a write of the journal, and one flush covers those of all logs. Large appends are written only
-//! once, straight to their segment. For measurements, see `docs/decisions/large-writes-bypass-the-journal.md`.
+//! once, straight to their segment.
+//! For measurements, see `docs/internals/decisions/large-writes-bypass-the-journal.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

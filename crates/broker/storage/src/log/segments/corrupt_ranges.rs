@@ -1,5 +1,5 @@
-//! The corrupt ranges of a log: reads refuse them, and report the signs of further damage. `docs/decisions/repair.md`
-//! has the reasons.
+//! The corrupt ranges of a log: reads refuse them, and report the signs of further damage.
+//! `docs/internals/decisions/repair.md` has the reasons.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The erasures that the logs of a directory obey. `docs/decisions/erasure.md` has the reasons.
+//! The erasures that the logs of a directory obey. `docs/internals/decisions/erasure.md` has the reasons.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! Simulates one log directory with transactions, compaction, retention and truncations. The seed chooses the settings,
-//! the faults of the disk, the crashes, and the damage of stored files. `docs/simulation.md` lists the checks.
+//! the faults of the disk, the crashes, and the damage of stored files.
+//! `docs/internals/simulation.md` lists the checks.
 //!
 //! `LOG_DIRS` is the number of seeds, and `SEED` the first one. `RUST_LOG` prints the log.
 

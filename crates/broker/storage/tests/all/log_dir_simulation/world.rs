@@ -285,7 +285,8 @@ impl World {
             let number = self.random.below(self.partitions.len() as u64) as usize;
             self.damaged_files.extend(damage.apply(&self.disk, &mut self.partitions[number], &self.random));
         }
-        // The broker corrects only one flipped bit. `docs/durability.md` says that deleted records then return.
+        // The broker corrects only one flipped bit.
+        // `docs/concepts/durability.md` says that deleted records then return.
         if offset_checkpoint::load(&self.disk, &Path::new(DIR).join(offset_checkpoint::LOG_START)).is_err() {
             for partition in &mut self.partitions {
                 partition.model.start_min = 0;

@@ -85,7 +85,7 @@ fn judge_quorum(quorum: &PartitionData, findings: &mut Findings) {
             Area::Health,
             "the cluster",
             problem,
-            "plan a short halt, or add voters: see docs/controllers.md",
+            "plan a short halt, or add voters: see docs/how-to/operate/controllers.md",
         );
     }
     // The leader reports its own clock as its last fetch.

@@ -60,7 +60,7 @@ pub fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings
     let differs = |(key, value): &(&str, &str)| match file.properties.get(key) {
         // Apache Kafka fills these settings from each other.
         None if matches!(*key, "broker.id" | "node.id") => false,
-        // docs/migration.md keeps Yeoul's own settings out of the file.
+        // docs/how-to/operate/migration.md keeps Yeoul's own settings out of the file.
         None => !key.starts_with("yeoul."),
         Some(own) => own != value.trim() && !running.hidden.contains(*key),
     };
@@ -163,7 +163,7 @@ fn judge_ignored<'a>(
     }
     if !harmless.is_empty() {
         let problem = format!("Yeoul ignores {}", harmless.join(", "));
-        findings.note(Area::Settings, subject, &problem, "none. docs/settings.md describes each setting");
+        findings.note(Area::Settings, subject, &problem, "none. docs/reference/settings.md describes each setting");
     }
     if !unknown.is_empty() {
         let problem = format!("Yeoul does not know {}", unknown.join(", "));

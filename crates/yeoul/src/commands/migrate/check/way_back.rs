@@ -18,7 +18,7 @@ const CONDITION_PREFIX: &str = "yeoul.group.allowed.";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 const NO_WITNESS: &str = "Apache Kafka does not support a witness";
-const THIRD_BROKER: &str = "first make the witness a third broker: see docs/two-brokers.md";
+const THIRD_BROKER: &str = "first make the witness a third broker: see docs/how-to/operate/two-brokers.md";
 /// The features that keep Apache Kafka out, each with its problem and remedy.
 const OWN_FEATURES: [(&str, &str, &str); 3] = [
     (
@@ -30,7 +30,7 @@ const OWN_FEATURES: [(&str, &str, &str); 3] = [
     (
         TAKEOVER_VERSION,
         "Apache Kafka cannot join during a takeover",
-        "first bring the other machine back: see docs/take-over.md",
+        "first bring the other machine back: see docs/how-to/operate/two-brokers.md#continue-on-one-of-two-machines",
     ),
 ];
 

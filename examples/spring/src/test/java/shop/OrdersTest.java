@@ -1,4 +1,4 @@
-// A test of a Spring Boot application with a real broker. docs/testing.md explains how to run it.
+// A test of a Spring Boot application with a real broker. docs/how-to/develop/testing.md explains how to run it.
 package shop;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
