@@ -44,9 +44,9 @@ def on_own_disks(cluster):
 
 
 @contextlib.contextmanager
-def frozen(node):
-    """No write of the node finishes during the block, which must be inside `on_own_disks`."""
-    disk = node.home / "disk"
+def frozen(node, folder="disk"):
+    """No write of the node finishes during the block. The folder in its home must be a mount point, as in `on_own_disks`."""
+    disk = node.home / folder
     if not disk.is_mount():
         raise ValueError(f"{disk} is no mount point, so fsfreeze would freeze the disk of this machine")
     try:

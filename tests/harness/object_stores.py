@@ -116,13 +116,13 @@ def cache():
 class Link:
     """Forwards HTTP requests to a server. Each request waits `delay_seconds`. `requests` has the first line of each."""
 
-    def __init__(self, server):
+    def __init__(self, server, host="127.0.0.1"):
         self.target = ("127.0.0.1", int(server.address.partition(":")[2]))
         self.delay_seconds, self.is_down, self.requests, self.flowing = 0, False, [], threading.Event()
         self.flowing.set()
         self.hanging_text = ""
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        self.listener = socket.create_server((host, 0))
+        self.address = f"{host}:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.accept, daemon=True).start()
 
     @contextlib.contextmanager

@@ -57,6 +57,10 @@ public class Transactor {
     static Map<String, Object> settings(Map<String, Object> more) {
         Map<String, Object> settings = new HashMap<>(more);
         settings.putAll(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", 2_000, "metadata.max.age.ms", 1_000));
+        for (String line : System.getenv().getOrDefault("CLIENT_SETTINGS", "").lines().toList()) {
+            String[] pair = line.split("=", 2);
+            settings.put(pair[0], pair[1]);
+        }
         return settings;
     }
 

@@ -12,7 +12,7 @@ from tests.replication.faults import nemesis
 from tests.replication.faults.history import ABORTED, COMMITTED, Assigned, Hanging, Polled, Transaction, events
 from tests.replication.faults.workload import Workload
 from tests.stress.soak.actor import Actor
-from tests.stress.soak.load import PARTITIONS
+from tests.stress.soak.load import PARTITIONS, settings_in
 
 PROPERTIES = nemesis.PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500, "group.min.session.timeout.ms": 3_000}
 WORKERS = {"java": ["java-1", "java-2", "java-3"], "confluent": ["confluent-1"]}
@@ -20,9 +20,9 @@ WORKERS = {"java": ["java-1", "java-2", "java-3"], "confluent": ["confluent-1"]}
 FORBIDDEN_ERRORS = {"InvalidPidMappingException", "UnknownServerException", "INVALID_PRODUCER_ID_MAPPING", "UNKNOWN"}
 
 
-def transactor(cluster, client, name, role, *words):
+def transactor(cluster, client, name, role, *words, settings=()):
     command = java([str(Path(__file__).with_name("Transactor.java"))]) if client == "java" else python("tests.replication.faults.transactor")
-    return Actor(cluster.home, client, name, [role, cluster.bootstrap, *words], command)
+    return Actor(cluster.home, client, name, [role, cluster.bootstrap, *words], ["env", "CLIENT_SETTINGS=" + "\n".join(settings), *command])
 
 
 class Worker:
@@ -59,14 +59,15 @@ class Worker:
 class TransactionalWorkload(Workload):
     names, pause_ms = WORKERS, 0
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, settings=None):
         self.workers = {name: Worker(self, name) for names in self.names.values() for name in names}
-        super().__init__(cluster, [(name, worker.group) for name, worker in self.workers.items()], {})
+        super().__init__(cluster, [(name, worker.group) for name, worker in self.workers.items()], settings or {})
         self.stop_file = Path(cluster.home) / "stop"
 
     def start_clients(self):
         for client, names in self.names.items():
-            self.producers.append(transactor(self.cluster, client, client, "mix", ",".join(self.topics), self.stop_file, str(self.pause_ms), *names))
+            words = [",".join(self.topics), self.stop_file, str(self.pause_ms), *names]
+            self.producers.append(transactor(self.cluster, client, client, "mix", *words, settings=self.settings.get(("mix", client), [])))
 
     def producer_names(self):
         return list(self.workers)
@@ -83,7 +84,7 @@ class TransactionalWorkload(Workload):
         self.wait_until_none(lambda: [name for name, worker in self.workers.items() if not worker.has_stopped], "the producers stop")
         self.history += [*map(Hanging, hanging_transactions(self.cluster)), Assigned("last", "last")]
         for topic in self.topics:
-            for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS):
+            for message in read_committed(self.cluster.bootstrap, topic, PARTITIONS, settings_in(self.settings.get(("mix", "confluent"), []))):
                 producer, number = message.value().decode().split()
                 self.add("last", Polled("last", "last", f"{topic}-{message.partition()}", message.offset(), (producer, int(number))))
         self.wait_for_offsets(self.groups, {partition: end for (name, partition), end in self.ends.items() if name == "last"})

@@ -12,8 +12,11 @@ Only the consumer continues once the file exists. A value is "NAME NUMBER". Time
     relay BOOTSTRAP SOURCE TARGET TRANSACTIONAL_ID
 
 Copies records as a member of the group SOURCE. Prints `committed` after each transaction.
+
+The variable CLIENT_SETTINGS can have further settings for all clients, with KEY=VALUE in each line.
 """
 
+import os
 import random
 import sys
 import threading
@@ -24,11 +27,12 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 
-from tests.stress.soak.load import PARTITIONS, UntilTerminated
+from tests.stress.soak.load import PARTITIONS, UntilTerminated, settings_in
 
 RELAYED_RECORDS_MAX = 500
 SECONDS_MAX = 20
 CLIENT = {"socket.timeout.ms": 3_000, "topic.metadata.refresh.interval.ms": 1_000, "metadata.max.age.ms": 900_000, "reconnect.backoff.max.ms": 500}
+CLIENT |= settings_in(os.environ.get("CLIENT_SETTINGS", "").splitlines())
 
 
 def new_producer(bootstrap, transactional_id):

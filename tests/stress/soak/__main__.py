@@ -7,6 +7,8 @@ short-lived topics. About every 25 seconds it kills the broker, a writer or a co
 At the end the group must have handled every acknowledged record at its acknowledged offset. The records of each writer occur once and in
 order, deleted records have not returned, the logs have no gaps, and the broker's memory was always below a limit.
 
+`--only=brokers` and `--only=witness` run all features together on a cluster instead: see features/__init__.py.
+
     SOAK_SECONDS  duration (3600)
     SOAK_RATE     records per second and writer (200)
     SEED          seed of the random events (7)
@@ -25,7 +27,8 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.harness.broker import Broker
 from tests.harness.checks import check, wait_until
-from tests.harness.suite import Suite
+from tests.harness.suite import Suite, selected
+from tests.stress.soak import features
 from tests.stress.soak.actor import CLIENTS, END_SECONDS_MAX, Actor
 from tests.stress.soak.ledger import Ledger
 from tests.stress.soak.load import ASSIGNED, ERROR, GROUP, KEPT, PARTITIONS, SHORT, TOPICS, name_of
@@ -271,8 +274,7 @@ def restart(broker):
     broker.restart()
 
 
-def main():
-    suite = Suite("soak")
+def single_node(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-soak-") as home, Broker(home, properties=PROPERTIES) as broker:
         soak = Soak(home, broker)
         try:
@@ -286,6 +288,15 @@ def main():
         finally:
             soak.kill()
         suite.last_words_of(broker)
+
+
+def main():
+    suite = Suite("soak")
+    for area in selected(suite, ["single"], by_name=features.ROLES):
+        if area == "single":
+            single_node(suite)
+        else:
+            features.run(suite, area, SECONDS, SEED)
     return suite.end()
 
 

@@ -1,0 +1,108 @@
+"""Damages the system after a successful run, and leaves the notes unchanged. The checks that have just passed must then fail."""
+
+import contextlib
+import struct
+import time
+
+from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.clusters import SECONDS_MAX
+from tests.replication.faults.history import ABORTED, Transaction, events
+from tests.stress.soak.features.cluster import INTRUDER
+from tests.stress.soak.features.logs import LEDGER, delete_records
+from tests.stress.soak.features.routines import answered
+from tests.stress.soak.features.shop import BALANCES, CONFIGS, ORDERS
+from tests.stress.soak.load import KEPT
+
+
+def must_fail(text, action, *arguments):
+    def fails():
+        try:
+            answered(action, *arguments)
+        except Failure as failure:
+            check(text in str(failure), f"{action.__name__} failed for another reason: {failure}")
+            return True
+        return False
+    wait_until(fails, 20, f"{action.__name__} notices the damage", pause=1)
+
+
+def write(workload, topic, value, key=None):
+    producer = workload.shop.new_producer()
+    producer.produce(topic, value, key)
+    same(producer.flush(SECONDS_MAX), 0)
+
+
+def leaks(workload):
+    """a broker holds connections and a large request, and the bucket gains objects"""
+    levels = workload.levels
+    with contextlib.ExitStack() as stack:
+        for number in range(300):
+            connection = stack.enter_context(contextlib.closing(workload.cluster[1].connect()))
+            workload.bucket.write(f"{workload.bucket.name}/leak/{number}.log", b"leak")
+        connection.send_bytes(struct.pack(">ihh", 90_000_000, 0, 11) + bytes(80_000_000))
+        for _ in range(len(levels.samples["megabytes"]["lake"]) // 5 + 2):  # Most of the last quarter.
+            levels.sample()
+    for unit in levels.samples:
+        must_fail("a level rises", levels.check, unit)
+    check(len(workload.bucket.garbage()) >= 300, "the objects do not count as garbage")
+
+
+def lost_object(workload):
+    path = min(it for it in workload.bucket.paths() if it.suffix == ".log" and workload.levels.growing.intersection(it.parts))
+    content = workload.bucket.read(path)
+    workload.bucket.files.delete_file(str(path))
+    must_fail(path.stem, workload.restore, "damaged")
+    workload.bucket.write(path, content)
+
+
+def lost_record(workload):
+    """a log loses its first record"""
+    delete_records(workload.cluster, KEPT, 0, 1)
+    must_fail("at the offsets [0]", workload.idempotent.check_logs, workload.cluster)
+
+
+def aborted_record(workload):
+    """a record of an aborted transaction becomes visible"""
+    producer, number = next(it.writes[0] for it in events(workload.transactional.history, Transaction) if it.outcome == ABORTED and it.writes)
+    write(workload, LEDGER, f"{producer} {number}")
+    must_fail("differs from the notes", workload.transactional.check_logs, workload.cluster)
+
+
+def erased_object(workload):
+    """an object from before an erasure returns to the bucket"""
+    workload.bucket.write(f"{workload.bucket.name}/returned", workload.eraser.erased_object)
+    must_fail("copies remain", workload.eraser.check_erased)
+
+
+def repeated_order(workload):
+    """an order is written twice"""
+    order = workload.shop.notes.commits()[-1]
+    write(workload, ORDERS, workload.shop.encode(order.key, order.number), order.key)
+    must_fail("repeated order", workload.shop.check_orders, workload.cluster)
+    must_fail("repeated order", workload.check_table, ORDERS)
+
+
+def deleted_key(workload):
+    """a deleted key returns"""
+    shop = workload.shop
+    old = next(it for it in shop.notes.commits() if it.balance and shop.notes.balances(it.key, time.monotonic()) == {None})
+    write(workload, BALANCES, shop.encode(old.key, old.balance), old.key)
+    must_fail(old.key, shop.check_balances, workload.cluster)
+    must_fail(old.key, shop.check_lookups, workload.cluster)
+    must_fail(old.key, workload.check_table, BALANCES)
+
+
+def lost_schema(workload):
+    """the registry loses a schema"""
+    for topic in CONFIGS:
+        for query in ("", "?permanent=true"):
+            workload.cluster.https(workload.cluster[1], "registry").ok("DELETE", f"/subjects/{topic}-value/versions/1{query}")
+    must_fail("answered 404", workload.shop.check_schemas, workload.cluster)
+
+
+def wrong_permission(workload):
+    """the intruder gains a permission"""
+    workload.cluster.operate(f"acls --add --allow-principal User:{INTRUDER} --operation Read --topic {ORDERS}")
+    must_fail("expected 'TOPIC_AUTHORIZATION_FAILED'", workload.shop.check_permissions, workload.cluster)
+
+
+DAMAGES = [lost_record, aborted_record, erased_object, repeated_order, deleted_key, lost_schema, wrong_permission, leaks]
