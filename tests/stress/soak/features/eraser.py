@@ -1,6 +1,7 @@
 """Erases a former customer before each fault, and searches all stored bytes when the receipts are complete."""
 
 import contextlib
+import json
 import random
 import re
 import time
@@ -13,6 +14,8 @@ from tests.replication.faults.history import COMMITTED, UNKNOWN
 from tests.stress.soak.features.notes import Write
 from tests.stress.soak.features.routines import Unavailable, answered
 from tests.stress.soak.features.shop import CONFIGS, secret_of
+
+NO_MATCH = 3
 
 
 def secrets_in(content):
@@ -29,12 +32,12 @@ def contents_below(*folders):
 
 
 class Eraser:
-    """`erased_object` has the content of an object from before an erasure."""
+    """`pending` has the topic of each erasure, by id. `erased_object` has the content of an object from before an erasure."""
 
     def __init__(self, shop, bucket, lake):
         self.shop, self.cluster, self.bucket, self.lake = shop, shop.cluster, bucket, lake
         self.write = self.erased_object = None
-        self.pending = []
+        self.pending = {}
 
     def copies_of(self, *keys):
         """It omits the images of the disks, because an erasure does not cover free blocks."""
@@ -53,7 +56,19 @@ class Eraser:
         for path in found["bucket"]:
             self.erased_object = self.bucket.read(path) or self.erased_object
         self.shop.notes.writes.append(self.write)
-        self.pending = [it["id"] for topic in CONFIGS for it in self.cluster.report(f"erase --topic {topic} --key {self.write.key} --execute")["erasures"]]
+        for topic in CONFIGS:
+            answered(self.request, topic)
+
+    def request(self, topic):
+        """While a replica is out of sync, the command erases what it finds, and asks for a repetition. That can find no record."""
+        done = self.cluster.attempt(f"erase --topic {topic} --key {self.write.key} --execute --output json")
+        is_incomplete = "is out of sync" in done.stderr
+        is_repetition = topic in self.pending.values()
+        is_complete = done.returncode == 0 or (is_repetition and done.returncode == NO_MATCH)
+        check(is_complete or is_incomplete, f"erase exited with {done.returncode}: {done.stdout}{done.stderr}")
+        self.pending |= {it["id"]: topic for it in json.loads(done.stdout)["erasures"]}
+        if is_incomplete:
+            raise Unavailable(done.stderr)
 
     def check_receipt(self, erasure_id):
         done = self.cluster.attempt(f"erase --status={erasure_id}")
@@ -61,8 +76,9 @@ class Eraser:
             raise Unavailable(done.stdout + done.stderr)
 
     def finish(self):
-        while self.pending:
-            answered(self.check_receipt, self.pending.pop())
+        for erasure_id in self.pending:
+            answered(self.check_receipt, erasure_id)
+        self.pending.clear()
         self.write.acknowledged_at = time.monotonic()
         self.write.outcome = COMMITTED
         self.check_erased()
