@@ -61,7 +61,7 @@ def final_checks(workload):
     for topic in CONFIGS:
         yield f"the table {topic} matches the notes", answered, workload.check_table, topic
     yield "no erased bytes have returned", workload.eraser.check_erased
-    yield "all replicas are whole", workload.cluster.report, "scrub"
+    yield "all replicas are whole", workload.check_replicas
     yield "the bucket has no garbage", answered, workload.check_garbage
     for unit in NOISE:
         yield f"the {unit} stay level", workload.levels.check, unit

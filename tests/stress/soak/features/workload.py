@@ -3,7 +3,7 @@
 import time
 
 from tests.data.lake.lakes import Lake
-from tests.harness.checks import check
+from tests.harness.checks import check, same
 from tests.harness.clusters import COMBINED
 from tests.operations.security.secured import USER
 from tests.stress.soak.features.cluster import FeatureCluster
@@ -12,7 +12,7 @@ from tests.stress.soak.features.levels import Levels
 from tests.stress.soak.features.logs import LEDGER, Idempotent, Transactional
 from tests.stress.soak.features.routines import Routines, Unavailable, answered
 from tests.stress.soak.features.shop import CONFIGS, ORDERS, Shop
-from tests.stress.soak.load import KEPT, PARTITIONS
+from tests.stress.soak.load import KEPT, PARTITIONS, SHORT
 
 TIERED_TOPICS = [KEPT, LEDGER, ORDERS]
 EVIDENCE = ["committed orders", "aborted orders", "schemas", "refused records", "denied intrusions", "lookups with a value",
@@ -102,6 +102,11 @@ class FeatureWorkload:
         starts = [int(line.rpartition(":")[2]) for line in lines]
         check(min(starts) > 0, f"a leader still has its first records: {lines}")
         return f"{sum(starts):,} offsets"
+
+    def check_replicas(self):
+        """The command also succeeds after a repair. It still lists the partition that the fault `damage_segment` has changed."""
+        damaged = self.cluster.report("scrub")["damaged"]
+        same([it for it in damaged if (it["topic"], it["partition"]) != (SHORT, 0)], [])
 
     def check_garbage(self):
         """A running upload also looks like garbage."""
