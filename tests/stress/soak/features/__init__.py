@@ -81,18 +81,25 @@ def planted_steps(workload):
         yield f"the checks fail if {damage.__doc__}", damage, workload
 
 
-def run(suite, area, seconds, seed):
+def run_steps(suite, area, nemesis, seconds):
+    """Returns whether all steps have passed."""
     def results(steps):
         return (suite.step(f"{area}: {title}", *call) for title, *call in steps)
+    if not all(results(load_steps(nemesis, seconds))):
+        return False
+    verdicts = list(results(final_checks(nemesis.workload)))
+    verdicts.append(all(results(restore_steps(nemesis.workload))))
+    # Planted damage would spoil the evidence of a real failure.
+    return all(verdicts) and all(results(planted_steps(nemesis.workload)))
+
+
+def run(suite, area, seconds, seed):
     home = Path(tempfile.mkdtemp(prefix="yeoul-soak-"))
     print(f"-- SEED={seed} SOAK_SECONDS={seconds}. A failed run keeps its files in {home}", flush=True)
     with contextlib.ExitStack() as stack:
         nemesis = prepare(home, ROLES[area], seed, stack)
-        if not all(results(load_steps(nemesis, seconds))):
-            return
-        verdicts = list(results(final_checks(nemesis.workload)))
-        verdicts.append(all(results(restore_steps(nemesis.workload))))
-        # Planted damage would spoil the evidence of a real failure.
-        if not all(verdicts) or not all(results(planted_steps(nemesis.workload))):
-            return
-    shutil.rmtree(home)
+        has_passed = run_steps(suite, area, nemesis, seconds)
+    if has_passed:
+        shutil.rmtree(home)
+    else:
+        nemesis.cluster.report_failure()
