@@ -326,16 +326,21 @@ def an_uncommitted_record_keeps_its_id(home):
         same(cluster.until(lambda: attempt(cluster[1].registry, "own")[1].get("id"), "the follower leaves the ISR"), 3)
 
 
+def id_learned_in_the_background(cluster):
+    """Registers an id at the leader, and stops the leader. None if the stop came first: asking earlier would fetch the id."""
+    cluster.start()
+    for node in (cluster[2], cluster[3]):
+        cluster.until(lambda: node.registry.call("GET", "/subjects")[0] == 200, "the broker follows the topic")
+    number = new_id(cluster[2].registry)
+    cluster[2].stop()
+    return number if cluster[3].registry.call("GET", f"/schemas/ids/{number}")[0] == 200 else None
+
+
 def known_ids_outlast_an_outage(home):
     with cluster_of(home / "outage", ["controller", "broker", "broker"]) as cluster:
         cluster.create_topic(TOPIC, [[2]], {"cleanup.policy": "compact"})
-        # A broker that reads the new topic before its leader is ready pauses, and would miss the id.
-        new_id(cluster[2].registry)
-        cluster[3].stop()
-        cluster.start()
-        cluster.until(lambda: cluster[3].registry.call("GET", "/subjects")[0] == 200, "the other broker follows the topic")
-        number, survivor = new_id(cluster[2].registry), cluster[3].registry
-        cluster[2].stop()
+        survivor = cluster[3].registry
+        number = cluster.until(lambda: id_learned_in_the_background(cluster), "the other broker has learned an id without a request")
         for _ in ("without a leader", "without a controller"):
             survivor.get(f"/schemas/ids/{number}")
             fails(survivor.call("GET", f"/schemas/ids/{number + 1}"), 50001, "yeoul status")
