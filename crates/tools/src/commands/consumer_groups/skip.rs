@@ -190,7 +190,7 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
     }
     write!(out, "{}", table(skip, &ranges).show(form.output))?;
-    Ok(form.remark(format_args!("\n{saved}. Group {} continues behind them.", skip.group))?)
+    Ok(form.remark(format_args!("\n{saved}. Group {} continues after them.", skip.group))?)
 }
 
 fn table(skip: &Skip, ranges: &[Range]) -> Table {

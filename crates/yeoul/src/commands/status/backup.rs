@@ -69,7 +69,7 @@ fn related_commands(flags: &str) -> String {
     format!(
         "\
 No command starts a backup: when it is on, the brokers copy continuously (docs/how-to/operate/backup.md).
-URL is their rsm.config.url.
+URL is their rsm.config.url. If NEW_BROKER needs a login, add --command-config FILE.
   Verify the backup:       yeoul storage restore --from URL --dry-run
   Restore a lost cluster:  yeoul storage restore --from URL --bootstrap-server NEW_BROKER:9092
   List deleted topics:     yeoul storage deleted{flags}

@@ -105,8 +105,12 @@ pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
 /// `omitted` is the list in the backup of the metadata. The `present` users have a password in the new cluster.
 pub(super) fn for_passwords(omitted: &[String], present: &[String], flags: &str) -> Option<Step> {
     let users = omitted.iter().filter_map(|it| it.strip_prefix(tier::backup::OMITTED_PASSWORD));
-    let users = users.filter(|user| !present.iter().any(|it| it.as_str() == *user)).map(shell_word);
-    let commands = Vec::from_iter(users.map(|user| format!("yeoul users add{flags} -- {user}")));
+    let users = users.filter(|user| !present.iter().any(|it| it.as_str() == *user));
+    let commands = Vec::from_iter(users.map(|user| {
+        // Nobody can append a flag after the separator.
+        let separator = if user.starts_with('-') { " --" } else { "" };
+        format!("yeoul users add{flags}{separator} {}", shell_word(user))
+    }));
     let text = "The backup has no passwords. Set them again for the users that the new cluster lacks. Each command \
         prints a random password, unless you give it the old one with --password-file.";
     (!commands.is_empty()).then(|| step(text, commands))
@@ -166,9 +170,9 @@ mod tests {
 
     #[test]
     fn a_user_of_the_new_cluster_keeps_its_password() {
-        let omitted = ["admin", "shop"].map(|user| format!("{}{user}", tier::backup::OMITTED_PASSWORD));
+        let omitted = ["admin", "shop", "-x"].map(|user| format!("{}{user}", tier::backup::OMITTED_PASSWORD));
         let step = for_passwords(&omitted, &["admin".to_owned()], "").unwrap();
-        assert_eq!(step.commands, ["yeoul users add -- shop"]);
+        assert_eq!(step.commands, ["yeoul users add shop", "yeoul users add -- -x"]);
     }
 
     #[test]
