@@ -97,7 +97,7 @@ def row(key, kafka, yeoul):
 def proving(name):
     """The number of cases for an API, with links to their files."""
     counts = {area: sum(name in case.apis for case in found) for area, found in AREAS.items()}
-    files = ", ".join(f"[{area}](../../tests/compatibility/differential/cases/{area}.py)" for area, count in counts.items() if count)
+    files = ", ".join(f"[{area}](../../../tests/compatibility/differential/cases/{area}.py)" for area, count in counts.items() if count)
     return f"{sum(counts.values())}: {files}" if files else ""
 
 
