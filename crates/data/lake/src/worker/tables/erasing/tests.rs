@@ -189,7 +189,8 @@ async fn old_snapshots_orphans_and_temporary_files_vanish_after_the_grace() {
     let mut lake = Lake::new().await;
     lake.commit(vec![row(0, 1, b"secret", "{}")]).await;
     let path = lake.first_file();
-    for copy in [format!("{path}#1"), path.replace(".parquet", "0.parquet"), path.replace("/data/0", "/data/9")] {
+    let (numbers, tag) = path.rsplit_once('-').unwrap();
+    for copy in [format!("{path}#1"), format!("{numbers}0-{tag}"), path.replace("/data/0", "/data/9")] {
         std::fs::copy(&path, copy).unwrap();
     }
     let retention = Settings { retention_ms: Some(0), ..Settings::default() };
