@@ -232,8 +232,10 @@ async fn delete_predecessors(
 /// The caller must list `stored` first, and then find no table. A new table has a metadata file or a claim before it
 /// has data files and manifests, so the list has none of those.
 async fn delete_late_files(store: &Store, location: &str, stored: &BTreeMap<String, u64>) -> Result<()> {
+    let dropped = dropped_version(store, location).await?;
+    let is_late_version = |path: &str| names::version_of(path).is_some_and(|version| version <= dropped);
     // Such a table is being created, or has lost only its claim.
-    if stored.keys().any(|path| names::is_metadata(path)) {
+    if stored.keys().any(|path| names::is_metadata(path) && !is_late_version(path)) {
         return Err(LakeError::PartlyDropped);
     }
     if let Some(entry) = Entry::at(store, location)
@@ -241,7 +243,7 @@ async fn delete_late_files(store: &Store, location: &str, stored: &BTreeMap<Stri
     {
         return Err(LakeError::OnlyInCatalog);
     }
-    let is_late = |path: &str| names::written_for(path).is_some();
+    let is_late = |path: &str| names::written_for(path).is_some() || is_late_version(path);
     store.delete_durably(stored.keys().filter(|path| is_late(path))).await?;
     let is_empty = stored.iter().all(|(path, bytes)| *bytes == 0 || is_late(path));
     if is_empty { Ok(()) } else { Err(LakeError::PartlyDropped) }

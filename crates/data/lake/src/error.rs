@@ -48,6 +48,11 @@ pub enum LakeError {
     )]
     PartlyDropped,
     #[error(
+        "the folder has files of a dropped table. If you have restored that table, delete `{0}`. \
+         Otherwise, run `yeoul lake drop --topic TOPIC --execute` again"
+    )]
+    Reappeared(String),
+    #[error(
         "`{0}` and `{1}` belong to different tables. If this error stays, delete the file of the dropped table. \
          Or run `yeoul lake drop`, which loses the rows that the topic lacks"
     )]

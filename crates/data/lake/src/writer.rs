@@ -118,12 +118,7 @@ enum CommitPoint {
 }
 
 impl CommitPoint {
-    async fn open(
-        store: &Store,
-        location: &str,
-        maintenance: Maintenance,
-        dropped: u64,
-    ) -> Result<(CommitPoint, Option<Version>)> {
+    async fn open(store: &Store, location: &str, maintenance: Maintenance) -> Result<(CommitPoint, Option<Version>)> {
         if let Some(entry) = Entry::at(store, location) {
             let (external, version) = External::open(entry, maintenance).await?;
             return Ok((CommitPoint::External(external.into()), Some(version)));
@@ -131,7 +126,7 @@ impl CommitPoint {
         if maintenance == Maintenance::External {
             return Err(LakeError::NeedsMaintenance("the built-in catalog is read-only. Set --catalog".to_owned()));
         }
-        let (files, version) = Files::open(store, location, dropped).await?;
+        let (files, version) = Files::open(store, location).await?;
         Ok((CommitPoint::Files(files), version))
     }
 }
@@ -157,7 +152,7 @@ impl Writer {
         now_ms: i64,
     ) -> Result<Writer> {
         let dropped = dropped_version(store, &location).await?;
-        let (point, version) = CommitPoint::open(store, &location, maintenance, dropped).await?;
+        let (point, version) = CommitPoint::open(store, &location, maintenance).await?;
         let names = Names::new(location, OsRandom.next_u64(), version.as_ref().map_or(dropped, |it| it.number));
         let mut table = match version {
             None => Table::new(schema, names, random_uuid()),

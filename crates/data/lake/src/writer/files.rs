@@ -66,12 +66,10 @@ impl Files {
         Ok(Files { store: store.clone(), location: location.to_owned(), versions, e_tag: None })
     }
 
-    /// Also returns the version that a writer continues. `dropped` is the [`dropped_version`] from before this call.
-    pub async fn open(store: &Store, location: &str, dropped: u64) -> Result<(Files, Option<Version>)> {
+    /// Also returns the version that a writer continues.
+    pub async fn open(store: &Store, location: &str) -> Result<(Files, Option<Version>)> {
         let mut files = Files::list(store, location).await?;
-        // A table with rows stays, because an operator can have restored it, or an older build can have created it.
-        let version =
-            files.newest_version().await?.filter(|it| it.number > dropped || it.metadata.snapshot().is_some());
+        let version = files.newest_version().await?;
         if version.is_none() {
             files.versions.clear();
         }
@@ -86,6 +84,7 @@ impl Files {
         self.versions.back().copied().unwrap_or(0)
     }
 
+    /// A version that arrives after the drop of its table is no table.
     pub async fn newest_version(&self) -> Result<Option<Version>> {
         let Some(&number) = self.versions.back() else { return Ok(None) };
         let decode =
@@ -93,7 +92,14 @@ impl Files {
         let file = self.path(number);
         let metadata = read(&self.store, &file, decode).await?.ok_or(LakeError::PartlyDropped)?;
         check_location(&metadata.location, &self.location)?;
-        Ok(Some(Version { number, file, metadata }))
+        if number > dropped_version(&self.store, &self.location).await? {
+            return Ok(Some(Version { number, file, metadata }));
+        }
+        // The hint can be late too. But an operator can have restored the table, and a successor would delete its rows.
+        if metadata.snapshot().is_some() && self.store.exists(&names::version_hint(&self.location)).await? {
+            return Err(LakeError::Reappeared(names::drop_notes(self.store.location(), &self.location)));
+        }
+        Ok(None)
     }
 
     /// Some servers ignore the condition of a PUT. They then receive the same content a second time.

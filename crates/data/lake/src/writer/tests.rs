@@ -78,6 +78,41 @@ async fn a_late_first_version_neither_commits_nor_starts_the_next_table() {
     assert_eq!(directory.open("topics/t").await.unwrap().version().number, 3);
 }
 
+/// Drops a table with a row, and writes those of its files again that `returns` selects. Returns its location.
+async fn drop_and_rewrite(directory: &Directory, returns: impl Fn(&str) -> bool) -> Result<String> {
+    let store = &directory.store;
+    let mut old = directory.open("topics/t").await?;
+    append(&mut old, 1).await?;
+    let location = old.table.names.location().to_owned();
+    let mut copies = Vec::new();
+    for path in store.all_files(&location).await?.into_keys().filter(|path| returns(path)) {
+        copies.push((store.get(&path).await?, path));
+    }
+    crate::dropping::drop_tables(store, "t").await?;
+    for (content, path) in copies {
+        store.put(&path, content).await?;
+    }
+    Ok(location)
+}
+
+#[tokio::test]
+async fn a_late_version_with_rows_does_not_revive_its_table() {
+    let directory = Directory::new();
+    let location = drop_and_rewrite(&directory, |path| !path.contains("version-hint")).await.unwrap();
+    assert!(newest_version(&directory.store, &location).await.unwrap().is_none());
+    let new = directory.open("topics/t").await.unwrap();
+    assert_eq!((new.version().number, new.table.files().count()), (4, 0));
+}
+
+#[tokio::test]
+async fn a_restored_table_continues_after_the_notes_of_its_drop_are_deleted() {
+    let directory = Directory::new();
+    drop_and_rewrite(&directory, |_| true).await.unwrap();
+    let Err(LakeError::Reappeared(notes)) = directory.open("topics/t").await else { panic!("no refusal") };
+    std::fs::remove_dir_all(notes).unwrap();
+    assert_eq!(directory.open("topics/t").await.unwrap().table.files().count(), 1);
+}
+
 #[tokio::test]
 async fn a_moved_table_and_a_damaged_manifest_are_refused() {
     let directory = Directory::new();

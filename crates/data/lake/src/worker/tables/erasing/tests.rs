@@ -285,6 +285,8 @@ async fn a_late_file_of_a_dropped_table_vanishes_unless_a_table_can_own_it() {
     let silent = Shared::new(store, Duration::MAX, 1);
     assert!(purge(&silent, &lake.topic, 0, 0, &mut Default::default()).await.is_err());
     assert_eq!(lake.rows().await.len(), 1);
+    let late = lake.tables.records.writer.version();
+    std::fs::write(&late.file, late.metadata.to_json().to_string()).unwrap();
     assert!(lake.purge(0).await && lake.files().await.is_empty());
 }
 
