@@ -26,8 +26,11 @@ pub async fn stored_versions(store: &Store, location: &str) -> Result<Vec<u64>> 
 }
 
 /// Returns the highest version that a dropped table of this folder can still write, or 0.
-/// A new table starts above it, so no late file can hide that table.
+/// A new table starts above it, so no late file can hide that table. An external catalog needs no such number.
 pub async fn dropped_version(store: &Store, location: &str) -> Result<u64> {
+    if store.catalog.is_some() {
+        return Ok(0);
+    }
     let notes = store.files(&names::drop_notes(store.location(), location)).await?;
     Ok(notes.iter().filter_map(|path| path.rsplit('/').next()?.parse::<u64>().ok()).max().unwrap_or(0))
 }

@@ -114,6 +114,16 @@ async fn a_restored_table_continues_after_the_notes_of_its_drop_are_deleted() {
 }
 
 #[tokio::test]
+async fn a_table_of_an_external_catalog_reads_no_notes_of_drops() {
+    let mut directory = Directory::new();
+    let location = drop_and_rewrite(&directory, |_| false).await.unwrap();
+    assert_eq!(dropped_version(&directory.store, &location).await.unwrap(), 3);
+    let catalog = crate::store::Catalog::new("http://127.0.0.1:1", "topics".into(), None).unwrap();
+    directory.store.catalog = Some(catalog.into());
+    assert_eq!(dropped_version(&directory.store, &location).await.unwrap(), 0);
+}
+
+#[tokio::test]
 async fn a_moved_table_and_a_damaged_manifest_are_refused() {
     let directory = Directory::new();
     let mut writer = directory.open("t").await.unwrap();
