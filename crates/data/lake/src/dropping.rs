@@ -102,17 +102,41 @@ pub async fn fence(store: &Store, location: &str) -> Result<String> {
     for _ in 0..ATTEMPTS_MAX {
         let dropped = dropped_version(store, location).await?;
         let next = stored_versions(store, location).await?.pop().unwrap_or(dropped).saturating_add(1);
-        let path = names::metadata_file(location, next);
-        match store.create(&path, TOMBSTONE.into()).await {
-            Err(LakeError::Conflict) => continue,
-            created => created?,
-        };
-        // After a pause, this command can have taken a version that the writer has already deleted.
-        if stored_versions(store, location).await?.last() == Some(&next) {
-            let note = format!("{}/{next}", names::drop_notes(store.location(), location));
-            store.put(&note, TOMBSTONE.into()).await?;
-            return Ok(path);
+        if fence_at(store, location, next).await? {
+            return Ok(names::metadata_file(location, next));
         }
     }
     Err(LakeError::Conflict)
+}
+
+/// Writes a tombstone as this version. Returns false if the writer was faster.
+async fn fence_at(store: &Store, location: &str, version: u64) -> Result<bool> {
+    match store.create(&names::metadata_file(location, version), TOMBSTONE.into()).await {
+        Err(LakeError::Conflict) => return Ok(false),
+        created => created?,
+    };
+    // After a pause, this command can have taken a version that the writer has already deleted.
+    if stored_versions(store, location).await?.last() != Some(&version) {
+        return Ok(false);
+    }
+    let note = format!("{}/{version}", names::drop_notes(store.location(), location));
+    store.put(&note, TOMBSTONE.into()).await?;
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_tombstone_above_the_newest_version_fences_a_table() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let location = Kind::Records.location(&store, "t");
+        store.put(&names::metadata_file(&location, 3), "{}".into()).await.unwrap();
+        for (version, is_fenced, noted) in [(2, false, 0), (3, false, 0), (4, true, 4)] {
+            assert_eq!(fence_at(&store, &location, version).await.unwrap(), is_fenced);
+            assert_eq!(dropped_version(&store, &location).await.unwrap(), noted);
+        }
+    }
 }
