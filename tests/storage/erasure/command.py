@@ -40,6 +40,7 @@ def bad_input(cluster):
     before = topic.read()
     check_refused(cluster, "unheard-of", *position("unheard-of", 0))
     check_refused(cluster, "yeoul lake drop", *position("deleted", 0))
+    check_refused(cluster, "yeoul storage deleted --bootstrap-server", *position("deleted", 0))
     check_refused(cluster, "partition", *position(topic.name, 1, partition=7))
     check_refused(cluster, "internal", *position("__transaction_state", 0))
     for offset, reason in [(0, "offset"), (3, "marker"), (4, "offset"), (2**63 - 1, "offset")]:

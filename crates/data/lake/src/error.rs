@@ -38,7 +38,7 @@ pub enum LakeError {
     NeedsMaintenance(String),
     #[error(
         "the lake cannot erase rows with yeoul.table.maintenance=external. `yeoul lake drop` deletes the whole table. \
-         `yeoul erase --status ID --skip-table` lists it as not covered"
+         `yeoul erase --bootstrap-server BROKER --status ID --skip-table` lists it as not covered"
     )]
     Unerasable,
     #[error("the table was dropped")]

@@ -544,7 +544,7 @@ fn check_confirmation(image: &Image, request: &ConfirmErasureRequest) -> Result<
     match (request.node_id, request.skips_table, unknown) {
         (ErasurePlace::TABLE, true, Some(id)) => Err(Refusal::new(
             ErrorCode::ResourceNotFound,
-            format!("Erasure {id} does not exist. See `yeoul erase --list`."),
+            format!("Erasure {id} does not exist. See `yeoul erase --bootstrap-server BROKER --list`."),
         )),
         (ErasurePlace::TABLE, ..) | (ErasurePlace::TIER, false, _) => Ok(()),
         (_, true, _) => invalid("Only the table can be skipped."),

@@ -292,7 +292,9 @@ pub(crate) fn needs(image: &Image, erasure: &Erasure) -> bool {
 /// Returns why the erasures of a topic wait for a kept copy.
 pub(crate) fn obstacle(image: &Image, topic: &str) -> Option<String> {
     Some(match copies_of(image, topic).min_by_key(|kept| kept.is_purged)? {
-        kept if kept.is_purged => "The brokers have not deleted a purged copy yet. Check `yeoul status`.".to_owned(),
+        kept if kept.is_purged => {
+            "The brokers have not deleted a purged copy yet. Check `yeoul status --bootstrap-server BROKER`.".to_owned()
+        }
         kept if kept.name == topic => format!(
             "The store keeps an earlier copy of topic {topic}. Wait for its deadline, or run \
              `yeoul storage purge --bootstrap-server BROKER --topic {topic}`."

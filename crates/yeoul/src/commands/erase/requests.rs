@@ -181,7 +181,7 @@ let count = requests.len();
             ..Default::default()
         };
         let answer = self.call(&request, |it| (it.error_code, it.error_message.clone())).await;
-        answer.map_err(|error| Failure::Failed(format!("Cannot skip the table: {error}")))?;
+        answer.map_err(|error| Failure::Failed(with_flags(&format!("Cannot skip the table: {error}"), &self.flags)))?;
         self.wait_for_brokers(id, |it| {
             it.places.iter().all(|it| (it.node_id, it.state) != (ErasurePlace::TABLE, ErasurePlace::PENDING))
         })

@@ -269,7 +269,8 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
             true => format!("Topic `{name}` needs the permissions Read and Delete: you are not authorized. {hint}"),
             false => format!(
                 "Topic `{name}` does not exist. {hint}\nThe table of a deleted topic stays until `yeoul lake drop` deletes it.\n\
-                 The store can keep its copy too: see `yeoul storage deleted`."
+                 The store can keep its copy too: see `yeoul storage deleted{}`.",
+                client.flags
             ),
         }));
     }
