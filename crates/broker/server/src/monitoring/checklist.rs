@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
 use config::{BrokerConfig, Listener};
-use diagnostics::advice::{BackupStatus, Check, Command, node_ids, printable};
-use diagnostics::{DiskState, LogExtent, Partition, Problem, Sample, Topic};
+use diagnostics::advice::{BackupStatus, Check, Command, node_ids, printable, sized};
+use diagnostics::{Disk, DiskState, LogExtent, Partition, Problem, Sample, Topic};
 use metadata::Image;
 
 use super::inspection::{authenticates, has_tls};
@@ -204,9 +204,7 @@ impl Checklist<'_> {
         let fix = fixes::disks(self.connection);
         let disks = || self.sample.nodes().flat_map(|node| &node.disks);
         if let Some(disk) = disks().find(|it| it.state != DiskState::Online || it.used_share() > Some(USED_SHARE_MAX)) {
-            let finding =
-                format!("a disk has less than 20 % usable space ({}, node {})", printable(&disk.path), disk.broker);
-            return failed(name, &finding, &fix);
+            return failed(name, &on_disk("a disk has less than 20 % usable space", disk), &fix);
         }
         if self.sample.problems.iter().any(|problem| matches!(problem, Problem::DiskFills { .. })) {
             return failed(name, "a disk will be full within 14 days", &fix);
@@ -271,6 +269,15 @@ fn on_nodes(finding: &str, ids: &[i32]) -> String {
     format!("{finding} (node {})", node_ids(ids))
 }
 
+/// Like [`on_nodes`], with the usable and the total space if the disk reports them.
+fn on_disk(finding: &str, disk: &Disk) -> String {
+    let space = match (disk.free_bytes, disk.total_bytes) {
+        (Some(free), Some(total)) => format!("{} / {}, ", sized(free as f64), sized(total as f64)),
+        _ => String::new(),
+    };
+    format!("{finding} ({space}{}, node {})", printable(&disk.path), disk.broker)
+}
+
 fn passed(name: &str) -> Check {
     Check { name: name.to_owned(), passes: Some(true), finding: None, fix: Vec::new() }
 }
@@ -292,5 +299,22 @@ mod tests {
         let aged = |backup_lag_ms| Some(LogExtent { backup_lag_ms, ..Default::default() });
         let logs = [aged(Some(BackupStatus::LATE_MS)), aged(Some(BackupStatus::LATE_MS + 1)), aged(None), None];
         assert_eq!(logs.map(has_current_copy), [true, false, false, false]);
+    }
+
+    #[test]
+    fn the_finding_for_a_disk_has_its_known_space() {
+        let disk = Disk {
+            broker: 2,
+            path: "/data".to_owned(),
+            state: DiskState::Online,
+            partitions: 1,
+            total_bytes: Some(100_000_000_000),
+            free_bytes: Some(12_300_000_000),
+            growth_bytes_per_day: None,
+            full_in_ms: None,
+            growing_topic: None,
+        };
+        assert_eq!(on_disk("low", &disk), "low (12.3 GB / 100 GB, /data, node 2)");
+        assert_eq!(on_disk("low", &Disk { free_bytes: None, ..disk }), "low (/data, node 2)");
     }
 }
