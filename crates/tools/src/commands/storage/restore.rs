@@ -232,6 +232,7 @@ impl<'a> Restore<'a> {
         let recreated = self.recreated().await?;
         let users = self.present_users().await;
         let mut report = self.report.borrow_mut();
+        report.note_present_users(&users);
         if recreated.is_empty() {
             report.steps = steps::for_streams(&applications, &names, |topic| report.is_whole(topic), flags);
             report.steps.extend(steps::for_connect(&names));

@@ -102,6 +102,12 @@ impl Report {
         self.partitions.extend(ends);
     }
 
+    /// These users have a password in the new cluster, so it is not missing.
+    pub(super) fn note_present_users(&mut self, users: &[String]) {
+        let is_present = |user: &str| users.iter().any(|it| it == user);
+        self.missing.retain(|it| !it.strip_prefix(tier::backup::OMITTED_PASSWORD).is_some_and(is_present));
+    }
+
     pub(super) fn add_loss(&mut self, loss: String) {
         self.missing.push(loss.clone());
         self.losses.push(loss);
@@ -215,4 +221,17 @@ pub(super) fn ends_table(ends: &[PartitionEnd]) -> Table {
 
 pub(super) fn time(ms: i64) -> String {
     chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_password_of_a_present_user_is_not_missing() {
+        let missing = ["the password of user admin", "the password of user admin2", "the state of share groups"];
+        let mut report = Report { missing: missing.map(str::to_owned).into(), ..Report::default() };
+        report.note_present_users(&["admin".to_owned()]);
+        assert_eq!(report.missing, missing[1..]);
+    }
 }
