@@ -253,6 +253,7 @@ def daemon(home):
     found = re.search(r"process (\d+)", done.stdout)
     check(done.returncode == 0 and found, f"it said {done.stdout}{done.stderr}")
     check(lists_a_broker(broker.port), "it returned before the broker was ready")
+    check(f":{broker.port}" in done.stdout, f"it printed no address: {done.stdout}")
     check(b"MALLOC_ARENA_MAX=" in Path(f"/proc/{found[1]}/environ").read_bytes(), "the broker has not limited its arenas")
     log = (home / "logs" / "kafkaServer.out").read_text()
     check(log.count("JMX_PORT, KAFKA_OPTS") == 1, f"the variables are not in the log once: {log}")

@@ -194,6 +194,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         } else if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
+        background::report_addresses(&Vec::from_iter(server.advertised().iter().map(host_port)));
         run_until_stopped(server, health, signals, early_signal, args.temporary).await
     });
     // A thread that is blocked on a disk must not delay the exit.

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -32,7 +32,7 @@ pub fn start() -> Result<(), Failure> {
         Failure::failed(format_args!("cannot write the log {}: {error}. Set LOG_DIR to another folder", path.display()))
     })?;
     // No other process can open a pipe without a name, so only the broker can report.
-    let (mut reports, reporter) = io::pipe()?;
+    let (reports, reporter) = io::pipe()?;
     let mut broker = Command::new(std::env::current_exe()?)
         .arg0(name)
         .args(words)
@@ -43,19 +43,30 @@ pub fn start() -> Result<(), Failure> {
         // The shell ends its own groups when the terminal is closed.
         .process_group(0)
         .spawn()?;
-    if reports.read_exact(&mut [0]).is_err() {
+    let Some(Ok(remark)) = BufReader::new(reports).lines().next() else {
         return Err(failed_start(&path, begin, broker.wait()?));
-    }
+    };
     let id = broker.id();
-    Ok(writeln!(io::stdout(), "Yeoul runs in the background as process {id}. Its log is {}.", path.display())?)
+    Ok(writeln!(io::stdout(), "Yeoul runs in the background as process {id}.{remark} Its log is {}.", path.display())?)
 }
 
 /// Lets [`start`] return, if it has started this process. Returns false otherwise.
 pub fn report() -> bool {
+    send("\n")
+}
+
+/// Like [`report`], and [`start`] prints the addresses. Only the broker knows which port it has got for `--port 0`.
+pub fn report_addresses(addresses: &[String]) {
+    if !addresses.is_empty() {
+        send(&format!(" Its address is {}.\n", addresses.join(" or ")));
+    }
+}
+
+fn send(line: &str) -> bool {
     let is_awaited = std::env::var_os(REPORTS_TO_STDIN).is_some();
     if is_awaited {
         // The pipe has no reader after the first report.
-        let _ = rustix::io::write(io::stdin(), b"\n");
+        let _ = rustix::io::write(io::stdin(), line.as_bytes());
     }
     is_awaited
 }
