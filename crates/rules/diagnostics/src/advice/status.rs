@@ -231,7 +231,7 @@ impl Sample {
             // The faults of a silent broker are unknown.
             && self.silent.is_empty()
             // A witness frees its space some seconds after the brokers are in sync.
-            && self.witness.as_ref().is_none_or(|it| !it.state.is_unusable() && it.state != WitnessState::Storing)
+            && self.witness.as_ref().is_none_or(|it| it.state == WitnessState::Idle)
             && !self.is_taken_over
             && health.in_sync == health.partitions
     }

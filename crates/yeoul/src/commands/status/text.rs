@@ -75,13 +75,14 @@ pub fn obstacle(report: &StatusReport) -> String {
             if witness.state == WitnessState::Full { "full" } else { "away" }
         );
     }
-    let is_storing = report.witness.as_ref().is_some_and(|witness| witness.state == WitnessState::Storing);
+    let witness = report.witness.as_ref().map(|witness| witness.state);
     match report.problems.first() {
         Some(problem) if problem.severity == Severity::Critical => problem.title.clone(),
+        _ if witness == Some(WitnessState::Silent) => "the witness does not report its space".to_owned(),
         _ if let Some(node) = report.nodes.iter().find(|node| node.state == NodeState::Silent) => {
             format!("broker {} does not report its faults. If it runs Apache Kafka, use `yeoul wait`", node.id)
         }
-        _ if is_storing => "the witness still stores messages".to_owned(),
+        _ if witness == Some(WitnessState::Storing) => "the witness still stores messages".to_owned(),
         _ => {
             "a replica or a controller is not in sync, a controller does not vote, or a broker does not work".to_owned()
         }

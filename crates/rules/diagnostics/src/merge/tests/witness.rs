@@ -111,3 +111,10 @@ fn a_leader_behind_a_cut_link_works_while_it_reaches_the_controller() {
 fn no_node_can_stop_before_the_witness_has_its_space_back() {
     assert!(!pair(&[1, 2], 2, GB).sample().can_stop_node());
 }
+
+#[test]
+fn a_silent_witness_delays_a_restart() {
+    let mut cluster = pair(&[1, 2], 0, GB);
+    cluster.silent.insert(3);
+    assert!(!cluster.sample().can_stop_node());
+}
