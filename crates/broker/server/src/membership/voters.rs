@@ -99,19 +99,37 @@ pub(crate) async fn majority_ended(node: &Node) {
 /// Like [`majority_ended`], but also counts controllers that stay unreachable, as stopped containers do.
 /// Only for a node that stops: these controllers may still run.
 pub(crate) async fn majority_unreachable(node: &Node) {
-    let mut reached_ms = node.host.clock.uptime_ms();
-    while node.host.clock.uptime_ms() - reached_ms < UNREACHABLE_MS_MAX {
+    let mut majority = Majority { reached_ms: node.host.clock.uptime_ms() };
+    loop {
         sleep(STOP_INTERVAL).await;
         let voters = node.quorum.other_voters().await.unwrap_or_default();
         let probes = join_all(voters.nodes.iter().map(|(_, address)| probe(node, address))).await;
-        if probes.iter().filter(|probe| **probe == Probe::Ended).count() > voters.failures_max {
+        if majority.is_lost_after(
+            &probes,
+            voters.failures_max,
+            node.health.heartbeat.get(),
+            node.host.clock.uptime_ms(),
+        ) {
             return;
         }
-        if probes.iter().filter(|probe| **probe != Probe::Reached).count() <= voters.failures_max {
-            reached_ms = node.host.clock.uptime_ms();
+    }
+}
+
+/// The last contact of a stopping node with a majority of the controllers.
+struct Majority {
+    reached_ms: i64,
+}
+
+impl Majority {
+    /// Notes a round of probes, and the time of the last successful heartbeat.
+    fn is_lost_after(&mut self, probes: &[Probe], failures_max: usize, heartbeat_ms: i64, now_ms: i64) -> bool {
+        if probes.iter().filter(|probe| **probe != Probe::Reached).count() <= failures_max {
+            self.reached_ms = now_ms;
         }
         // Slow DNS or TLS fails each probe, although the open connections work.
-        reached_ms = reached_ms.max(node.health.heartbeat.get());
+        self.reached_ms = self.reached_ms.max(heartbeat_ms);
+        let ended = probes.iter().filter(|probe| **probe == Probe::Ended).count();
+        ended > failures_max || now_ms - self.reached_ms >= UNREACHABLE_MS_MAX
     }
 }
 
@@ -290,5 +308,21 @@ mod tests {
         );
         assert!(diagnosis([Some("ours"); 2]).unwrap().contains("elect a leader"));
         assert!(diagnosis([Some("theirs"); 2]).unwrap_err().contains("--cluster-id"));
+    }
+
+    #[test]
+    fn a_stopping_node_waits_while_probes_or_heartbeats_reach_a_majority() {
+        let mut majority = Majority { reached_ms: 0 };
+        let unreachable = [Probe::Ended, Probe::Unreachable];
+        assert!(!majority.is_lost_after(&[Probe::Ended, Probe::Reached], 1, 0, 5_000));
+        assert!(!majority.is_lost_after(&unreachable, 1, 0, 4_999 + UNREACHABLE_MS_MAX));
+        assert!(!majority.is_lost_after(&unreachable, 1, 9_000, 9_001));
+        assert!(majority.is_lost_after(&unreachable, 1, 9_000, 9_000 + UNREACHABLE_MS_MAX));
+    }
+
+    #[test]
+    fn a_stopping_node_does_not_wait_for_a_majority_that_has_ended() {
+        let mut majority = Majority { reached_ms: 0 };
+        assert!(majority.is_lost_after(&[Probe::Ended, Probe::Ended], 1, 0, 0));
     }
 }
