@@ -50,6 +50,8 @@ LONG_LAYOUTS = {
     "owners, unmounted": Layout([owners.unmounted], SINGLE),
     "owners, copied node": Layout([owners.copied], SINGLE, properties=owners.PROPERTIES),
     "owners, displaced": Layout([owners.displaced], SINGLE, properties=owners.PROPERTIES),
+    "owners, outage": Layout([owners.outage], SINGLE),
+    "owners, new store": Layout([owners.new_store], SINGLE),
     "owners, copied cluster": Layout([owners.copied], THREE, properties=owners.PROPERTIES),
     "default timing": Layout([total_loss.default_timing], THREE, properties=total_loss.AUTHORIZER),
     "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),

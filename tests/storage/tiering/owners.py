@@ -1,16 +1,20 @@
 """A bare mount point takes the place of the store, or a copy of the cluster reaches the store."""
 
+import contextlib
 import json
 import shutil
 import subprocess
+from pathlib import Path
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same
 from tests.harness.erasures import erase_offsets
+from tests.harness.isolation import read_committed
 from tests.replication.cluster.voters import wait_for_line
 from tests.storage.tiering.backups import add_secret, holders, tier_of, wait_until_erased
-from tests.storage.tiering.operation import disables_feature
-from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, SMALL_SEGMENTS, TIERED, History, TieredCluster
+from tests.storage.tiering.operation import FEATURE, disables_feature
+from tests.storage.tiering.recovery import restore, single_node, wait_for_backup
+from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, SMALL_SEGMENTS, TIERED, Directory, History, TieredCluster
 
 # A busy machine must not silence the owner.
 PROPERTIES = SHORT_INTERVALS | {"yeoul.tier.heartbeat.interval.ms": 3_000}
@@ -86,3 +90,65 @@ def displaced(cluster):
         topic.add(10).check_records()
         wait_for_line(cluster[1], "another copy of this cluster owns the store")
         topic.check_records()
+
+
+@contextlib.contextmanager
+def copy_during_outage(topic, link):
+    """Yields a copy that has uploaded other records than the running original has. The original has lost its `link` to the store."""
+    cluster = topic.cluster
+    link.symlink_to(cluster.store.path)
+    cluster[1].extra["rsm.config.url"] = f"file://{link}"
+    cluster.restart()
+    topic.add().wait_until_only_in_tier()
+    link.unlink()
+    copy = TieredCluster(f"{cluster.home}/copy", [node.roles for node in cluster.nodes], cluster.store)
+    cluster[1].pause()
+    shutil.copytree(cluster[1].data, copy[1].data)
+    cluster[1].resume()
+    own = dict(topic.add().expected)
+    with copy as topic.cluster:
+        topic.add().wait_until_only_in_tier()
+        topic.cluster, topic.expected = cluster, own
+        yield copy
+
+
+def outage(cluster):
+    """an original that lost its store to a copy neither adopts nor claims, also after the copy has stopped"""
+    topic, link = History(cluster, "taken"), Path(cluster.home, "link")
+    with copy_during_outage(topic, link) as copy:
+        copy.restart()
+        History(copy, "second-claim").add().wait_until_only_in_tier()
+    start, objects = topic.offset(EARLIEST_LOCAL), topic.objects()
+    link.symlink_to(cluster.store.path)
+    cluster.until(lambda: any(cluster.store.path.rglob("*.conflict")) or topic.offset(EARLIEST_LOCAL) > start, "the original reacts")
+    if topic.offset(EARLIEST_LOCAL) > start:
+        topic.check_records()
+    wait_for_status(cluster, "yeoul storage claim")
+    cluster.restart()
+    refusal = cluster.yeoul("storage", "claim", "--execute", code=1).stderr
+    check("Move to a new store" in " ".join(refusal.split()), refusal)
+    same((topic.offset(EARLIEST_LOCAL), topic.objects()), (start, objects))
+
+
+def new_store(cluster):
+    """an original that lost its store to a copy moves its local records to a new store, and the old store has the older ones"""
+    topic, link, old = History(cluster, "moved"), Path(cluster.home, "link"), cluster.store
+    with copy_during_outage(topic, link):
+        link.symlink_to(old.path)
+        wait_for_status(cluster, "yeoul storage claim")
+    start = topic.offset(EARLIEST_LOCAL)
+    with single_node(cluster, "spare") as spare:
+        restore(spare, old, "--backup", next(old.path.glob("*/backup/*")).name)
+        older = {it.offset(): it.value() for it in read_committed(spare.bootstrap, topic.name) if it.offset() < start}
+        same(older, {offset: topic.expected[offset] for offset in range(start)})
+    topic.configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    cluster.yeoul("features", "disable", "--feature", FEATURE, "--unsafe")
+    cluster.store = Directory(cluster.home, "new-store")
+    cluster[1].extra["rsm.config.url"] = cluster.store.url
+    cluster.restart()
+    topic.configure(TIERED)
+    topic.wait_until_only_in_tier().check_records(start)
+    wait_for_backup(cluster, ends={topic.name: len(topic.expected)})
+    cluster.lose_all_disks()
+    restore(cluster, cluster.store)
+    topic.check_records(start)

@@ -3,6 +3,8 @@
 //! A copy has all files of the original, but other processes. So the owner's *heartbeat* lists the incarnation ids of
 //! its brokers. After a silence, a broker writes a *claim*.
 //! If its next read still finds that claim, it writes a heartbeat.
+//!
+//! An owner that cannot reach the store is silent too. So before a claim, the broker stores the [`predecessors`].
 
 use metadata::Image;
 use protocol::Uuid;
@@ -11,6 +13,8 @@ use protocol::messages::TierHeartbeat;
 use crate::Folder;
 
 const READS_PER_INTERVAL: i64 = 4;
+/// One running predecessor is enough to bar its cluster.
+const PREDECESSORS_MAX: usize = 256;
 
 /// Returns the key of the object whose presence identifies the store.
 pub fn identity_key(cluster_id: &str, store_id: Uuid) -> String {
@@ -20,6 +24,26 @@ pub fn identity_key(cluster_id: &str, store_id: Uuid) -> String {
 /// Returns the key of the [sealed](crate::seal) `TierHeartbeat`.
 pub fn heartbeat_key(cluster_id: &str, store_id: Uuid) -> String {
     format!("{cluster_id}/store/{store_id}.heartbeat")
+}
+
+/// Returns the key of a sealed `TierHeartbeat` whose incarnation ids are the [`predecessors`].
+pub fn predecessors_key(cluster_id: &str, store_id: Uuid) -> String {
+    format!("{cluster_id}/store/{store_id}.predecessors")
+}
+
+/// Returns the key of the object whose presence shows that a copy has taken the store from a running cluster.
+pub fn conflict_key(cluster_id: &str, store_id: Uuid) -> String {
+    format!("{cluster_id}/store/{store_id}.conflict")
+}
+
+/// Returns the processes that a claim takes for ended, and then those of `earlier` claims.
+///
+/// The `silent` heartbeat omits the claimant. Within one cluster, its processes have therefore registered before the
+/// claimant, and those that are no longer `registered` have lost their broker epochs.
+/// So a predecessor with a valid broker epoch proves a second cluster, however late a write completes.
+pub fn predecessors(silent: &TierHeartbeat, registered: &[Uuid], earlier: &[Uuid]) -> Vec<Uuid> {
+    let ended = silent.incarnation_ids.iter().filter(|id| !registered.contains(id) && !earlier.contains(id));
+    ended.chain(earlier).copied().take(PREDECESSORS_MAX).collect()
 }
 
 /// Whether a store with these `folders` below the cluster id may get the identity.

@@ -10,7 +10,7 @@ use protocol::messages::TierHeartbeat;
 use quorum::CommittedImage;
 use store::{Listed, Store, StoreError, Upload};
 use tasks::watch;
-use tier::owner::{heartbeat_key, identity_key, permits};
+use tier::owner::{conflict_key, heartbeat_key, identity_key, permits, predecessors_key};
 
 use super::Node;
 
@@ -72,7 +72,7 @@ impl Node {
 /// Has the calls of a [`Store`]. A listing, a missing object and a change count only with the identity.
 /// Only changes wait for the ownership.
 pub(crate) struct TierStore {
-    /// Only for the identity and the heartbeat themselves.
+    /// Only for the objects that decide the identity and the owner.
     pub(crate) unchecked: Arc<dyn Store>,
     cluster_id: String,
     incarnation_id: Uuid,
@@ -125,6 +125,29 @@ impl TierStore {
         match self.get(&heartbeat_key(&self.cluster_id, store_id)).await {
             Err(StoreError::NotFound(_)) => Ok(TierHeartbeat::default()),
             found => Ok(tier::unseal(found?).unwrap_or_default()),
+        }
+    }
+
+    /// Returns no ids if the list is missing or damaged. Does not check the identity.
+    pub(crate) async fn predecessors(&self, store_id: Uuid) -> Result<Vec<Uuid>, StoreError> {
+        match self.unchecked.get(&predecessors_key(&self.cluster_id, store_id)).await {
+            Err(StoreError::NotFound(_)) => Ok(Vec::new()),
+            found => Ok(tier::unseal(found?).map(|it: TierHeartbeat| it.incarnation_ids).unwrap_or_default()),
+        }
+    }
+
+    /// Whether a claim has taken this process for ended.
+    pub(crate) async fn is_displaced(&self) -> Result<bool, StoreError> {
+        let store_id = self.await_id().await?;
+        Ok(self.identified(self.predecessors(store_id)).await?.contains(&self.incarnation_id))
+    }
+
+    /// Whether a copy has taken the store from a running cluster.
+    pub(crate) async fn has_conflict(&self) -> Result<bool, StoreError> {
+        let key = conflict_key(&self.cluster_id, self.await_id().await?);
+        match self.get(&key).await {
+            Err(StoreError::NotFound(_)) => self.is_displaced().await,
+            found => found.map(|_| true),
         }
     }
 

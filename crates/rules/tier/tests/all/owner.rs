@@ -3,7 +3,7 @@
 use metadata::{Delta, Image};
 use protocol::Uuid;
 use protocol::messages::*;
-use tier::owner::{Action, Settings, Watch, may_identify, permits};
+use tier::owner::{Action, Settings, Watch, may_identify, permits, predecessors};
 
 const PAUSE_MS: i64 = 2_500;
 
@@ -131,6 +131,17 @@ fn late_writes_of_a_former_process_bar_nobody() {
         former.watch.note_failure();
     }
     assert_eq!(world.run(70), [2]);
+}
+
+#[test]
+fn a_claim_adds_only_unregistered_processes_to_the_predecessors() {
+    let silent = TierHeartbeat { incarnation_ids: [2, 3].map(incarnation).into(), ..Default::default() };
+    let registered = [3, 4].map(incarnation);
+    let first = predecessors(&silent, &registered, &[incarnation(1)]);
+    assert_eq!(first, [2, 1].map(incarnation));
+    assert_eq!(predecessors(&silent, &registered, &first), first);
+    let full = predecessors(&silent, &registered, &[incarnation(1); 256]);
+    assert_eq!((full[0], full.len()), (incarnation(2), 256));
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::node::{ChangeError, Node};
 use crate::security::access::Access;
 
 const PARALLEL_CHECKS: usize = 16;
+const CONFLICT: &str = "A copy has taken the store from a running cluster, so its uploads could replace this cluster's \
+    records. Move to a new store: see \"A copy of the cluster\" in docs/how-to/operate/tiering.md.";
 
 impl Guard for RestoreTierRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {
@@ -78,9 +80,13 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
         return Ok(request.clone());
     }
     let image = &node.quorum.image().image;
+    let refusal = |error: StoreError| {
+        request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)))
+    };
+    if image.cluster.has_tier_store(node.id) && request.claims_store && has_conflict(node).await.map_err(refusal)? {
+        return Err(request.refused(0, ErrorCode::InvalidRequest, Some(CONFLICT.to_owned())));
+    }
     if image.cluster.has_tier_store(node.id) && !request.claims_store {
-        let refusal =
-            |error| request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)));
         check_store(node).await.map_err(refusal)?;
     }
     if image.cluster.has_tier_store(node.id) && image.topics.by_id(request.topic_id).is_none() {
@@ -92,6 +98,12 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
         })?;
     }
     Ok(controller::without_shared_defaults(request, &node.config()))
+}
+
+/// The claim of a cluster without a bar changes nothing, so it needs no check.
+async fn has_conflict(node: &Node) -> Result<bool, StoreError> {
+    let is_barred = node.quorum.image().image.tiers.is_barred();
+    Ok(is_barred && node.tier_store()?.has_conflict().await?)
 }
 
 /// The command writes to the store itself, so it must get neither a bare mount point nor the store of another owner.

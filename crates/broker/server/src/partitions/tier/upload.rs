@@ -179,7 +179,9 @@ impl<'a> Copier<'a> {
         if adoption::needs_ownership(pointer, self.local_start()) {
             node.tier_store()?.await_ownership().await?;
         }
-        if node.published().image.tiers.is_barred() {
+        // A late write of this process can hide the heartbeat of a copy.
+        let is_displaced = node.tier_store()?.is_displaced().await?;
+        if is_displaced || node.published().image.tiers.is_barred() {
             return Err(StoreError::Barred.into());
         }
         for name in listing.newer_manifests() {
