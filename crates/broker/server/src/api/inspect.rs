@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use super::envelope::decode_response as decode;
 use super::{Call, Throttle, envelope, rows_on};
-use crate::membership::pings;
+use crate::membership::{pings, quorum_read};
 use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
@@ -92,7 +92,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
         Kind::Values => lookups::answer(broker, request.payload).await,
-        Kind::MetadataEnd => lookups::answer_metadata_end(&broker.node, &request.payload),
+        Kind::MetadataEnd => quorum_read::answer_metadata_end(&broker.node, &request.payload),
         Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }

@@ -15,7 +15,7 @@ use protocol::records::RecordRef;
 use registry::wire::{KEY_HEADER, SchemaId};
 use tokio::runtime::Handle;
 
-use super::quorum_read::confirm_metadata;
+use crate::membership::quorum_read::confirm_metadata;
 use crate::{Broker, schemas};
 
 /// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
@@ -294,7 +294,7 @@ async fn ask_again(
     if registry.config.get(YEOUL_CONSOLE_REGISTRY_URL).is_none_or(|url| url.is_empty()) {
         if !registry.exists() {
             // Another broker can have created the topic `_schemas` a moment ago.
-            confirm_metadata(broker).await.map_err(|obstacle| obstacle.reason)?;
+            confirm_metadata(&broker.node, &broker.membership).await.map_err(|obstacle| obstacle.reason)?;
         }
         if !registry.exists() {
             return Ok(None);

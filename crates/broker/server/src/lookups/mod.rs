@@ -2,13 +2,12 @@
 //!
 //! 1. Each such topic has its own job. It keeps an index for each local replica (`indexes`, `replica_index`).
 //! 2. A request turns its key into normal forms (`keys`), and waits for the topic's next round (`rounds`).
-//! 3. The round confirms its metadata (`quorum_read`). Each leader indexes up to its high watermark, and reads the
-//!    record.
+//! 3. The round confirms its metadata (`membership::quorum_read`). Each leader indexes up to its high watermark, and
+//!    reads the record.
 //! 4. The request repeats this after an obstacle, and while it waits for a transaction (`request`).
 
 mod indexes;
 mod keys;
-mod quorum_read;
 mod replica_index;
 mod request;
 mod rounds;
@@ -29,7 +28,6 @@ use quorum::CommittedImage;
 use tokio::sync::{Semaphore, mpsc};
 
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
-pub(crate) use quorum_read::{answer_metadata_end, confirm_published};
 pub use request::is_large_record;
 pub(crate) use request::{get, refusal};
 pub(crate) use rounds::answer;
@@ -48,7 +46,6 @@ const STUCK_MS: i64 = 5000;
 /// The lookups of a broker.
 pub(crate) struct Lookups {
     topics: Mutex<BTreeMap<Uuid, Arc<IndexedTopic>>>,
-    voters: quorum_read::Voters,
     /// Requests for unknown topics share no round, and must leave connections to the voters for the rounds.
     refusal_turns: Semaphore,
     budget: Mutex<Budget>,
@@ -80,7 +77,6 @@ impl Lookups {
     pub(crate) fn new(decoder: Option<Arc<dyn KeyDecoder>>) -> Lookups {
         Lookups {
             topics: Mutex::default(),
-            voters: quorum_read::Voters::default(),
             refusal_turns: Semaphore::new(2),
             budget: Mutex::default(),
             default_bytes_max: usize::try_from(host::memory_bytes() / 16).unwrap_or(usize::MAX),

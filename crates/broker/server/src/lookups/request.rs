@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::indexes::LASTING;
 use super::keys;
-use super::quorum_read::confirm_metadata;
 use super::replica_index::HEADER_BYTES;
 use super::rounds::{CHANGING, Waiter};
 use super::{indexed, is_enabled, newest_metadata};
 use crate::Broker;
+use crate::membership::quorum_read::confirm_metadata;
 use crate::node::internal_topics::is_internal;
 use crate::node::{Node, Retry, topic_settings};
 
@@ -102,7 +102,7 @@ impl Lookup<'_> {
         // Another broker can have created or changed the topic a moment ago.
         if topic.is_err() {
             let _turn = self.broker.lookups.refusal_turns.acquire().await;
-            confirm_metadata(self.broker).await?;
+            confirm_metadata(&self.broker.node, &self.broker.membership).await?;
             topic = self.topic();
         }
         match topic {

@@ -12,9 +12,9 @@ use replica::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::quorum_read::confirm_metadata;
 use super::{indexed, is_enabled, newest_metadata};
 use crate::Broker;
+use crate::membership::quorum_read::confirm_metadata;
 use crate::node::inspect::Kind;
 use crate::partitions::Partition;
 
@@ -50,7 +50,7 @@ pub(super) async fn run(broker: &Arc<Broker>, topic_id: Uuid, mut arrivals: mpsc
 }
 
 async fn round(broker: &Arc<Broker>, question: Arc<RoundQuestion>) -> Result<Vec<RoundFinding>, Obstacle> {
-    confirm_metadata(broker).await?;
+    confirm_metadata(&broker.node, &broker.membership).await?;
     let newest = newest_metadata(&broker.node);
     let view = view_of(broker, &newest.image.cluster, newest.image.topics.by_id(question.topic_id).ok_or(CHANGING)?)?;
     let asks = Vec::from_iter(view.nodes.iter().map(|node_id| ask(broker, *node_id, Arc::clone(&question))));

@@ -8,6 +8,7 @@
 //! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
 //! | `pings` | finds a silent broker or controller before its timeout |
+//! | `quorum_read` | proves that this broker knows each committed change of the metadata |
 //! | `registration` | the registration requests, and the registration of this controller |
 //! | `second_quorum` | warns of another quorum with the same cluster id |
 //! | `single_node` | the faster start and stop of a cluster with one node |
@@ -21,6 +22,7 @@ pub(crate) mod health;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
 pub(crate) mod pings;
+pub(crate) mod quorum_read;
 pub(crate) mod registration;
 pub(crate) mod second_quorum;
 pub(crate) mod single_node;
@@ -62,6 +64,7 @@ pub(crate) struct Membership {
     pub(crate) incarnation: Incarnation,
     controller: active_controller::ControllerState,
     failure_detector: Mutex<FailureDetector>,
+    voters: quorum_read::Voters,
     /// Signals that a log directory went offline, hangs, or works again.
     pub(crate) directories_changed: Notify,
     failure: watch::Sender<Option<String>>,
@@ -74,6 +77,7 @@ impl Membership {
         Membership {
             incarnation,
             failure_detector,
+            voters: quorum_read::Voters::default(),
             controller: Default::default(),
             directories_changed: Notify::new(),
             failure,

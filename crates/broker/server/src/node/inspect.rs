@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     BaseSnapshot = 9,
     /// A `RoundQuestion` with keys of a topic, and a `RoundReply` with their records (`lookups::rounds`).
     Values = 10,
-    /// The id of a voter, and the end offset of its metadata log (`lookups::quorum_read`). Only for controllers.
+    /// The id of a voter, and the end offset of its metadata log (`membership::quorum_read`). Only for controllers.
     MetadataEnd = 11,
 }
 

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use super::feed::{self, Bookmark, Portion};
 use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
 use crate::Broker;
-use crate::lookups::confirm_published;
 use crate::membership::health;
+use crate::membership::quorum_read::confirm_published;
 use crate::node::{Node, Phase, Retry, long_work, topic_settings};
 
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -83,7 +83,7 @@ async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
         return Err(Unavailable::now("no controller answers"));
     }
     // The controller that has answered may have a successor.
-    confirm_published(broker).await.map_err(|obstacle| {
+    confirm_published(&broker.node, &broker.membership).await.map_err(|obstacle| {
         if obstacle.is_lasting {
             Unavailable::lasting(format!("The schema registry is unavailable: {}", obstacle.reason))
         } else {

@@ -16,7 +16,7 @@ use protocol::ErrorCode;
 use quorum::Address;
 use tokio::time::{sleep, timeout};
 
-use crate::Broker;
+use super::Membership;
 use crate::node::Node;
 use crate::node::connection_pool::{ConnectionPool, Destination};
 use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
@@ -51,40 +51,40 @@ enum OldVoters {
 }
 
 /// Returns when the newest metadata of this broker has each change that was committed before the call.
-pub(super) async fn confirm_metadata(broker: &Broker) -> Result<(), Obstacle> {
-    confirm(broker, OldVoters::Ignored).await
+pub(crate) async fn confirm_metadata(node: &Node, membership: &Membership) -> Result<(), Obstacle> {
+    confirm(node, membership, OldVoters::Ignored).await
 }
 
 /// The same for the published metadata. It also succeeds with old voters, but then proves nothing.
-pub(crate) async fn confirm_published(broker: &Broker) -> Result<(), Obstacle> {
-    confirm(broker, OldVoters::Counted).await?;
-    let offset = broker.node.quorum.image().offset;
-    match timeout(TIMEOUT, broker.node.await_published(offset)).await {
+pub(crate) async fn confirm_published(node: &Node, membership: &Membership) -> Result<(), Obstacle> {
+    confirm(node, membership, OldVoters::Counted).await?;
+    let offset = node.quorum.image().offset;
+    match timeout(TIMEOUT, node.await_published(offset)).await {
         Ok(Ok(())) => Ok(()),
         _ => Err("this broker has not applied the newest metadata".into()),
     }
 }
 
-async fn confirm(broker: &Broker, old: OldVoters) -> Result<(), Obstacle> {
-    if broker.node.quorum.is_only_voter() && broker.node.is_active_controller() {
+async fn confirm(node: &Node, membership: &Membership, old: OldVoters) -> Result<(), Obstacle> {
+    if node.quorum.is_only_voter() && node.is_active_controller() {
         return Ok(());
     }
-    timeout(TIMEOUT, Box::pin(reach_majority(broker, old))).await.or(Err(UNCONFIRMED))?
+    timeout(TIMEOUT, Box::pin(reach_majority(node, membership, old))).await.or(Err(UNCONFIRMED))?
 }
 
-async fn reach_majority(broker: &Broker, old: OldVoters) -> Result<(), Obstacle> {
-    let quorum = &broker.node.quorum;
+async fn reach_majority(node: &Node, membership: &Membership, old: OldVoters) -> Result<(), Obstacle> {
+    let quorum = &node.quorum;
     let voters = quorum.other_voters().await.or(Err(UNCONFIRMED))?;
     let majority = voters.majority.ok_or_else(|| Obstacle { reason: NO_VOTERS.to_owned(), is_lasting: true })?;
-    let mut attempts = FuturesUnordered::from_iter([reach_log_end(broker, broker.node.id, None, old)]);
+    let mut attempts = FuturesUnordered::from_iter([reach_log_end(node, membership, node.id, None, old)]);
     for (voter_id, address) in &voters.nodes {
-        attempts.push(reach_log_end(broker, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), old));
+        attempts.push(reach_log_end(node, membership, voter_id.ok_or(UNCONFIRMED)?, Some(address.clone()), old));
     }
     let mut reached = BTreeSet::new();
     while reached.len() < majority {
         reached.extend(attempts.next().await.ok_or(UNCONFIRMED)?);
     }
-    *broker.lookups.voters.last_majority.lock() = reached;
+    *membership.voters.last_majority.lock() = reached;
     // The new records can name other voters, which may have committed more.
     let is_unchanged = quorum.other_voters().await.is_ok_and(|later| later == voters);
     if is_unchanged { Ok(()) } else { Err(UNCONFIRMED.into()) }
@@ -92,10 +92,15 @@ async fn reach_majority(broker: &Broker, old: OldVoters) -> Result<(), Obstacle>
 
 /// Returns the voter's id when this broker's metadata has reached the end of the voter's log.
 /// This node has no address, and counts only if it votes.
-async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>, old: OldVoters) -> Option<i32> {
-    let node = &broker.node;
+async fn reach_log_end(
+    node: &Node,
+    membership: &Membership,
+    voter_id: i32,
+    address: Option<Address>,
+    old: OldVoters,
+) -> Option<i32> {
     let end_offset = match address {
-        Some(address) => ask(broker, voter_id, address, old).await?,
+        Some(address) => ask(node, membership, voter_id, address, old).await?,
         None => node.quorum.voter_log_end()?,
     };
     if node.quorum.image().offset < end_offset {
@@ -104,8 +109,8 @@ async fn reach_log_end(broker: &Broker, voter_id: i32, address: Option<Address>,
     Some(voter_id)
 }
 
-async fn ask(broker: &Broker, voter_id: i32, address: Address, old: OldVoters) -> Option<i64> {
-    let voters = &broker.lookups.voters;
+async fn ask(node: &Node, membership: &Membership, voter_id: i32, address: Address, old: OldVoters) -> Option<i64> {
+    let voters = &membership.voters;
     let is_spare = {
         let last_majority = voters.last_majority.lock();
         !last_majority.is_empty() && !last_majority.contains(&voter_id)
@@ -114,13 +119,13 @@ async fn ask(broker: &Broker, voter_id: i32, address: Address, old: OldVoters) -
         sleep(HEAD_START).await;
     }
     let request = InspectRequest {
-        broker_id: broker.node.id,
-        incarnation_id: broker.membership.incarnation.id,
+        broker_id: node.id,
+        incarnation_id: membership.incarnation.id,
         kind: Kind::MetadataEnd as i8,
         payload: Bytes::copy_from_slice(&voter_id.to_be_bytes()),
     };
     let pool = voters.pool(voter_id);
-    let lease = pool.lease(&broker.node, &Destination { epoch: 0, address }).await.ok()?;
+    let lease = pool.lease(node, &Destination { epoch: 0, address }).await.ok()?;
     let untold_end = (old == OldVoters::Counted).then_some(0);
     match lease.call(&request, TIMEOUT).await {
         Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => untold_end,
