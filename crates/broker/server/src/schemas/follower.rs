@@ -78,11 +78,12 @@ async fn run_rounds(broker: Arc<Broker>) {
     }
 }
 
+/// Asks the active controller, and then a majority of the voters. The controller may have a successor. The majority
+/// proves nothing if it includes Apache Kafka or an older build, which cannot tell the end of their logs.
 async fn update_metadata(broker: &Broker) -> Result<(), Unavailable> {
     if !broker.node.catches_up(CATCH_UP_TIMEOUT).await || health::refuses_reads(&broker.node) {
         return Err(Unavailable::now("no controller answers"));
     }
-    // The controller that has answered may have a successor.
     confirm_published(&broker.node, &broker.membership).await.map_err(|obstacle| {
         if obstacle.is_lasting {
             Unavailable::lasting(format!("The schema registry is unavailable: {}", obstacle.reason))
