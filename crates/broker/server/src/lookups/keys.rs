@@ -256,15 +256,19 @@ impl KeyCounts {
 async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
     let (Some(decoder), [_, ..]) = (&broker.lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
     let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
+    match unless_stopping(broker, decoder.decode(&registry, topic, keys)).await? {
+        Ok(texts) if texts.len() == keys.len() => Ok(texts),
+        Ok(_) => Err("the decoder has skipped a key".to_owned()),
+        Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
+    }
+}
+
+async fn unless_stopping<T>(broker: &Broker, work: impl Future<Output = T>) -> Result<T, String> {
     let mut stopping = broker.node.stopping.clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => Err("the broker is stopping".to_owned()),
-        texts = decoder.decode(&registry, topic, keys) => match texts {
-            Ok(texts) if texts.len() == keys.len() => Ok(texts),
-            Ok(_) => Err("the decoder has skipped a key".to_owned()),
-            Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
-        },
+        result = work => Ok(result),
     }
 }
 
@@ -274,14 +278,8 @@ pub(super) fn decode_late(
     topic: &str,
     keys: Undecoded,
 ) -> Result<Option<(SchemaId, KeyText)>, String> {
-    let mut stopping = broker.node.stopping.clone();
-    Handle::current().block_on(async {
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => Err("the broker is stopping".to_owned()),
-            late = ask_again(broker, topic, keys) => late.map_err(|why| format!("a key may need its schema: {why}")),
-        }
-    })
+    let late = Handle::current().block_on(unless_stopping(broker, ask_again(broker, topic, keys)))?;
+    late.map_err(|why| format!("a key may need its schema: {why}"))
 }
 
 /// With the cluster's registry, the schemas that are still missing need no decoder.
