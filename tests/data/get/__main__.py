@@ -19,14 +19,15 @@ def add_external_registry(node):
     node.extra["yeoul.console.registry.url"] = node.registry.url
 
 
+LATE_IMPORTS = [values.late_among_many, values.late_beside_invalid, values.late_subject]
 # The number of nodes, what each node gets, and the scenarios. Only the first area runs for each change.
 AREAS = {
     "basics": (1, add_registry, [values.default_partitioner, values.transactions, corrections.follows_the_key]),
     "values": (1, add_registry, [values.missing_setting, values.unusual_bytes, values.growth, values.conflicts, values.compaction,
                                  values.erasure, values.erased_record, values.lookalikes, values.many_headers, values.quota]),
     "schemas": (1, add_registry, [values.serializers, values.encodings, values.hostile_keys, values.late_schema, values.deleted_schema,
-                                  values.short_keys_without_schema, values.long_keys, values.late_first_schema]),
-    "external": (1, add_external_registry, [values.long_keys, values.late_schema, values.late_first_schema]),
+                                  values.short_keys_without_schema, values.long_keys, values.late_first_schema, *LATE_IMPORTS]),
+    "external": (1, add_external_registry, [values.long_keys, values.late_schema, values.late_first_schema, *LATE_IMPORTS]),
     "no-registry": (1, lambda node: node, [values.long_keys]),
     "corrections": (1, add_registry, [corrections.warns, corrections.old_key, corrections.ordered_growth, corrections.forgotten_schema]),
     "kafka": (1, add_registry, [corrections.apache_kafka]),

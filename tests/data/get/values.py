@@ -16,7 +16,7 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 
 from tests.data.get.stock import ABSENT, KEYS, LOOKUPS, SECONDS_MAX, Stock, receive, send_lookup, text_of
 from tests.data.schemas.clients import message_class
-from tests.data.schemas.registries import avro, record
+from tests.data.schemas.registries import avro, framed, record
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same
 
@@ -323,3 +323,37 @@ def late_first_schema(cluster):
     same(registry.register("first-key", schema), number)
     same([text_of(stock.first_answer('{"id": 10000}')) for stock in (own, other)], ["1", None])
     same(other.get("--key-hex", key.hex()).stdout, "1\n")
+
+
+def import_schema(cluster, subject, schema, number):
+    cluster[1].registry.ok("PUT", f"/mode/{subject}", {"mode": "IMPORT"})
+    same(cluster[1].registry.register(subject, schema, id=number, version=1), number)
+
+
+def expect_late_text(cluster, topic, subject, number, units, before=(), after=()):
+    """Writes a key between others, and imports its schema after the index has them all. 10,000 units give a key of 8 bytes."""
+    schema = record(f"Late{number}", units="int")
+    stock = Stock(cluster, topic, partitions=1)
+    text = json.dumps({"units": units})
+    readable = [text, *(f"pen-{it}" for it in range(200))]
+    stock.write(dict.fromkeys([*readable, *before], "old") | {avro(number, schema, {"units": units}): "new"} | dict.fromkeys(after, "old"))
+    same(text_of(stock.first_answer(text)), "old")
+    import_schema(cluster, subject, schema, number)
+    same(text_of(stock.first_answer(text)), "new")
+
+
+def late_among_many(cluster):
+    """a late schema counts although many lower ids are missing"""
+    expect_late_text(cluster, "many", "shop.Many", 20_200, 1, before=[framed(20_000 + it, b"x") for it in range(150)])
+    expect_late_text(cluster, "east.many", "many-key", 20_201, 10_000, before=[framed(20_000 + it, b"xyz") for it in range(150)])
+
+
+def late_beside_invalid(cluster):
+    """a late schema counts although it cannot decode another key with its id"""
+    expect_late_text(cluster, "invalid", "invalid-key", 21_000, 1, after=[framed(21_000, b"\xff")])
+
+
+def late_subject(cluster):
+    """a key gets its text when a known id gets the topic's subject"""
+    import_schema(cluster, "elsewhere-key", record("Late22000", units="int"), 22_000)
+    expect_late_text(cluster, "adopted", "adopted-key", 22_000, 10_000)

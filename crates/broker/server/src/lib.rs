@@ -44,7 +44,7 @@ use broker::Broker;
 pub use controller::is_sasl_setting;
 pub use lifecycle::replacement::Replacement;
 pub use lifecycle::{Server, ServerOptions};
-pub use lookups::{EncodedKey, KeyDecoder, KeyText, OwnRegistry, is_large_record};
+pub use lookups::{AwaitedSchema, EncodedKey, KeyDecoder, KeyText, OwnRegistry, is_large_record};
 pub use node::listeners::BindError;
 pub use node::loggers::Loggers;
 pub use node::{ChangeError, StartError};

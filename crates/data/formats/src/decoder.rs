@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use columns::outline::Owner;
 use registry::Source;
-use registry::subject::{names_record_of, source_topics};
+use registry::subject::{Relation, names_record_of, source_topics};
 use registry::wire::{self, SchemaId};
 use tokio::time::Instant;
 
@@ -42,6 +42,21 @@ impl Part {
     /// Returns the subject that serializers use by default.
     pub fn subject(self, topic: &str) -> String {
         format!("{topic}-{self}")
+    }
+
+    /// Returns the relation of a schema with these subjects, which have no context.
+    pub fn relation(self, topic: &str, subjects: &[String]) -> Relation {
+        let is_of_source = |subject: &str| source_topics(topic).any(|source| self.subject(source) == subject);
+        let is_similar = |subject: &String| is_of_source(subject) || names_record_of(subject, topic);
+        if subjects.contains(&self.subject(topic)) {
+            Relation::Own
+        } else if subjects.iter().any(is_similar) {
+            Relation::Similar
+        } else if !subjects.is_empty() && subjects.iter().all(|it| it.ends_with("-value")) {
+            Relation::OnlyValues
+        } else {
+            Relation::Foreign
+        }
     }
 
     /// Returns the name of the header that can hold the schema id.
@@ -98,7 +113,7 @@ impl<'a> Frame<'a> {
 
     /// Decides with the subjects that contain the schema.
     pub fn claim(&self, topic: &str, subjects: &[String]) -> Claim {
-        self.claim_as(Relation::of(topic, self.part, subjects))
+        self.claim_as(self.part.relation(topic, subjects))
     }
 
     fn claim_as(&self, relation: Relation) -> Claim {
@@ -128,37 +143,11 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// How the subjects of a schema relate to the keys or the values of a topic.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Relation {
-    Own,
-    /// The subject of a mirrored topic, or a name from `TopicRecordNameStrategy`.
-    Similar,
-    OnlyValues,
-    Foreign,
-}
-
-impl Relation {
-    fn owner(self) -> Owner {
-        match self {
-            Relation::Own => Owner::Topic,
-            Relation::OnlyValues => Owner::OtherTopics,
-            Relation::Similar | Relation::Foreign => Owner::Unknown,
-        }
-    }
-
-    fn of(topic: &str, part: Part, subjects: &[String]) -> Relation {
-        let is_of_source = |subject: &str| source_topics(topic).any(|source| part.subject(source) == subject);
-        let is_similar = |subject: &String| is_of_source(subject) || names_record_of(subject, topic);
-        if subjects.contains(&part.subject(topic)) {
-            Relation::Own
-        } else if subjects.iter().any(is_similar) {
-            Relation::Similar
-        } else if !subjects.is_empty() && subjects.iter().all(|it| it.ends_with("-value")) {
-            Relation::OnlyValues
-        } else {
-            Relation::Foreign
-        }
+fn owner(relation: Relation) -> Owner {
+    match relation {
+        Relation::Own => Owner::Topic,
+        Relation::OnlyValues => Owner::OtherTopics,
+        Relation::Similar | Relation::Foreign => Owner::Unknown,
     }
 }
 
@@ -166,7 +155,7 @@ impl Relation {
 /// An outage gives false.
 pub async fn is_misplaced(client: &Client, topic: &str, part: Part, subjects: &[String]) -> bool {
     let names_topics = !subjects.is_empty() && subjects.iter().all(|it| registry::topic_of(it) != it);
-    if !names_topics || matches!(Relation::of(topic, part, subjects), Relation::Own | Relation::Similar) {
+    if !names_topics || matches!(part.relation(topic, subjects), Relation::Own | Relation::Similar) {
         return false;
     }
     // The topic's subject can be an alias of one of these.
@@ -283,8 +272,25 @@ impl<S> Decoder<S> {
     /// Like [`Decoder::next_poll`], for the records of another request. Earlier bytes must not make them look plain.
     pub fn next_request(&mut self) {
         self.next_poll();
-        self.has_longs = false;
+        self.forget_longs();
         self.may_exceed_misses = true;
+    }
+
+    /// Ensures that earlier numbers do not make the next 8 bytes look plain.
+    pub fn forget_longs(&mut self) {
+        self.has_longs = false;
+    }
+
+    /// Returns the relation that the schema must reach before an undecoded frame gets another chance.
+    pub fn awaited_relation(&self, frame: &Frame) -> Option<Relation> {
+        let is_tried = |relation: &Relation| frame.claim_as(*relation) != Claim::None;
+        match self.entries.get(&frame.id) {
+            // The topic's subject can give the number another schema, in another context.
+            Some(Entry::Found(relation, _)) if is_tried(relation) => {
+                (*relation < Relation::Own && matches!(frame.id, SchemaId::Number(_))).then_some(Relation::Own)
+            }
+            _ => [Relation::OnlyValues, Relation::Foreign, Relation::Similar].into_iter().find(is_tried),
+        }
     }
 
     /// Whether [`Decoder::read`] needs a [`Decoder::fetch`] first.
@@ -336,11 +342,11 @@ impl<S> Decoder<S> {
         let (entry, bytes) = match self.client.schema(frame.id, &self.part.subject(&self.topic)).await {
             Ok(Registered { source, subjects }) => {
                 let bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
-                let relation = Relation::of(&self.topic, self.part, &subjects);
+                let relation = self.part.relation(&self.topic, &subjects);
                 if is_misplaced(&self.client, &self.topic, self.part, &subjects).await {
                     self.misplaced.insert(frame.id);
                 }
-                let origin = Origin { id: frame.id, owner: relation.owner() };
+                let origin = Origin { id: frame.id, owner: owner(relation) };
                 (Entry::Found(relation, (self.parse)(source, origin).map(Arc::new)), bytes)
             }
             Err(Error::Unavailable(why)) => return Err(Unavailable(why)),

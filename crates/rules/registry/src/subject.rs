@@ -5,6 +5,19 @@ pub const DEFAULT_CONTEXT: &str = ".";
 /// The scope whose settings apply to all contexts.
 pub(crate) const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 
+/// How the subjects of a schema relate to the keys or the values of a topic. A greater relation is closer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Relation {
+    /// All subjects end with `-value`, and none is closer.
+    OnlyValues,
+    /// Any other subjects, or none.
+    Foreign,
+    /// The subject of a mirrored topic, or a name from `TopicRecordNameStrategy`.
+    Similar,
+    /// The subject that serializers use by default.
+    Own,
+}
+
 /// The context, and the name inside it.
 pub fn split(subject: &str) -> (&str, &str) {
     match subject.strip_prefix(':').filter(|rest| rest.starts_with('.')) {

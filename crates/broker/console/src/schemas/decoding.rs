@@ -164,14 +164,8 @@ impl Decoding {
         Some(std::mem::take(&mut self.worker)).filter(|worker| worker.child.is_some() && !worker.has_crashed)
     }
 
-    /// Whether the registry has sent this schema of a key.
-    pub(super) fn knows_key_schema(&self, id: SchemaId) -> bool {
-        self.decoders[Part::Key as usize].knows(id)
-    }
-
-    /// Replaces what the cache has for the schema of a key. Blocks.
-    pub(super) fn fetch_key_schema(&mut self, frame: &Frame) -> Result<(), String> {
-        Handle::current().block_on(self.decoders[Part::Key as usize].fetch(frame)).map_err(|error| error.to_string())
+    pub(super) fn key_decoder(&mut self) -> &mut Decoder<(Origin, Source)> {
+        &mut self.decoders[Part::Key as usize]
     }
 
     /// Whether a field that names the schema `id`, or none, lacks the topic's schema.

@@ -1,6 +1,7 @@
 //! Schemas: the pages of the registry, and the child processes that parse schemas and decode messages.
 
 mod access;
+mod arrivals;
 mod child;
 mod decoding;
 mod difference;

@@ -11,7 +11,7 @@ use metadata::Topic;
 use protocol::Uuid;
 use protocol::messages::{RoundFinding, RoundKey};
 
-use super::keys::{self, KeyText, Keys, Undecoded};
+use super::keys::Keys;
 use super::replica_index::{Outcome, ReplicaIndex, Source};
 use super::{IndexedTopic, is_enabled, newest_metadata};
 use crate::Broker;
@@ -102,23 +102,13 @@ impl Indexes {
         Indexes { topic_id: topic.id, keys, replicas: BTreeMap::new(), rebuild: None, spare_bytes: 0, eviction: None }
     }
 
-    fn undecoded(&self) -> Undecoded {
-        let all: BTreeMap<_, _> = self.replicas.values().flat_map(|replica| &replica.undecoded).collect();
-        all.into_iter().take(keys::MISSING_SCHEMAS_MAX).map(|(id, key)| (*id, key.clone())).collect()
-    }
-
     /// Discards the indexes if a missing key schema has arrived, because they have hashed its keys as bytes.
     fn check_missing_schemas(&mut self, broker: &Arc<Broker>) -> Result<(), Obstacle> {
-        while self.replicas.values().any(|replica| !replica.undecoded.is_empty()) {
-            let late = keys::decode_late(broker, &self.keys.topic, self.undecoded())?;
-            let Some((id, text)) = late else { break };
-            if text != KeyText::Plain {
-                self.clear();
-                return Err("a key schema has arrived, so the index loads again".into());
-            }
-            for replica in self.replicas.values_mut() {
-                replica.undecoded.remove(&Some(id));
-            }
+        let awaited = self.replicas.values_mut().map(|replica| &mut replica.awaited);
+        let awaited: Vec<_> = awaited.filter(|it| !it.is_empty()).collect();
+        if !awaited.is_empty() && self.keys.note_arrivals(broker, awaited)? {
+            self.clear();
+            return Err("a key schema has arrived, so the index loads again".into());
         }
         Ok(())
     }
@@ -153,7 +143,7 @@ impl Indexes {
         let is_outdated = replica.precedes_erasure || replica.index.wants_rebuild(now_ms);
         if is_outdated && replica.index.is_loaded() && self.rebuild.is_none() {
             // A new table with the same keys can be a quarter larger.
-            if replica.index.bytes() * 5 / 4 <= self.spare_bytes {
+            if replica.bytes() * 5 / 4 <= self.spare_bytes {
                 self.rebuild = Some((number, ReplicaIndex::default()));
             } else if replica.precedes_erasure {
                 *replica = ReplicaIndex::default();
@@ -183,11 +173,11 @@ impl Indexes {
 
     fn obey_budget(&mut self, broker: &Broker) {
         let bytes_max = broker.lookups.bytes_max(&broker.node);
-        let mut bytes: usize = self.replicas.values().map(|replica| replica.index.bytes()).sum();
+        let mut bytes: usize = self.replicas.values().map(ReplicaIndex::bytes).sum();
         let room = broker.lookups.budget.lock().room(self.topic_id, bytes_max);
         self.spare_bytes = room.saturating_sub(bytes);
-        self.rebuild.take_if(|(_, next)| next.index.bytes() > self.spare_bytes);
-        bytes += self.rebuild.as_ref().map_or(0, |(_, next)| next.index.bytes());
+        self.rebuild.take_if(|(_, next)| next.bytes() > self.spare_bytes);
+        bytes += self.rebuild.as_ref().map_or(0, |(_, next)| next.bytes());
         let now_ms = broker.node.host.clock.uptime_ms();
         if broker.lookups.budget.lock().admit(self.topic_id, bytes, bytes_max, now_ms) {
             self.eviction = None;

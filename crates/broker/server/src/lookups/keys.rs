@@ -1,49 +1,47 @@
 //! Turns the keys of records and of requests into the normal forms of `columns::key`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use columns::Reader;
 use columns::key::{Selector, Widths};
 use config::BrokerConfig;
-use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, LocalBoxFuture};
 use lookup::KeyHash;
 use protocol::messages::{GetValueRequest, KeyForm, RoundKey};
 use protocol::records::RecordRef;
 use registry::wire::{KEY_HEADER, SchemaId};
 use tokio::runtime::Handle;
 
-use crate::membership::quorum_read::confirm_metadata;
+use super::awaited::{Awaited, AwaitedSchema, arrivals};
 use crate::{Broker, schemas};
 
 /// A longer key counts as bytes. Its text can be 512 times as long, and would end the decoder at each attempt.
 const DECODED_BYTES_MAX: usize = 16 << 10;
 const NEEDS_SCHEMAS: &str = "the registry lacks the schemas of most keys. Name their registry in \
                              yeoul.console.registry.url, or give the key as hexadecimal bytes";
-/// Binary keys can resemble millions of schema ids.
-pub(super) const MISSING_SCHEMAS_MAX: usize = 64;
-const UNDECODED_BYTES_MAX: usize = 2 * DECODED_BYTES_MAX;
 
 /// Decodes keys with a schema id, outside of the broker's process.
 pub trait KeyDecoder: Debug + Send + Sync {
     /// Returns one result for each key, within seconds, and without blocking its thread.
     /// The error is an English reason, such as an unreachable registry. The broker then tries again.
+    /// The registry has had the schemas of `arrived`, so no cache may deny them.
     fn decode<'a>(
         &'a self,
         registry: &'a OwnRegistry,
         topic: &'a str,
         keys: &'a [EncodedKey],
+        arrived: BTreeSet<AwaitedSchema>,
     ) -> BoxFuture<'a, Result<Vec<KeyText>, String>>;
 
-    /// Decodes one of the keys whose schema the registry has now. It never trusts an earlier miss.
-    fn decode_late<'a>(
+    /// Returns awaited schemas that the registry has now, within seconds. The list is empty only if it has none.
+    fn arrivals<'a>(
         &'a self,
         registry: &'a OwnRegistry,
         topic: &'a str,
-        keys: Vec<EncodedKey>,
-    ) -> BoxFuture<'a, Result<Option<(SchemaId, KeyText)>, String>>;
+        awaited: &'a [&'a BTreeSet<AwaitedSchema>],
+    ) -> LocalBoxFuture<'a, Result<Vec<AwaitedSchema>, String>>;
 }
 
 /// A key that seems to name a schema.
@@ -63,7 +61,9 @@ pub enum KeyText {
     /// No schema has written the key, so it counts as bytes.
     Plain,
     /// The key counts as bytes until the registry has its schema.
-    MissingSchema,
+    MissingSchema(AwaitedSchema),
+    /// The registry has the id. The key counts as bytes until the id has a closer subject.
+    MissingSubject(AwaitedSchema),
 }
 
 /// The cluster's schema registry, without a check of permissions.
@@ -74,6 +74,10 @@ pub struct OwnRegistry {
 }
 
 impl OwnRegistry {
+    pub(super) fn of(broker: &Arc<Broker>) -> OwnRegistry {
+        OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() }
+    }
+
     /// Returns the broker's settings, which can name another registry.
     pub fn config(&self) -> Arc<BrokerConfig> {
         Arc::clone(&self.config)
@@ -112,18 +116,6 @@ fn schema_id(bytes: &[u8], header: Option<&[u8]>) -> Option<SchemaId> {
     SchemaId::split(header.unwrap_or(bytes)).map(|(id, _)| id).filter(|id| *id > SchemaId::Number(0))
 }
 
-/// A key for each schema id that the registry has lacked.
-pub(super) type Undecoded = BTreeMap<Option<SchemaId>, EncodedKey>;
-
-/// Adds keys, and keeps those with the lowest ids.
-pub(super) fn add_undecoded(kept: &mut Undecoded, added: Undecoded) {
-    kept.extend(added);
-    let bytes = |key: &EncodedKey| key.bytes.len() + key.header.as_ref().map_or(0, Vec::len);
-    while kept.len() > MISSING_SCHEMAS_MAX || kept.values().map(bytes).sum::<usize>() > UNDECODED_BYTES_MAX {
-        kept.pop_last();
-    }
-}
-
 /// Hashes the keys of one topic.
 #[derive(Default)]
 pub(super) struct Keys {
@@ -137,6 +129,8 @@ pub(super) struct Keys {
     used_schemas: BTreeSet<Option<SchemaId>>,
     /// Whether the registry has lost one of them. The old and the new records of a key then have different hashes.
     pub(super) has_lost_schema: bool,
+    /// The schemas whose arrival has discarded indexes. The next indexes must not miss them again.
+    arrived: BTreeSet<AwaitedSchema>,
     counts: KeyCounts,
 }
 
@@ -149,7 +143,16 @@ impl Keys {
 
     /// Forgets the keys of discarded indexes.
     pub(super) fn clear(&mut self) {
-        *self = Keys { topic: Arc::clone(&self.topic), secret: self.secret, ..Keys::default() };
+        let arrived = std::mem::take(&mut self.arrived);
+        *self = Keys { topic: Arc::clone(&self.topic), secret: self.secret, arrived, ..Keys::default() };
+    }
+
+    /// Returns whether an awaited schema has arrived before this call. Blocks.
+    pub(super) fn note_arrivals(&mut self, broker: &Arc<Broker>, awaited: Vec<&mut Awaited>) -> Result<bool, String> {
+        let arrived = Handle::current().block_on(unless_stopping(broker, arrivals(broker, &self.topic, awaited)))?;
+        let arrived = arrived.map_err(|why| format!("a key may need its schema: {why}"))?;
+        self.arrived.extend(&arrived);
+        Ok(!arrived.is_empty())
     }
 
     /// Fails if the hashes would miss the key's records. Can block on the decoder.
@@ -161,7 +164,7 @@ impl Keys {
         if let [form] = &key.forms[..]
             && self.used_schemas.contains(&schema_id(&form.text, None))
         {
-            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Undecoded::new());
+            return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Awaited::default());
         }
         Ok(key.forms.iter().map(|form| KeyHash::new(&self.secret, &form.text)).collect())
     }
@@ -190,28 +193,30 @@ impl Keys {
         &mut self,
         broker: &Arc<Broker>,
         keys: &[EncodedKey],
-        undecoded: &mut Undecoded,
+        awaited: &mut Awaited,
     ) -> Result<Vec<KeyHash>, String> {
         // A simulation has no decoder, and its threads cannot wait for a future.
         if broker.lookups.decoder.is_none() {
             return Ok(keys.iter().map(|key| self.hash(&key.bytes)).collect());
         }
-        let texts = Handle::current().block_on(decode(broker, &self.topic, keys))?;
-        let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text, undecoded)).collect();
+        let texts = Handle::current().block_on(decode(broker, &self.topic, keys, self.arrived.clone()))?;
+        let hashes = keys.iter().zip(texts).map(|(key, text)| self.hash_text(key, text, awaited)).collect();
         if self.has_lost_schema { Err("a key schema was deleted, so the index loads again".into()) } else { Ok(hashes) }
     }
 
-    fn hash_text(&mut self, key: &EncodedKey, text: KeyText, undecoded: &mut Undecoded) -> KeyHash {
+    fn hash_text(&mut self, key: &EncodedKey, text: KeyText, awaited: &mut Awaited) -> KeyHash {
         let id = schema_id(&key.bytes, key.header.as_deref());
         if let KeyText::Decoded(text) = &text {
             self.used_schemas.insert(id);
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
         }
-        if text == KeyText::MissingSchema {
+        if matches!(text, KeyText::MissingSchema(_)) {
             self.counts.add_missing(id, key);
             self.has_lost_schema |= self.used_schemas.contains(&id);
-            undecoded.insert(id, key.clone());
+        }
+        if let KeyText::MissingSchema(schema) | KeyText::MissingSubject(schema) = text {
+            awaited.add(schema);
         }
         self.hash(&key.bytes)
     }
@@ -253,10 +258,15 @@ impl KeyCounts {
     }
 }
 
-async fn decode(broker: &Arc<Broker>, topic: &str, keys: &[EncodedKey]) -> Result<Vec<KeyText>, String> {
+async fn decode(
+    broker: &Arc<Broker>,
+    topic: &str,
+    keys: &[EncodedKey],
+    arrived: BTreeSet<AwaitedSchema>,
+) -> Result<Vec<KeyText>, String> {
     let (Some(decoder), [_, ..]) = (&broker.lookups.decoder, keys) else { return Ok(vec![KeyText::Plain; keys.len()]) };
-    let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
-    match unless_stopping(broker, decoder.decode(&registry, topic, keys)).await? {
+    let registry = OwnRegistry::of(broker);
+    match unless_stopping(broker, decoder.decode(&registry, topic, keys, arrived)).await? {
         Ok(texts) if texts.len() == keys.len() => Ok(texts),
         Ok(_) => Err("the decoder has skipped a key".to_owned()),
         Err(why) => Err(format!("a key needs its schema from the registry: {why}")),
@@ -272,38 +282,6 @@ async fn unless_stopping<T>(broker: &Broker, work: impl Future<Output = T>) -> R
     }
 }
 
-/// Decodes a key whose schema has arrived before this call. Blocks.
-pub(super) fn decode_late(
-    broker: &Arc<Broker>,
-    topic: &str,
-    keys: Undecoded,
-) -> Result<Option<(SchemaId, KeyText)>, String> {
-    let late = Handle::current().block_on(unless_stopping(broker, ask_again(broker, topic, keys)))?;
-    late.map_err(|why| format!("a key may need its schema: {why}"))
-}
-
-/// With the cluster's registry, the schemas that are still missing need no decoder.
-async fn ask_again(
-    broker: &Arc<Broker>,
-    topic: &str,
-    mut keys: Undecoded,
-) -> Result<Option<(SchemaId, KeyText)>, String> {
-    let registry = OwnRegistry { broker: Arc::downgrade(broker), config: broker.node.config() };
-    if registry.config.get(YEOUL_CONSOLE_REGISTRY_URL).is_none_or(|url| url.is_empty()) {
-        if !registry.exists() {
-            // Another broker can have created the topic `_schemas` a moment ago.
-            confirm_metadata(&broker.node, &broker.membership).await.map_err(|obstacle| obstacle.reason)?;
-        }
-        if !registry.exists() {
-            return Ok(None);
-        }
-        let snapshot = schemas::catch_up(broker).await.map_err(|error| error.to_string())?;
-        keys.retain(|id, _| id.is_some_and(|id| snapshot.state.source(id).is_some()));
-    }
-    let Some(decoder) = broker.lookups.decoder.as_ref().filter(|_| !keys.is_empty()) else { return Ok(None) };
-    decoder.decode_late(&registry, topic, keys.into_values().collect()).await
-}
-
 /// Returns the normal forms that the key of a request selects.
 pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Result<RoundKey, String> {
     let text = if request.is_text { str::from_utf8(&request.key).ok() } else { None };
@@ -311,7 +289,7 @@ pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Re
     // The bytes of a large number can also be a schema id and another number.
     if text.is_none_or(|text| text.parse::<f64>().is_err()) {
         let encoded = Vec::from_iter(spellings.iter().filter_map(|bytes| EncodedKey::of(bytes, None)));
-        for decoded in decode(broker, &request.topic, &encoded).await? {
+        for decoded in decode(broker, &request.topic, &encoded, BTreeSet::new()).await? {
             if let KeyText::Decoded(decoded) = decoded {
                 spellings.insert(decoded.into_bytes());
             }

@@ -6,6 +6,7 @@
 //!    reads the record.
 //! 4. The request repeats this after an obstacle, and while it waits for a transaction (`request`).
 
+mod awaited;
 mod indexes;
 mod keys;
 mod replica_index;
@@ -27,6 +28,7 @@ use protocol::Uuid;
 use quorum::CommittedImage;
 use tokio::sync::{Semaphore, mpsc};
 
+pub use awaited::AwaitedSchema;
 pub use keys::{EncodedKey, KeyDecoder, KeyText, OwnRegistry};
 pub use request::is_large_record;
 pub(crate) use request::{get, refusal};

@@ -9,7 +9,8 @@ use protocol::messages::{RoundFinding, UndecidedWrite, ValueHeader, ValueRecord}
 use protocol::records::{BatchHeader, Batches, RecordRef, RecordRefs, open_batch};
 use storage::{DECOMPRESSED_BYTES_MAX, ErasedTopic, Log, ReadError, ReadLimit, ReadRequest};
 
-use super::keys::{EncodedKey, Keys, Undecoded, add_undecoded};
+use super::awaited::Awaited;
+use super::keys::{EncodedKey, Keys};
 use crate::Broker;
 use crate::partitions::Partition;
 
@@ -45,13 +46,18 @@ pub(super) struct ReplicaIndex {
     erased: Option<Arc<ErasedTopic>>,
     /// Whether an entry can name an erased record, and so hide an older record of its key.
     pub(super) precedes_erasure: bool,
-    /// These keys end with the index, so the rebuild after an erasure also removes them.
-    pub(super) undecoded: Undecoded,
+    /// These parts of keys end with the index, so the rebuild after an erasure also removes them.
+    pub(super) awaited: Awaited,
     /// Why the last read has failed.
     failure: Option<String>,
 }
 
 impl ReplicaIndex {
+    /// Returns the memory that counts for the budget.
+    pub(super) fn bytes(&self) -> usize {
+        self.index.bytes() + self.awaited.bytes()
+    }
+
     /// Whether the log still has the history that the index has read. A move to another directory keeps it.
     pub(super) fn describes(&self, log: &Log) -> bool {
         log.high_watermark() >= self.ends.high_watermark
@@ -133,12 +139,10 @@ impl ReplicaIndex {
             }
         })?;
         let (keys, their_writes): (Vec<_>, Vec<_>) = encoded.into_iter().unzip();
-        let mut undecoded = Undecoded::new();
         for (keys, their_writes) in keys.chunks(DECODED_KEYS_MAX).zip(their_writes.chunks(DECODED_KEYS_MAX)) {
-            let hashes = hash_encoded(source, keys, their_writes, &mut undecoded)?;
+            let hashes = hash_encoded(source, keys, their_writes, &mut self.awaited)?;
             writes.extend(hashes.into_iter().zip(their_writes.iter().copied()));
         }
-        add_undecoded(&mut self.undecoded, undecoded);
         self.index.apply(scanned, &writes);
         Ok(scanned.has_gap)
     }
@@ -171,14 +175,14 @@ fn hash_encoded(
     source: &mut Source<'_>,
     keys: &[EncodedKey],
     writes: &[Write],
-    undecoded: &mut Undecoded,
+    awaited: &mut Awaited,
 ) -> Outcome<Vec<KeyHash>> {
-    if let Ok(hashes) = source.keys.hash_encoded(source.broker, keys, undecoded) {
+    if let Ok(hashes) = source.keys.hash_encoded(source.broker, keys, awaited) {
         return Ok(hashes);
     }
     let mut hashes = Vec::new();
     for (key, write) in keys.chunks(1).zip(writes) {
-        let hash = source.keys.hash_encoded(source.broker, key, undecoded);
+        let hash = source.keys.hash_encoded(source.broker, key, awaited);
         hashes.extend(hash.map_err(|why| format!("at offset {}, {why}", write.offset))?);
     }
     Ok(hashes)

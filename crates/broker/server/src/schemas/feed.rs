@@ -26,7 +26,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// An offset in the log of one leadership. After an unclean election or an erasure, the same offset can follow other
 /// records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Bookmark {
+pub(crate) struct Bookmark {
     pub(super) topic_id: Uuid,
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,

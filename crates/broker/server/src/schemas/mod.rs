@@ -71,7 +71,7 @@ pub(crate) struct Snapshot {
     /// The highest id in the records. That of `state` also includes the setting, which can outlast them.
     logged_id: i32,
     /// `None` without the topic.
-    position: Option<feed::Bookmark>,
+    pub(crate) position: Option<feed::Bookmark>,
 }
 
 /// The reason why this broker does not know the current state, or cannot change it now.
