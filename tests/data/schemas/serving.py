@@ -347,6 +347,19 @@ def known_ids_outlast_an_outage(home):
             cluster[1].kill()
 
 
+def unknown_voters_name_their_setting(home):
+    cluster = Cluster(home / "voters", ["controller", "broker"])
+    controller, broker = cluster.nodes
+    broker.extra = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": f"{controller.host}:{controller.controller_port}"}
+    add_registry(broker)
+    with cluster:
+        fails(broker.registry.call("GET", "/subjects"), 50001, "Set its controller.quorum.voters")
+        broker.stop()
+        del broker.extra["controller.quorum.voters"]
+        cluster.start()
+        same(broker.registry.get("/subjects"), [])
+
+
 def run(suite):
     with registry_broker(suite) as broker, Client(broker.port) as admin:
         suite.step("serving: a web page cannot write, and a read creates no topic", a_web_page_cannot_write, broker.registry, admin)
@@ -361,6 +374,7 @@ def run(suite):
         suite.step("serving: a tenant cannot take the ids, the group or the connections", a_tenant_blocks_nobody, home)
         suite.step("serving: with HTTPS, a certificate is a login", a_certificate_is_a_login, home)
         suite.step("serving: every broker checks logins and ACLs, and audits changes", every_broker_checks_and_audits, home)
+        suite.nightly_step("serving: a broker without known voters names the missing setting", unknown_voters_name_their_setting, home)
         suite.nightly_step("serving: a controller without a majority confirms no state", a_lone_controller_confirms_nothing, home)
         suite.nightly_step("serving: the uncommitted record of another writer keeps its id", an_uncommitted_record_keeps_its_id, home)
         suite.nightly_step("serving: killed leaders lose and reuse no id", killed_leaders_lose_no_id, home, [COMBINED] * 3, 5)
