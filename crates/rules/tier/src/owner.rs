@@ -38,6 +38,7 @@ pub fn conflict_key(cluster_id: &str, store_id: Uuid) -> String {
 
 /// Returns the processes that a claim takes for ended, and then those of `earlier` claims.
 ///
+/// `registered` must be newer than the heartbeat, and contain the claimant.
 /// The `silent` heartbeat omits the claimant. Within one cluster, its processes have therefore registered before the
 /// claimant, and those that are no longer `registered` have lost their broker epochs.
 /// So a predecessor with a valid broker epoch proves a second cluster, however late a write completes.

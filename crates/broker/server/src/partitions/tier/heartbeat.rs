@@ -112,6 +112,8 @@ impl Heartbeats<'_> {
             Action::Bar => _ = self.record(true).await,
             // A broker that the heartbeat omits would take its own cluster for a copy.
             _ if self.node.catch_up().await.is_err() => {}
+            // With outdated metadata, a replaced process would take its successor for a predecessor.
+            Action::Claim if self.registered().as_ref() != Some(&registered) => {}
             action => {
                 self.store.check_identity().await?;
                 // The wait for the controller can outdate the decision.
