@@ -21,9 +21,11 @@ const PARALLEL_IDS_MAX: usize = 8;
 const ARRIVALS_MAX: usize = 64;
 const PAGE_VERSIONS: usize = 200;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, PartialEq)]
 struct Version {
     subject: String,
+    #[serde(rename = "version")]
+    number: i32,
     id: i32,
     guid: Option<String>,
 }
@@ -86,7 +88,9 @@ impl Search<'_> {
     }
 
     async fn in_related_subjects(&self) -> Result<BTreeSet<SchemaId>, Error> {
-        let subjects: Vec<String> = self.client.call("GET", "/subjects?deleted=true", None).await?;
+        let mut subjects: BTreeSet<String> = self.client.call("GET", "/subjects?deleted=true", None).await?;
+        // Apicurio silently ends its list after 1,000 subjects.
+        subjects.extend(subject::source_topics(self.topic).chain([self.topic]).map(|topic| Part::Key.subject(topic)));
         let mut ids = BTreeSet::new();
         for subject in subjects.iter().filter(|subject| self.relation_of(subject) >= Relation::Similar) {
             let listed = self.client.ids(subject).await?.into_iter().map(SchemaId::Number);
@@ -98,19 +102,26 @@ impl Search<'_> {
     async fn in_all_subjects(&self) -> Result<BTreeSet<SchemaId>, Error> {
         let mut ids = BTreeSet::new();
         let mut offset = 0;
+        let mut previous: Vec<Version> = Vec::new();
         loop {
-            let target = format!("/schemas?deleted=true&offset={offset}&limit={PAGE_VERSIONS}");
+            let limit = PAGE_VERSIONS + usize::from(offset > 0);
+            let target = format!("/schemas?deleted=true&offset={offset}&limit={limit}");
             let page: Vec<Version> = self.client.call("GET", &target, None).await?;
+            // The pages overlap by one version, because a deletion can move a version to a page that was already read.
+            if offset > 0 && page.first() != previous.last() && page != previous {
+                return Err(Error::Unavailable("the registry's list of schemas is changing".to_owned()));
+            }
             for version in &page {
                 let guid = version.guid.as_deref().and_then(parse_guid).map(SchemaId::Guid);
                 let listed = guid.into_iter().chain([SchemaId::Number(version.id)]);
                 ids.extend(listed.filter(|id| self.awaits(*id, &version.subject)));
             }
             // A registry without pages sends all versions at once.
-            if page.len() != PAGE_VERSIONS {
+            if page.len() != limit {
                 return Ok(ids);
             }
-            offset += PAGE_VERSIONS;
+            offset += limit - 1;
+            previous = page;
         }
     }
 
@@ -128,5 +139,58 @@ impl Search<'_> {
             .map(|relation| AwaitedSchema { relation, id })
             .filter(|schema| schema.relation <= found && self.awaited.iter().any(|schemas| schemas.contains(schema)))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use formats::remote::Proxy;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Answers(fn(&str) -> Value);
+
+    #[registry::async_trait]
+    impl Proxy for Answers {
+        async fn get(&self, target: &str) -> Result<String, Error> {
+            Ok((self.0)(target).to_string())
+        }
+    }
+
+    fn versions(ids: std::ops::RangeInclusive<i32>) -> Value {
+        ids.map(|id| json!({"subject": "shop.Key", "version": id, "id": id})).collect()
+    }
+
+    /// Counts the candidates among the ids from 201 to 300.
+    async fn count(relation: Relation, answer: fn(&str) -> Value) -> Option<usize> {
+        let client = Client::through(Box::new(Answers(answer)));
+        let schemas: BTreeSet<_> = (201..=300).map(|id| AwaitedSchema { relation, id: SchemaId::Number(id) }).collect();
+        let search = Search { client: &client, topic: "stock", awaited: &[&schemas] };
+        search.candidates().await.ok().map(|ids| ids.len())
+    }
+
+    #[tokio::test]
+    async fn a_deletion_between_pages_hides_no_schema() {
+        let steady = |target: &str| versions(if target.contains("offset=199&") { 200..=202 } else { 1..=200 });
+        let shifted = |target: &str| versions(if target.contains("offset=0&") { 1..=200 } else { 202..=202 });
+        assert_eq!(count(Relation::Foreign, shifted).await, None);
+        assert_eq!(count(Relation::Foreign, steady).await, Some(2));
+    }
+
+    #[tokio::test]
+    async fn a_list_without_pages_can_have_the_size_of_a_page() {
+        assert_eq!(count(Relation::Foreign, |_| versions(2..=201)).await, Some(1));
+    }
+
+    #[tokio::test]
+    async fn a_truncated_list_does_not_hide_the_subject_of_the_topic() {
+        let answer = |target: &str| match target {
+            "/subjects/stock-key/versions?deleted=true" => json!([1]),
+            "/subjects/stock-key/versions/1?deleted=true" => json!({"id": 201}),
+            _ => json!([]),
+        };
+        assert_eq!(count(Relation::Similar, answer).await, Some(1));
     }
 }
