@@ -275,6 +275,27 @@ def deleted_schema(cluster):
     cluster.until(is_refused, "the cached schema has expired")
 
 
+def deleted_subject(cluster):
+    """a key has no old value after its schema has lost the topic's subject, and remains in another one"""
+    stock = Stock(cluster, "disowned", partitions=1)
+    registry = cluster[1].registry
+    schema = record("Disowned", name="string")
+    key = avro(registry.register("disowned-key", schema), schema, {"name": "pencil"})
+    registry.register("heir-value", schema)
+
+    def counts_as_bytes():
+        value = str(time.monotonic_ns())
+        stock.write({key: value})
+        same(stock.get("--key-hex", key.hex()).stdout.strip(), value)
+        found = text_of(stock.first_answer('{"name": "pencil"}'))
+        check(found in (value, None), f"{found} is older than {value}")
+        return found is None
+    check(not counts_as_bytes(), "the schema is unknown")
+    for query in ("", "?permanent=true"):
+        registry.ok("DELETE", f"/subjects/disowned-key{query}")
+    cluster.until(counts_as_bytes, "the cached schema has expired")
+
+
 def short_keys_without_schema(cluster):
     """a key of 8 bytes whose schema is missing counts as a number only while nothing contradicts that"""
     stock = Stock(cluster, "short", partitions=1)

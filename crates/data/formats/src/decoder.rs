@@ -307,9 +307,12 @@ impl<S> Decoder<S> {
         }
     }
 
-    /// Whether the cache has the schema, which can be invalid.
-    pub fn knows(&self, id: SchemaId) -> bool {
-        matches!(self.entries.get(&id), Some(Entry::Found(..)))
+    /// Returns the relation of a schema in the cache. The schema can be invalid.
+    pub fn relation(&self, id: SchemaId) -> Option<Relation> {
+        match self.entries.get(&id)? {
+            Entry::Found(relation, _) => Some(*relation),
+            Entry::Missing { .. } => None,
+        }
     }
 
     /// Whether bytes that fail to decode are [`Decoded::Invalid`]. Once true, it stays true.

@@ -88,9 +88,10 @@ fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Vec<KeyText> {
         let value = decoding.field(&frames, index).and_then(|field| field.value.ok());
         let text = value.and_then(|value| reader.typed_key(&value, &[]).ok());
         let awaited = frame.as_ref().and_then(|frame| awaited_schema(decoding, frame));
-        texts.push(match (text.filter(|it| it.len() <= TEXT_BYTES_MAX), awaited) {
-            (Some(text), _) => KeyText::Decoded(text),
-            (None, Some(schema)) if decoding.key_decoder().knows(schema.id) => KeyText::MissingSubject(schema),
+        let relation = frame.as_ref().and_then(|frame| decoding.key_decoder().relation(frame.id));
+        texts.push(match (text.filter(|it| it.len() <= TEXT_BYTES_MAX).zip(relation), awaited) {
+            (Some((text, relation)), _) => KeyText::Decoded(text, relation),
+            (None, Some(schema)) if relation.is_some() => KeyText::MissingSubject(schema),
             (None, Some(schema)) => KeyText::MissingSchema(schema),
             (None, None) => KeyText::Plain,
         });

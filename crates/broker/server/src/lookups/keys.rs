@@ -1,6 +1,6 @@
 //! Turns the keys of records and of requests into the normal forms of `columns::key`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
@@ -11,6 +11,7 @@ use futures::future::{BoxFuture, LocalBoxFuture};
 use lookup::KeyHash;
 use protocol::messages::{GetValueRequest, KeyForm, RoundKey};
 use protocol::records::RecordRef;
+use registry::subject::Relation;
 use registry::wire::{KEY_HEADER, SchemaId};
 use tokio::runtime::Handle;
 
@@ -57,7 +58,8 @@ pub struct EncodedKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyText {
     /// The result of [`Reader::typed_key`].
-    Decoded(String),
+    /// The relation is that of its schema.
+    Decoded(String, Relation),
     /// No schema has written the key, so it counts as bytes.
     Plain,
     /// The key counts as bytes until the registry has its schema.
@@ -125,9 +127,9 @@ pub(super) struct Keys {
     widths: Widths,
     /// Whether a key had its schema id in a header. Its bytes alone then do not identify it.
     pub(super) has_header_ids: bool,
-    /// The schemas with which a key has become a text.
-    used_schemas: BTreeSet<Option<SchemaId>>,
-    /// Whether the registry has lost one of them. The old and the new records of a key then have different hashes.
+    /// The schemas with which a key has become a text, and the closest relation that each has had.
+    used_schemas: BTreeMap<Option<SchemaId>, Relation>,
+    /// Whether the registry has lost such a schema or relation. The records of a key then have different hashes.
     pub(super) has_lost_schema: bool,
     /// The schemas whose arrival has discarded indexes. The next indexes must not miss them again.
     arrived: BTreeSet<AwaitedSchema>,
@@ -162,7 +164,7 @@ impl Keys {
         }
         // The asking broker has found no text for these bytes, so their schema may be gone.
         if let [form] = &key.forms[..]
-            && self.used_schemas.contains(&schema_id(&form.text, None))
+            && self.used_schemas.contains_key(&schema_id(&form.text, None))
         {
             return self.hash_encoded(broker, EncodedKey::of(&form.text, None).as_slice(), &mut Awaited::default());
         }
@@ -206,16 +208,18 @@ impl Keys {
 
     fn hash_text(&mut self, key: &EncodedKey, text: KeyText, awaited: &mut Awaited) -> KeyHash {
         let id = schema_id(&key.bytes, key.header.as_deref());
-        if let KeyText::Decoded(text) = &text {
-            self.used_schemas.insert(id);
+        if let KeyText::Decoded(text, relation) = &text {
+            let closest = self.used_schemas.entry(id).or_insert(*relation);
+            *closest = Relation::max(*closest, *relation);
             self.has_header_ids |= key.header.is_some();
             return self.hash(text.as_bytes());
         }
         if matches!(text, KeyText::MissingSchema(_)) {
             self.counts.add_missing(id, key);
-            self.has_lost_schema |= self.used_schemas.contains(&id);
+            self.has_lost_schema |= self.used_schemas.contains_key(&id);
         }
         if let KeyText::MissingSchema(schema) | KeyText::MissingSubject(schema) = text {
+            self.has_lost_schema |= self.used_schemas.get(&id).is_some_and(|closest| *closest >= schema.relation);
             awaited.add(schema);
         }
         self.hash(&key.bytes)
@@ -290,7 +294,7 @@ pub(super) async fn forms(broker: &Arc<Broker>, request: &GetValueRequest) -> Re
     if text.is_none_or(|text| text.parse::<f64>().is_err()) {
         let encoded = Vec::from_iter(spellings.iter().filter_map(|bytes| EncodedKey::of(bytes, None)));
         for decoded in decode(broker, &request.topic, &encoded, BTreeSet::new()).await? {
-            if let KeyText::Decoded(decoded) = decoded {
+            if let KeyText::Decoded(decoded, _) = decoded {
                 spellings.insert(decoded.into_bytes());
             }
         }
