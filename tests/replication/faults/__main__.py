@@ -1,7 +1,7 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
     tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed, early-coordinator, leader-changes,
-                                    witness or witness-transactions. By default, upgrade and the last five do not run
+                                    forgotten-batches, witness or witness-transactions. By default, upgrade and the last six do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     PINGS                          1: the default sessions, with pings, instead of sessions of 3 s. The part mixed never has pings
     ROUNDS                          restarts of each node in a rolling restart (1)
@@ -21,6 +21,7 @@ from tests.harness.suite import NIGHTLY, Suite, selected
 from tests.replication.faults import early_coordinators, leader_changes, moving, nemesis, new_producers, rolling, swapping, transactional, witnessing
 from tests.replication.faults.chain import Chain
 from tests.replication.faults.disks import Disk
+from tests.replication.faults.kafka_bugs import retry_after_crash
 from tests.replication.faults.network import Network
 from tests.replication.faults.sample_histories import check_samples
 from tests.replication.faults.upgrading import UpgradeWorkload
@@ -134,6 +135,11 @@ def early_coordinator(suite, home):
     suite.step("Apache Kafka alone serves a group before it has loaded it", early_coordinators.reproduce, home)
 
 
+def forgotten_batches(suite, home):
+    for kind in swapping.KINDS:
+        suite.step(f"only Apache Kafka rejects a retry after a crash: {kind}", retry_after_crash, tempfile.mkdtemp(dir=home), kind)
+
+
 def changing_leaders(suite, home):
     suite.step("leader-changes: librdkafka writes each record once", leader_changes.run, home, SECONDS or 120)
     suite.step("leader-changes: librdkafka fails after an unclean election has lost its record", leader_changes.lose_record, tempfile.mkdtemp(dir=home))
@@ -145,8 +151,8 @@ def changing_leaders(suite, home):
 PARTS = {
     "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain,
     "mixed": mixed, "early-coordinator": early_coordinator, "leader-changes": changing_leaders, "witness": witness,
-    "witness-transactions": witness_transactions}
-BY_NAME = ["upgrade", "mixed", "early-coordinator", "leader-changes", "witness", "witness-transactions"]
+    "witness-transactions": witness_transactions, "forgotten-batches": forgotten_batches}
+BY_NAME = ["upgrade", "mixed", "early-coordinator", "leader-changes", "forgotten-batches", "witness", "witness-transactions"]
 
 
 def main():

@@ -2,6 +2,7 @@
 
 import subprocess
 import time
+from collections import Counter
 
 from confluent_kafka import Producer
 
@@ -13,8 +14,9 @@ from tests.harness.clusters import COMBINED, SECONDS_MAX, Cluster
 from tests.harness.kafka_tools import KafkaTools
 from tests.harness.replica_dumps import check_equal_dumps, verify_replicas
 from tests.harness.replica_logs import check_equal_logs
-from tests.replication.faults import nemesis, transactional
+from tests.replication.faults import kafka_bugs, nemesis, transactional
 from tests.replication.faults.early_coordinators import VERBOSE_JVM, Restarts, has_lost_its_group
+from tests.replication.faults.history import duplicates
 from tests.replication.faults.workload import Workload
 from tests.replication.migration import applications
 from tests.stress.soak.load import PARTITIONS
@@ -62,10 +64,20 @@ class Idempotent(Workload):
             self.add_consumer_line(group, consumer.name, words)
         self.consumers[self.spawn(consumer.client, f"{consumer.name}-again", "read", f"group.id={group}")] = group
 
+    def check_history(self, expected=()):
+        """Only Java has several batches in flight, so only its retries can be older than the last batch."""
+        summary = super().check_history([*expected, "duplicate"])
+        found = kafka_bugs.unexplained_duplicates(kafka_bugs.logs_of(self.cluster), self.history, "producer-java")
+        check(not found, f"{len(found)} × duplicate: {found[:3]}")
+        return f"{summary}, {len(duplicates(self.history))} written again because Apache Kafka rejected a retry"
+
 
 class Transactional(transactional.TransactionalWorkload):
     topics, topic_configs = ("ledger", "ledger-segments"), Idempotent.topic_configs
     names, pause_ms = {"java": ["java-1"], "confluent": ["confluent-1"]}, 400
+
+    def excused_errors(self):
+        return Counter(UNKNOWN=kafka_bugs.failed_commits(kafka_bugs.logs_of(self.cluster), self.names["confluent"]))
 
 
 class Shared:
@@ -79,7 +91,9 @@ class Shared:
     def start(self):
         configure_group(self.cluster[1], GROUP, {"share.auto.offset.reset": "earliest"})
         self.cluster.create_topic(TOPIC, partitions=PARTITIONS)
-        self.producer = Producer({"bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True, "socket.timeout.ms": 3_000, "log_level": 0})
+        # After a restart, Apache Kafka recognizes only the retry of the last batch.
+        self.producer = Producer({
+            "bootstrap.servers": self.cluster.bootstrap, "enable.idempotence": True, "max.in.flight": 1, "socket.timeout.ms": 3_000, "log_level": 0})
         self.worker = Worker(self.cluster)
 
     def note(self, error, message):

@@ -94,8 +94,11 @@ class TransactionalWorkload(Workload):
     def check_outcomes(self):
         outcomes, errors = Counter(event.outcome for event in events(self.history, Transaction)), Counter(self.errors)
         check(outcomes[ABORTED], "no transaction was aborted")
-        check(not FORBIDDEN_ERRORS & errors.keys(), f"the producers received {errors}")
+        check(not FORBIDDEN_ERRORS & (errors - self.excused_errors()).keys(), f"the producers received {errors}")
         return ", ".join(f"{count:,} {name}" for name, count in (outcomes + errors).most_common())
+
+    def excused_errors(self):
+        return Counter()
 
     def add_records_on_disk(self, partitions):
         """The segments also contain aborted records, so they are not part of this history."""
