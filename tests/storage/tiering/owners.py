@@ -120,13 +120,12 @@ def outage(cluster):
         History(copy, "second-claim").add().wait_until_only_in_tier()
     start, objects = topic.offset(EARLIEST_LOCAL), topic.objects()
     link.symlink_to(cluster.store.path)
-    cluster.until(lambda: any(cluster.store.path.rglob("*.conflict")) or topic.offset(EARLIEST_LOCAL) > start, "the original reacts")
-    if topic.offset(EARLIEST_LOCAL) > start:
-        topic.check_records()
     wait_for_status(cluster, "yeoul storage claim")
-    cluster.restart()
     refusal = cluster.yeoul("storage", "claim", "--execute", code=1).stderr
     check("Move to a new store" in " ".join(refusal.split()), refusal)
+    cluster.restart()
+    preview = cluster.yeoul("storage", "claim").stdout
+    check("they replace this cluster's" in preview, preview)
     same((topic.offset(EARLIEST_LOCAL), topic.objects()), (start, objects))
 
 

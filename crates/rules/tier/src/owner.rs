@@ -31,11 +31,6 @@ pub fn predecessors_key(cluster_id: &str, store_id: Uuid) -> String {
     format!("{cluster_id}/store/{store_id}.predecessors")
 }
 
-/// Returns the key of the object whose presence shows that a copy has taken the store from a running cluster.
-pub fn conflict_key(cluster_id: &str, store_id: Uuid) -> String {
-    format!("{cluster_id}/store/{store_id}.conflict")
-}
-
 /// Returns the processes that a claim takes for ended, and then those of `earlier` claims.
 ///
 /// `registered` must be newer than the heartbeat, and contain the claimant.

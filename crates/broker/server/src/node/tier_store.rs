@@ -10,7 +10,7 @@ use protocol::messages::TierHeartbeat;
 use quorum::CommittedImage;
 use store::{Listed, Store, StoreError, Upload};
 use tasks::watch;
-use tier::owner::{conflict_key, heartbeat_key, identity_key, permits, predecessors_key};
+use tier::owner::{heartbeat_key, identity_key, permits, predecessors_key};
 
 use super::Node;
 
@@ -140,15 +140,6 @@ impl TierStore {
     pub(crate) async fn is_displaced(&self) -> Result<bool, StoreError> {
         let store_id = self.await_id().await?;
         Ok(self.identified(self.predecessors(store_id)).await?.contains(&self.incarnation_id))
-    }
-
-    /// Whether a copy has taken the store from a running cluster.
-    pub(crate) async fn has_conflict(&self) -> Result<bool, StoreError> {
-        let key = conflict_key(&self.cluster_id, self.await_id().await?);
-        match self.get(&key).await {
-            Err(StoreError::NotFound(_)) => self.is_displaced().await,
-            found => found.map(|_| true),
-        }
     }
 
     /// Waits until this broker may change the store.

@@ -38,6 +38,7 @@ pub fn run(args: &ClaimArgs, out: &mut impl Write) -> Result<(), Failure> {
         (false, _) => format!("This cluster is not barred from {url}. Nothing was changed."),
         (true, false) => format!(
             "This cluster is barred from {url}. As the owner, it would delete objects that the other copy needs.\n\
+             If that copy has uploaded records, they replace this cluster's: see docs/how-to/operate/tiering.md.\n\
              Nothing was changed. If the other copy has stopped for good, add --execute."
         ),
         (true, true) => format!(

@@ -16,7 +16,7 @@ use crate::node::{ChangeError, Node};
 use crate::security::access::Access;
 
 const PARALLEL_CHECKS: usize = 16;
-const CONFLICT: &str = "A copy has taken the store from a running cluster, so its uploads could replace this cluster's \
+const DISPLACED: &str = "A copy has claimed the store while this broker ran. Its uploads could replace this cluster's \
     records. Move to a new store: see \"A copy of the cluster\" in docs/how-to/operate/tiering.md.";
 
 impl Guard for RestoreTierRequest {
@@ -83,8 +83,8 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
     let refusal = |error: StoreError| {
         request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)))
     };
-    if image.cluster.has_tier_store(node.id) && request.claims_store && has_conflict(node).await.map_err(refusal)? {
-        return Err(request.refused(0, ErrorCode::InvalidRequest, Some(CONFLICT.to_owned())));
+    if image.cluster.has_tier_store(node.id) && request.claims_store && is_displaced(node).await.map_err(refusal)? {
+        return Err(request.refused(0, ErrorCode::InvalidRequest, Some(DISPLACED.to_owned())));
     }
     if image.cluster.has_tier_store(node.id) && !request.claims_store {
         check_store(node).await.map_err(refusal)?;
@@ -101,9 +101,9 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
 }
 
 /// The claim of a cluster without a bar changes nothing, so it needs no check.
-async fn has_conflict(node: &Node) -> Result<bool, StoreError> {
+async fn is_displaced(node: &Node) -> Result<bool, StoreError> {
     let is_barred = node.quorum.image().image.tiers.is_barred();
-    Ok(is_barred && node.tier_store()?.has_conflict().await?)
+    Ok(is_barred && node.tier_store()?.is_displaced().await?)
 }
 
 /// The command writes to the store itself, so it must get neither a bare mount point nor the store of another owner.

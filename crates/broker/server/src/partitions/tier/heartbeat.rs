@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::tier::owner::{self, Action, Settings, Watch, conflict_key, heartbeat_key, identity_key, predecessors_key};
+use ::tier::owner::{self, Action, Settings, Watch, heartbeat_key, identity_key, predecessors_key};
 use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
 use protocol::Uuid;
 use protocol::messages::{CommitTierRequest, TierHeartbeat};
@@ -16,21 +16,13 @@ use crate::node::tier_store::TierStore;
 use crate::node::{LastSuccess, Node};
 
 const IDENTITY: &str = "A cluster of Yeoul recognizes its store by the name of this file. Do not delete it.\n";
-const CONFLICT: &str = "A copy has taken this store from a running cluster of Yeoul. Do not delete this file.\n";
 
 /// Runs until the node stops. Without the feature, it has no timer.
 pub(super) async fn run(node: Arc<Node>, success: LastSuccess) {
     let mut published = node.published.clone();
     while let Ok(Some(store_id)) = published.wait_for(|it| id_of(it).is_some()).await.map(|it| id_of(&it)) {
         let Ok(store) = node.tier_store() else { return };
-        let mut task = Heartbeats {
-            node: &node,
-            store,
-            store_id,
-            watch: new_watch(&node),
-            has_unstored_conflict: false,
-            success: &success,
-        };
+        let mut task = Heartbeats { node: &node, store, store_id, watch: new_watch(&node), success: &success };
         task.follow().await;
         let _ = node.tier_store.rounds.send_replace(Ok(()));
         if let Err(error) = task.release().await {
@@ -64,8 +56,6 @@ struct Heartbeats<'a> {
     store: TierStore,
     store_id: Uuid,
     watch: Watch,
-    /// The controller has accepted the broker epoch of this process, although it is among the predecessors.
-    has_unstored_conflict: bool,
     success: &'a LastSuccess,
 }
 
@@ -92,7 +82,6 @@ impl Heartbeats<'_> {
 
     /// A later round repeats what the controller has not answered.
     async fn round(&mut self) -> Result<(), StoreError> {
-        self.store_conflict().await?;
         let image = &self.node.published().image;
         let Some(registered) = self.registered().filter(|_| !image.tiers.is_barred()) else {
             self.watch = new_watch(self.node);
@@ -104,12 +93,13 @@ impl Heartbeats<'_> {
         let found = self.store.heartbeat(self.store_id).await?;
         let predecessors = self.store.predecessors(self.store_id).await?;
         if predecessors.contains(&self.node.tier_store.incarnation_id) {
-            self.has_unstored_conflict |= self.record(true).await;
-            return self.store_conflict().await;
+            // The controller rejects this report from a process that has a successor.
+            self.record(true).await;
+            return Ok(());
         }
         match self.watch.note_read(&found, &registered, self.node.host.clock.uptime_ms()) {
             Action::Wait => self.success.record_if(owner::permits(&found, self.node.tier_store.incarnation_id)),
-            Action::Bar => _ = self.record(true).await,
+            Action::Bar => self.record(true).await,
             // A broker that the heartbeat omits would take its own cluster for a copy.
             _ if self.node.catch_up().await.is_err() => {}
             // With outdated metadata, a replaced process would take its successor for a predecessor.
@@ -176,20 +166,9 @@ impl Heartbeats<'_> {
         self.store.unchecked.put(&predecessors_key(&self.node.cluster_id, self.store_id), sealed).await
     }
 
-    /// Lets `yeoul storage claim` refuse also after a restart of this broker.
-    async fn store_conflict(&mut self) -> Result<(), StoreError> {
-        if self.has_unstored_conflict {
-            self.store.check_identity().await?;
-            self.store.unchecked.put(&conflict_key(&self.node.cluster_id, self.store_id), CONFLICT.into()).await?;
-            self.has_unstored_conflict = false;
-        }
-        Ok(())
-    }
-
-    /// Returns whether the controller has accepted the report. It rejects a process that has a successor.
-    async fn record(&self, is_barred: bool) -> bool {
+    async fn record(&self, is_barred: bool) {
         let request = CommitTierRequest { store_id: self.store_id, is_barred, ..Default::default() };
-        self.node.commit_tier(request).await.is_ok()
+        let _ = self.node.commit_tier(request).await;
     }
 
     /// The owner leaves an empty store, because Apache Kafka rejects the default store's folder.
@@ -197,8 +176,7 @@ impl Heartbeats<'_> {
         if !owner::permits(&self.store.heartbeat(self.store_id).await?, self.node.tier_store.incarnation_id) {
             return Ok(());
         }
-        let keys = [identity_key, heartbeat_key, predecessors_key, conflict_key]
-            .map(|key| key(&self.node.cluster_id, self.store_id));
+        let keys = [identity_key, heartbeat_key, predecessors_key].map(|key| key(&self.node.cluster_id, self.store_id));
         self.store.unchecked.delete(&keys).await
     }
 }
