@@ -1,4 +1,7 @@
-"""Restarts the nodes one at a time under load. The brokers and the clients have their default timeouts."""
+"""Restarts the nodes one at a time under load. The brokers and the clients have their default timeouts.
+
+One error does not count: the consumer of librdkafka repeats a commit for a few seconds while its new coordinator loads.
+"""
 
 import os
 import shutil

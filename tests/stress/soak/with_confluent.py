@@ -3,10 +3,12 @@
 import sys
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
 from tests.stress.soak.load import (
     ASSIGNED, DELIVERY_MS_MAX, ERROR, GROUP, TOPICS, Pace, UntilTerminated, name_of, place_of, say, settings_in, value_of)
+
+COORDINATOR_LOAD_SECONDS_MAX = 5
 
 
 def delivered(number):
@@ -75,9 +77,20 @@ def handle_records(consumer, seconds):
 def commit(consumer):
     """Commits the offsets. If this fails, during a restart or a rebalance, the next commit includes them."""
     try:
-        consumer.commit(asynchronous=False)
+        commit_when_loaded(consumer)
     except KafkaException as error:
         say(ERROR, f"commit failed: {error!r}")
+
+
+def commit_when_loaded(consumer):
+    """librdkafka retries a commit only twice, 100 ms apart. A new coordinator can need longer for its log, also in Apache Kafka."""
+    end = time.monotonic() + COORDINATOR_LOAD_SECONDS_MAX
+    while True:
+        try:
+            return consumer.commit(asynchronous=False)
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.COORDINATOR_LOAD_IN_PROGRESS or time.monotonic() > end:
+                raise
 
 
 if __name__ == "__main__":
