@@ -99,7 +99,7 @@ def main():
     if default_kind() != "yeoul":
         print("-     the packages exist only for Yeoul", flush=True)
         return suite.end()
-    areas = selected(suite, ["packages", *AREAS, "minimal"], by_name=["sources"])
+    areas = selected(suite, ["packages", *AREAS, "minimal"], by_name=["sources", "clone"])
     if "packages" in areas:
         check_packages(suite)
     try:

@@ -13,6 +13,7 @@ from tests.onboarding.packaging.image.build import CACHE, DEBIAN, DISTROLESS, co
 
 RELEASE = REPOSITORY / "packaging" / "release"
 WORKFLOW = REPOSITORY / ".github" / "workflows" / "release.yml"
+PACKAGE = "target/package"
 IMAGE = "registry.example.com/team/yeoul"
 
 
@@ -56,19 +57,49 @@ def base_image(home):
     return "container-image://localhost/base"
 
 
-def builds_all(home):
-    home.mkdir()
-    folder = home / "files"
+def with_substitutes(home, **more):
+    """Returns an environment in which packaging/release needs no registry."""
     copy_duckdb(home / "duckdb")
     contexts = dict.fromkeys([DEBIAN, DISTROLESS], base_image(home)) | {"duckdb": home / "duckdb"}
     flags = " ".join(f"--build-context={name}={source}" for name, source in contexts.items())
-    printed = run(RELEASE, yeoul_binary(), folder, env=environment(home, IMAGE=IMAGE, BUILD_FLAGS=flags))
-    check("ok    README.md:" in printed, "the commands of the README did not run")
+    return environment(home, BUILD_FLAGS=flags, **more)
+
+
+def builds_all(home):
+    home.mkdir()
+    folder = home / "files"
+    check_files(folder, run(RELEASE, yeoul_binary(), folder, env=with_substitutes(home, IMAGE=IMAGE)))
+    (image,) = json.loads(run("tar", "-xOf", *folder.glob("*-image.tar.gz"), "manifest.json"))
+    wanted = images_of_chart(folder)
+    check(wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}")
+
+
+def builds_in_clone(clone):
+    """Compiles the programs too. tests/nightly limits the time."""
+    with tempfile.TemporaryDirectory(prefix="yeoul-release-") as home:
+        command = ["bash", "-o", "pipefail", "-c", 'packaging/release 2>&1 | tee "$PWD.log"']
+        check_files(clone / PACKAGE, run(*command, cwd=clone, env=with_substitutes(Path(home)), timeout=None))
+
+
+def load_image(clone):
+    """Gives the image of the clone's release the name that the pages use."""
+    (file,) = (clone / PACKAGE).glob("*-image.tar.gz")
+    run("docker", "load", "--input", file)
+    (name,) = images_of_chart(clone / PACKAGE)
+    run("docker", "tag", name, "yeoul")
+    return name
+
+
+def check_files(folder, printed):
+    for package in ("archive", "wheel"):
+        section = printed.partition(f"program of the {package}\n")[2].partition("\n===")[0]
+        check("ok    README.md:" in section, f"the {package} did not run the commands of the README")
     files = sorted(file.name for file in folder.iterdir() if file.suffix != ".sha256")
     check(len(files) == 5 and sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}")
-    (image,) = json.loads(run("tar", "-xOf", *folder.glob("*-image.tar.gz"), "manifest.json"))
-    wanted = set(re.findall(r'image: "?([^"\s]+)', run("helm", "template", *folder.glob("*.tgz"))))
-    check(wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}")
+
+
+def images_of_chart(folder):
+    return set(re.findall(r'image: "?([^"\s]+)', run("helm", "template", *folder.glob("*.tgz"))))
 
 
 def pushes_images(home):

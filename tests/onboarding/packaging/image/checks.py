@@ -1,27 +1,42 @@
 """Builds the images, and runs their checks with Docker."""
 
+import os
+from pathlib import Path
+
 from tests.harness.checks import check
 from tests.harness.suite import NIGHTLY
 from tests.onboarding.packaging.image import commands, compose, libraries, pages, sources, variables, volumes
 from tests.onboarding.packaging.image.build import build_full, build_minimal, debian, run
 from tests.onboarding.packaging.image.containers import Project
 from tests.onboarding.packaging.image.daemon import DISK, docker_daemon, require_privileges
+from tests.onboarding.packaging.release import builds_in_clone, load_image
 
 AREAS = {"pages": pages, "commands": commands, "variables": variables, "volumes": volumes, "testcontainers": libraries, "compose": compose}
 
 
 def check_images(suite, areas):
-    """With the area `sources`, Docker compiles the programs. Afterwards, this process has no network. Raises `NoDocker`."""
+    """With the area `sources`, Docker compiles the programs. With `clone`, packaging/release does so in the folder $CLONE.
+
+    Afterwards, this process has no network. Raises `NoDocker`.
+    """
     require_privileges()
     download(suite, areas)
+    if "clone" in areas and not suite.step("packaging/release in a new clone", builds_in_clone, Path(os.environ["CLONE"])):
+        return
     with docker_daemon():
-        if not suite.step("docker build", sources.build_from_sources if "sources" in areas else build_full, DISK / "full"):
+        if not provide_image(suite, areas):
             return
         for name in areas:
             if name in AREAS:
                 check_area(suite, name, AREAS[name])
         if "minimal" in areas:
             suite.nightly_step("the minimal image works without a shell", in_project, works_without_a_shell)
+
+
+def provide_image(suite, areas):
+    if "clone" in areas:
+        return suite.step("docker load", load_image, Path(os.environ["CLONE"]))
+    return suite.step("docker build", sources.build_from_sources if "sources" in areas else build_full, DISK / "full")
 
 
 def download(suite, areas):

@@ -9,6 +9,7 @@ import subprocess
 
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX
 from tests.harness.checks import check, same, wait_until
+from tests.onboarding.examples.documents import blocks
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import console_status, read, write
 
@@ -61,6 +62,17 @@ def the_demo_of_the_readme_prints_addresses_that_the_host_reaches(project):
         same(int(json.loads(answer)["rows"][0][0]), 1)
 
 
+def the_commands_of_the_readme_work_in_the_container(project):
+    wanted = [block for block in blocks("README.md") if re.search("^yeoul ", block.commands, re.MULTILINE)]
+    check(wanted, "README.md has no commands of Yeoul")
+    demo = project.start(command=["demo"]).healthy()
+    demo.said("is ready")
+    for block in wanted:
+        block.check_output(demo.call(shlex.join(["bash", "-e", "-o", "pipefail", "-c", f"exec 2>&1\n{block.commands}"])))
+    demo.stop()
+    return f"{len(wanted)} blocks"
+
+
 def a_broker_has_a_health_check_sql_and_a_lake(project):
     follow(project, commands_of(PAGE, "Start a broker"))
     commands = commands_of(PAGE, "SQL and the lake")
@@ -92,4 +104,4 @@ def compose_starts_a_cluster(project):
 
 CHECKS = [the_demo_of_the_readme_prints_addresses_that_the_host_reaches]
 NIGHTLY_CHECKS = [a_broker_has_a_health_check_sql_and_a_lake, the_flags_of_the_table_open_the_console_and_the_registry, a_broker_gets_tls_and_logins,
-                  compose_starts_a_cluster]
+                  compose_starts_a_cluster, the_commands_of_the_readme_work_in_the_container]
