@@ -133,9 +133,14 @@ class FeatureNemesis(Nemesis):
 
     def pause_clients(self, *_):
         """The coordinators must abort the open transactions."""
+        def is_open():
+            return any(open_transactions(self.cluster[1], [LEDGER]))
+
         def pause_in_transaction():
+            if not is_open():  # A client cannot log in between pauses in quick succession.
+                return False
             self.signal_clients(signal.SIGSTOP)
-            was_open = any(open_transactions(self.cluster[1], [LEDGER]))
+            was_open = is_open()
             check_none_hangs(self.cluster, LEDGER)
             self.signal_clients(signal.SIGCONT)
             return was_open
