@@ -1,5 +1,6 @@
 """Starts all clients on one cluster, and has the checks of all features."""
 
+import json
 import time
 
 from tests.data.lake.lakes import Lake
@@ -35,6 +36,8 @@ class FeatureWorkload:
 
     def save_notes(self):
         (self.cluster.home / "shop.lines").write_text("".join(f"{write}\n" for write in self.shop.notes.writes))
+        if self.levels:
+            (self.cluster.home / "levels.json").write_text(json.dumps(self.levels.samples))
 
     def start(self):
         self.cluster.start()
