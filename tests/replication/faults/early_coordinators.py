@@ -9,6 +9,7 @@ from tests.harness.checks import check
 from tests.harness.clusters import BROKER, COMBINED, Cluster, error_of
 from tests.replication.cluster.failover import Member
 from tests.replication.cluster.topics import PREFERRED, Topic, expect
+from tests.replication.faults.kafka_bugs import logs_of
 
 VERBOSE_JVM = [*TEST_JVM, "-Dyeoul.coordinators.log=INFO"]
 # Apache Kafka logs this at the end of the second load.
@@ -18,7 +19,7 @@ COMMITS, PARTITIONS = 300, 100
 
 
 def traces(cluster):
-    return sum(node.log.read_text(errors="replace").count(TRACE) for node in cluster.nodes)
+    return logs_of(cluster).count(TRACE)
 
 
 def has_lost_its_group(process, log):

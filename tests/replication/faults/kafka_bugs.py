@@ -30,7 +30,8 @@ def forgotten_positions(log, history, producer):
     positions = sorted({(event.partition, event.offset) for event in events(history, Sent, Polled) if event.value[0] == producer})
     for log_end, partition, retried_sequence, last_sequence in REJECTED_BATCH.findall(log):
         count = int(last_sequence) - int(retried_sequence) + 1
-        if count > 0:
+        # Apache Kafka must recognize the last batch, also from a snapshot that Yeoul has written.
+        if count > 1:
             yield from [(name, offset) for name, offset in positions if name == partition and offset < int(log_end)][-count:]
 
 
