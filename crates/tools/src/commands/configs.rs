@@ -20,7 +20,7 @@ pub use arguments::ConfigsArgs;
 use entities::{EntityType, Name};
 
 use crate::connection::block_on;
-use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::java::order::{DEFAULT_CAPACITY, listed_topics, name_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
 use crate::terminal::table::Output;
@@ -132,12 +132,7 @@ fn named(names: Vec<String>) -> impl Iterator<Item = Name> {
 /// Returns the sorted names of all entities of a type. Topics are in the order of Kafka's tool.
 async fn existing(cluster: &mut Cluster, kind: EntityType) -> Result<Vec<String>, Failure> {
     let mut names: Vec<String> = match kind {
-        EntityType::Topics => {
-            let topics = cluster.topics().await?.into_iter();
-            let mut names: Vec<String> = topics.filter_map(|topic| topic.name).collect();
-            sort_as_java_map(&mut names, DEFAULT_CAPACITY, |name| name_hash(name));
-            return Ok(names);
-        }
+        EntityType::Topics => return Ok(listed_topics(cluster.metadata(None, false).await?.topics)),
         EntityType::Brokers | EntityType::BrokerLoggers => {
             let nodes = cluster.describe_nodes(false).await?.brokers;
             return Ok(nodes.iter().map(|node| node.broker_id.to_string()).collect());

@@ -17,7 +17,7 @@ use super::consumer_groups::reset::{self, Goal, Scenario, TopicChoice};
 use super::streams_groups::{delete_topics, topology};
 use crate::connection::{Brokers, CLUSTER, Settings, block_on, connect, now_ms};
 use crate::group_kind::{failure, if_found, print};
-use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
+use crate::java::order::listed_topics;
 use crate::terminal::failure::{Failure, say_error};
 
 const EXAMPLES: &str = "\
@@ -101,9 +101,9 @@ impl<'a> Application<'a> {
 
     async fn reset(mut self, goal: &Goal) -> Result<(), Failure> {
         self.stop_classic_members().await?;
-        let topics = self.cluster.topics().await?.into_iter().filter(|topic| !topic.is_internal);
-        let mut topics: Vec<String> = topics.filter_map(|topic| topic.name).collect();
-        sort_as_java_map(&mut topics, DEFAULT_CAPACITY, |name| name_hash(name));
+        let mut topics = self.cluster.metadata(None, false).await?.topics;
+        topics.retain(|topic| !topic.is_internal);
+        let topics = listed_topics(topics);
         if self.args.dry_run {
             print(["----Dry run displays the actions which will be performed when running Streams Reset Tool----"])?;
         }

@@ -1,6 +1,9 @@
 //! Sorts entries in the order of a Java hash map, in which Kafka's tools print them.
 //! Scripts compare the output, so it must be the same.
 
+use protocol::ErrorCode;
+use protocol::messages::metadata_response::MetadataResponseTopic;
+
 /// The default capacity of Java's `HashMap`.
 pub const DEFAULT_CAPACITY: usize = 16;
 
@@ -9,6 +12,15 @@ pub const DEFAULT_CAPACITY: usize = 16;
 pub fn sort_as_java_map<T>(entries: &mut [T], capacity: usize, hash: impl Fn(&T) -> u32) {
     let buckets = buckets(entries.len(), capacity);
     entries.sort_by_key(|entry| bucket(hash(entry), buckets));
+}
+
+/// Returns the names of the existing topics in the order of Java's `Admin.listTopics`. Pass the topics in the order of
+/// the broker's response, because names in the same bucket keep that order.
+pub fn listed_topics(mut topics: Vec<MetadataResponseTopic>) -> Vec<String> {
+    topics.retain(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
+    let mut names: Vec<String> = topics.into_iter().filter_map(|topic| topic.name).collect();
+    sort_as_java_map(&mut names, DEFAULT_CAPACITY, |name| name_hash(name));
+    names
 }
 
 /// Returns the final number of buckets: a power of two, of which at most three quarters are used.
@@ -60,6 +72,13 @@ mod tests {
         sorted.sort_unstable();
         sort_as_java_map(&mut sorted, printed.len(), |name| name_hash(name));
         assert_eq!(sorted, printed);
+    }
+
+    #[test]
+    fn listed_topics_in_one_bucket_keep_the_order_of_the_response() {
+        let topic = |name: &str| MetadataResponseTopic { name: Some(name.to_owned()), ..Default::default() };
+        let response = vec![topic("measured"), topic("cluster"), topic("internal-remote")];
+        assert_eq!(listed_topics(response), ["internal-remote", "measured", "cluster"]);
     }
 
     #[test]
