@@ -244,6 +244,8 @@ ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", 
                     "topics": {"delayMs", "oldPartitions"},
                     "consumer-groups": {"action", "reason", "rejectedMembers", "clientIds", "hosts", "owner", "principal", "principals", "records",
                                         "executed"}}
+# Fields that only a broker of Yeoul reports: the details of `lastRebalance`.
+YEOUL_FIELDS = {"consumer-groups": {"cause", "description", "timestamp"}}
 # Fields whose names are settings.
 MAPS = {"configs"}
 
@@ -289,6 +291,7 @@ class Json:
     def __init__(self, commands, conventions):
         self.places = {"broker": commands.broker.bootstrap, "home": str(commands.broker.home)}
         self.told = rows()
+        self.unreported = YEOUL_FIELDS if commands.broker.is_apache_kafka() else {}
         self.wanted = {" ".join(path) for path in conventions.helps if "--output" in conventions.flags(path)}
 
     def all_are_looked_at(self):
@@ -306,7 +309,9 @@ class Json:
             found |= names(value)
         told = fields(command, self.told)
         check(found <= told, f"missing on the page: {found - told}")
-        check(told - found <= ELSEWHERE_FIELDS.get(command, set()), f"only on the page: {told - found}")
+        missing = told - found - ELSEWHERE_FIELDS.get(command, set())
+        unreported = self.unreported.get(command, set())
+        check(missing == unreported, f"only on the page: {missing}, expected: {unreported}")
 
 
 def exits(commands):
