@@ -69,7 +69,8 @@ def tier(cluster):
 def lake(cluster):
     """the lake reaches a private bucket"""
     node, location = cluster[1], f"{cluster.store.url}/lake"
-    History(cluster, "table", configs={"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.table.enable": "true"}).add(1)
+    without_copy = {"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.backup.enable": "false"}
+    History(cluster, "table", configs=without_copy | {"yeoul.table.enable": "true"}).add(1)
     with proxy_to(cluster.home, node.link.target[1]) as (proxy, authority):
         environment = variables(cluster.store, proxy)
         with Lake(node, location=location, environment=environment) as failing:
