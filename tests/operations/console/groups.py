@@ -162,10 +162,12 @@ def reserve_by_button(setup):
 
 
 def traffic_charts(setup):
+    """Checks the history first, because the page of a topic fetches its messages, which counts as a read."""
+    history = setup.browser.api("/topics/busy")["history"]
+    check(any(point["value"] for point in history["produced"]), "the chart has no traffic")
+    check(not any(point["value"] for point in history["consumed"]), f"an unread topic has reads: {history['consumed']}")
     for path in ("/topics/busy", "/brokers"):
         same(len(setup.browser.get(path).page.one(id="traffic").all("svg", role="img")), 2)
-    check(any(point["value"] for point in setup.browser.api("/topics/busy")["history"]["produced"]), "the chart has no traffic")
-    check(not any(point["value"] for point in setup.browser.api("/topics/busy")["history"]["consumed"]), "an unread topic has reads")
 
 
 def figures(setup):
