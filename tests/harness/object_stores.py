@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import fcntl
 import os
 import re
 import shutil
@@ -75,18 +76,26 @@ class SeaweedFs(Server):
         return S3FileSystem(access_key=self.KEY, secret_key=self.SECRET, endpoint_override=self.address, scheme="http", region="us-east-1")
 
 
+def install_azurite():
+    """Returns the program. Suites can run side by side, and two runs of npm damage each other's files."""
+    folder = cache() / f"azurite-{AZURITE_VERSION}"
+    program = folder / "node_modules" / ".bin" / "azurite-blob"
+    with open(cache() / "azurite.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not program.exists():
+            subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"], check=True)
+    return program
+
+
 class Azurite(Server):
     """Microsoft's emulator of Azure's blob storage. npm downloads it once."""
 
     ACCOUNT, SECRET = "yeoul", base64.b64encode(b"yeoul-container-secret").decode()
 
     def __init__(self, home, bucket):
-        folder, port = cache() / f"azurite-{AZURITE_VERSION}", reserve_port()
+        port = reserve_port()
         self.bucket, self.url, self.address = bucket, f"az://{bucket}", f"127.0.0.1:{port}"
-        program = folder / "node_modules" / ".bin" / "azurite-blob"
-        if not program.exists():
-            subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"], check=True)
-        command = [program, "--blobPort", str(port), "--location", home, "--disableTelemetry", "--skipApiVersionCheck"]
+        command = [install_azurite(), "--blobPort", str(port), "--location", home, "--disableTelemetry", "--skipApiVersionCheck"]
         self.run(home, command, {"AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.SECRET}"})
 
     def create_bucket(self):
