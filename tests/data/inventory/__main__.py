@@ -93,8 +93,8 @@ def spares_the_cluster(broker):
     with started(*LAKE, "--bootstrap-server", broker.bootstrap) as run:
         next(line for line in run.stderr if "] ok " in line)
         run.terminate()
-        run.communicate()
-    check(run.returncode == 128 + signal.SIGTERM, f"exit code {run.returncode}")
+        _, progress = run.communicate()
+    check(run.returncode == 128 + signal.SIGTERM, f"exit code {run.returncode} after: {progress}")
     left = yeoul("topics", "--list", "--exclude-internal").split() + yeoul("consumer-groups", "--list").split()
     check(left == ["inventory"], f"the cluster has {left}")
 
