@@ -137,6 +137,15 @@ class Supervisor:
         self.environment = {**os.environ, "TMPDIR": str(folder), "PYTHONDONTWRITEBYTECODE": "1"}
         LIBC.prctl(PR_SET_CHILD_SUBREAPER, 1)  # so that `stop` can wait for grandchildren
         threading.Thread(target=self.record_peaks, daemon=True).start()
+        self.ignored_exits = []
+        sys.unraisablehook = self.note_ignored
+
+    def note_ignored(self, ignored):
+        """Python ignores the exit of a signal handler that runs during a fork or in a destructor."""
+        if isinstance(ignored.exc_value, SystemExit):
+            self.ignored_exits.append(ignored.exc_value.code)
+        else:
+            sys.__unraisablehook__(ignored)
 
     def start(self, title, command, **options):
         return Process(self, title, command, **options)
@@ -145,7 +154,9 @@ class Supervisor:
         return self.start(title, command, ends=True, **options).finish()
 
     def check(self):
-        """Fails if a server has ended."""
+        """Fails if a server has ended. Exits if Python has ignored a signal's exit."""
+        if self.ignored_exits:
+            sys.exit(self.ignored_exits.pop())
         for process in self.processes:
             if process.child and not process.ends and process.child.poll() is not None:
                 raise process.failure()
