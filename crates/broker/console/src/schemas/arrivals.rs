@@ -108,7 +108,7 @@ impl Search<'_> {
             let target = format!("/schemas?deleted=true&offset={offset}&limit={limit}");
             let page: Vec<Version> = self.client.call("GET", &target, None).await?;
             // The pages overlap by one version, because a deletion can move a version to a page that was already read.
-            if offset > 0 && page.first() != previous.last() && page != previous {
+            if previous.len() > 1 && page.first() != previous.last() && page != previous {
                 return Err(Error::Unavailable("the registry's list of schemas is changing".to_owned()));
             }
             for version in &page {
@@ -116,11 +116,11 @@ impl Search<'_> {
                 let listed = guid.into_iter().chain([SchemaId::Number(version.id)]);
                 ids.extend(listed.filter(|id| self.awaits(*id, &version.subject)));
             }
-            // A registry without pages sends all versions at once.
-            if page.len() != limit {
+            // A registry can choose another size for its pages, or have none. So a short page does not end the list.
+            if page.is_empty() || page.last() == previous.last() {
                 return Ok(ids);
             }
-            offset += limit - 1;
+            offset += (page.len() - 1).max(1);
             previous = page;
         }
     }
@@ -173,10 +173,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_deletion_between_pages_hides_no_schema() {
-        let steady = |target: &str| versions(if target.contains("offset=199&") { 200..=202 } else { 1..=200 });
         let shifted = |target: &str| versions(if target.contains("offset=0&") { 1..=200 } else { 202..=202 });
         assert_eq!(count(Relation::Foreign, shifted).await, None);
-        assert_eq!(count(Relation::Foreign, steady).await, Some(2));
+    }
+
+    #[tokio::test]
+    async fn the_registry_chooses_the_size_of_its_pages() {
+        fn page<const SIZE: i32>(target: &str) -> Value {
+            let offset = target.split('&').find_map(|pair| pair.strip_prefix("offset=")?.parse::<i32>().ok());
+            let offset = offset.expect("each request has an offset");
+            versions(offset + 1..=(offset + SIZE).min(400))
+        }
+        for answer in [page::<1>, page::<2>, page::<100>, page::<200>, page::<250>, page::<1_000>] {
+            assert_eq!(count(Relation::Foreign, answer).await, Some(100));
+        }
     }
 
     #[tokio::test]
