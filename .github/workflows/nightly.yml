@@ -40,7 +40,7 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 270
+    timeout-minutes: ${{ matrix.part == 'release' && 360 || 270 }} # GitHub allows no more than 360
     # The same container as in checks.yml.
     container:
       image: rust:1.95-bookworm
