@@ -46,9 +46,14 @@ impl Consumed {
         }
     }
 
+    /// Returns at least a millisecond, so that a shorter run also has rates.
+    fn printed_time(&self) -> Duration {
+        whole_millis(self.time).max(Duration::from_millis(1))
+    }
+
     /// Formats the columns after the first two: the amounts of the whole run and the rates of this interval.
     pub fn columns(&self, total: &Consumed) -> String {
-        let time = whole_millis(self.time);
+        let time = self.printed_time();
         let rebalancing = whole_millis(self.rebalancing);
         let fetching = time.saturating_sub(rebalancing);
         let mb = self.bytes as f64 / MB;
@@ -68,7 +73,7 @@ impl Consumed {
 
     /// Like [`columns`](Consumed::columns), for a share group.
     pub fn share_columns(&self, total: &Consumed) -> String {
-        let time = whole_millis(self.time);
+        let time = self.printed_time();
         let rate = |amount| decimal(per_second(amount, time), 4);
         let mb_rate = rate(self.bytes as f64 / MB);
         let record_rate = rate(self.records as f64);
@@ -88,7 +93,7 @@ impl Consumed {
 
     /// Returns the statistics as JSON, with the start and end time. Rates that are not a number are null.
     pub fn json(&self, start: &str, end: &str) -> Value {
-        let time = whole_millis(self.time);
+        let time = self.printed_time();
         let rebalancing = whole_millis(self.rebalancing);
         let fetching = time.saturating_sub(rebalancing);
         let mb = self.bytes as f64 / MB;
@@ -130,6 +135,14 @@ mod tests {
         let earlier = consumed(90, 1 << 20, 1_500, 1_000);
         assert_eq!(all.since(&earlier).columns(&all), "2.0000, 2.0000, 290, 400.0000, 0, 500, 2.0000, 400.0000");
         assert_eq!(all.since(&earlier).share_columns(&all), "2.0000, 2.0000, 400.0000, 290, 500");
+    }
+
+    #[test]
+    fn a_run_below_a_millisecond_has_rates() {
+        let none = Consumed { time: Duration::from_micros(300), ..Consumed::default() };
+        assert_eq!(none.share_columns(&none), "0.0000, 0.0000, 0.0000, 0, 1");
+        assert_eq!(none.columns(&none), "0.0000, 0.0000, 0, 0.0000, 0, 1, 0.0000, 0.0000");
+        assert_eq!(none.share_json("a", "b")["recordsPerSecond"], json!(0.0));
     }
 
     #[test]
