@@ -20,6 +20,9 @@ PARTITIONS = 2
 LINES = [f"{number:05}-{'x' * 200}" for number in range(2_000)]
 PIPE_BYTES_MIN = 60_000
 SESSION_SECONDS = 6
+# After a kill, Apache Kafka loads its groups and starts their session timers. But it opens its port only after its old registration has
+# expired, which takes 9 s (broker.session.timeout.ms). No client can keep a shorter session.
+KAFKA_RESTART_SESSION_SECONDS = 15
 AWAY_SECONDS_MAX = 7
 AWAY = f"max.poll.interval.ms={AWAY_SECONDS_MAX * 1000}"
 OUT = "more than max.poll.interval.ms"
@@ -108,13 +111,13 @@ def ids(commands, group):
     return sorted(member["consumerId"] for member in commands.members(group))
 
 
-def outlives(commands, group, before):
+def outlives(commands, group, before, session_seconds=SESSION_SECONDS):
     """Checks that the group keeps its only member for longer than the session timeout."""
     begin = time.monotonic()
 
     def is_session_over():
         check(ids(commands, group) == before and len(before) == 1, f"the members are {ids(commands, group)}, not {before}")
-        return time.monotonic() > begin + 1.5 * SESSION_SECONDS
+        return time.monotonic() > begin + 1.5 * session_seconds
     wait_until(is_session_over, SECONDS_MAX, "the session timeout has passed")
 
 
@@ -191,13 +194,14 @@ def survives(commands):
     """Kills and restarts the broker under a blocked member, which must stay in the group."""
     fill_topic(commands)
     group = "survives"
-    with blocked(commands, group, "classic", *SESSION["classic"]) as member:
+    session_seconds = KAFKA_RESTART_SESSION_SECONDS if commands.broker.is_apache_kafka() else SESSION_SECONDS
+    with blocked(commands, group, "classic", f"session.timeout.ms={session_seconds * 1000}", "heartbeat.interval.ms=300") as member:
         before = ids(commands, group)
         commands.broker.kill()
         commands.broker.restart()
         describe = ("consumer-groups", "--describe", "--group", group, "--members")
         wait_until(lambda: commands.json(*describe).returncode == 0, SECONDS_MAX, "the group is available again")
-        outlives(commands, group, before)
+        outlives(commands, group, before, session_seconds)
         member.drain()
         wait_until(lambda: sorted(member.lines) == LINES, SECONDS_MAX, "every line was printed once")
         member.stop()
