@@ -18,7 +18,7 @@ from tests.replication.faults.disks import Disk
 from tests.stress.soak.features import planted
 from tests.stress.soak.features.cluster import Bucket, FeatureCluster
 from tests.stress.soak.features.faults import FeatureNemesis, FeatureWitnessNemesis, ProbedNetwork
-from tests.stress.soak.features.levels import NOISE
+from tests.stress.soak.features.levels import DEFAULT_NODE, NODE_ALLOCATOR, UNITS
 from tests.stress.soak.features.routines import answered
 from tests.stress.soak.features.shop import CONFIGS
 from tests.stress.soak.features.workload import FeatureWorkload
@@ -36,6 +36,9 @@ def prepare(home, roles, seed, stack):
     os.environ.update(NO_PROXY="*", no_proxy="*")  # The new network reaches no proxy.
     cluster = FeatureCluster(home, roles)
     network = ProbedNetwork(cluster.nodes, stack)
+    for node in cluster.nodes:
+        if node.id != DEFAULT_NODE:
+            node.wrapper = [*node.wrapper, "env", NODE_ALLOCATOR]
     disks = {node.id: stack.enter_context(Disk(node, DISK_MEGABYTES)) for node in cluster.nodes}
     bucket = Bucket(stack.enter_context(SeaweedFs(home / "bucket", "soak")), ROUTER)
     cluster.configure(bucket.settings)
@@ -63,7 +66,7 @@ def final_checks(workload):
     yield "no erased bytes have returned", workload.eraser.check_erased
     yield "all replicas are whole", workload.check_replicas
     yield "the bucket has no garbage", answered, workload.check_garbage
-    for unit in NOISE:
+    for unit in UNITS:
         yield f"the {unit} stay level", workload.levels.check, unit
 
 

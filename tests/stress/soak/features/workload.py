@@ -9,7 +9,7 @@ from tests.harness.clusters import COMBINED
 from tests.operations.security.secured import USER
 from tests.stress.soak.features.cluster import FeatureCluster
 from tests.stress.soak.features.eraser import Eraser
-from tests.stress.soak.features.levels import Levels
+from tests.stress.soak.features.levels import LAKE_ALLOCATOR, Levels
 from tests.stress.soak.features.logs import LEDGER, Idempotent, Transactional
 from tests.stress.soak.features.routines import Routines, Unavailable, answered
 from tests.stress.soak.features.shop import CONFIGS, ORDERS, Shop
@@ -47,7 +47,7 @@ class FeatureWorkload:
             self.cluster.create_topic(topic, configs=configs, partitions=PARTITIONS)
         answered(self.shop.register_schema)
         self.routines.every(1, self.shop.order)
-        self.lake = self.stack.enter_context(Lake(self.cluster, *self.cluster.flags()[2:], "--erasure-grace-ms", "2000"))
+        self.lake = self.stack.enter_context(Lake(self.cluster, *self.cluster.flags()[2:], "--erasure-grace-ms", "2000", environment=LAKE_ALLOCATOR))
         self.eraser = Eraser(self.shop, self.bucket, self.lake)
         for part in self.logs:
             part.start()
