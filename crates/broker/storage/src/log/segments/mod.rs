@@ -133,8 +133,9 @@ pub(super) struct LoadedSegments {
 impl LogSegments {
     pub(super) fn new(partition_dir: Arc<PartitionDir>, state: Arc<LogState>, loaded: LoadedSegments) -> LogSegments {
         assert!(are_ascending(&loaded.list), "the loaded segments of {} are out of order", state.id);
+        let is_empty = loaded.list.iter().all(|segment| segment.size() == 0);
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
-        let names_unsynced = !loaded.finished || state.offsets.destaged_end() == 0;
+        let names_unsynced = !loaded.finished || is_empty;
         let destage = DestageState {
             dir_unsynced: names_unsynced,
             root_unsynced: names_unsynced,

@@ -33,6 +33,7 @@ impl LogSegments {
     }
 
     /// Creates the files of an empty partition. They need no flush, because a start creates them again.
+    /// A log that opens them flushes their names before it relies on them.
     pub(in crate::log) fn create_first_segment(&self) -> Result<(), StorageError> {
         let mut locked = self.lock();
         let base_offset = self.state.tail.read().end_offset();

@@ -73,6 +73,29 @@ fn a_large_append_is_on_disk_without_the_journal() {
     assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
 }
 
+#[sim::test]
+fn a_large_append_to_a_log_that_was_empty_at_a_clean_shutdown_survives_a_power_failure() {
+    for seed in 0..16 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        log.become_follower(info().leader_epoch).unwrap();
+        log.truncate_fully_and_start_at(23, info().leader_epoch).unwrap();
+        // The shutdown creates the first segment.
+        dir.close().unwrap();
+        drop((dir, log));
+
+        let (dir, _) = open(&disk, 2);
+        let log = create(&dir);
+        assert_eq!(append(&log, 1, 5_000).unwrap(), 23);
+        disk.lose_power(&SeededRandom::new(seed));
+        drop((dir, log));
+
+        let (dir, _) = open(&disk, 3);
+        assert_eq!(read_all(&create(&dir), 23).len(), 1, "seed {seed}");
+    }
+}
+
 /// Returns the number of bytes that the kernel fetches from the disk for a read. Always 0 on a tmpfs.
 fn bytes_from_disk(read: impl FnOnce()) -> u64 {
     let total = || {
