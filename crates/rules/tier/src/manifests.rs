@@ -52,8 +52,9 @@ pub fn trim(manifest: &mut TierManifest, start: i64) {
 }
 
 /// Returns whether a manifest still offers records below `start`. A restore would bring them back.
+/// A manifest without objects offers those of the tail backups.
 pub fn needs_trim(manifest: &TierManifest, start: i64) -> bool {
-    manifest.objects.first().is_some_and(|first| first.end_offset <= start || manifest.log_start_offset < start)
+    manifest.log_start_offset < start || manifest.objects.first().is_some_and(|first| first.end_offset <= start)
 }
 
 /// Returns whether an empty manifest may replace a damaged one. That makes all its objects garbage, so the start must

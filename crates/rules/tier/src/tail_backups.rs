@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use protocol::messages::TierEpoch;
+use protocol::messages::{TierEpoch, TierPointer};
 
 use crate::Folder;
 
@@ -141,23 +141,27 @@ impl Coverage {
     }
 }
 
-/// When a leader deletes tail backups. It lags by one round: if a new start has moved the tier's end, a restore needs
-/// the tail backups until the metadata backup has that start.
+/// When a leader deletes tail backups. It lags by one round, so that a running restore can finish its reads.
+///
+/// A committed manifest must have their records, or a start above them. The pointer's start is not enough, because
+/// the metadata backup can lack it for any time.
 #[derive(Debug, Default)]
 pub struct DeletionSchedule {
-    previous_tier_end: i64,
+    covered_end: i64,
     deleted_below: i64,
 }
 
 impl DeletionSchedule {
     /// Returns the offset for [`is_garbage`], if a deletion is due in this round.
     pub fn due_below(&self) -> Option<i64> {
-        (self.deleted_below < self.previous_tier_end).then_some(self.previous_tier_end)
+        (self.deleted_below < self.covered_end).then_some(self.covered_end)
     }
 
-    /// Notes a successful round, and the tier's end at its beginning.
-    pub fn note_round(&mut self, tier_end: i64) {
-        self.deleted_below = self.previous_tier_end;
-        self.previous_tier_end = tier_end;
+    /// Notes a successful round. `trimmed_below` is the offset of the leader's last complete trim, or 0.
+    pub fn note_round(&mut self, pointer: &TierPointer, trimmed_below: i64) {
+        // A new start also moves the end of an empty tier, without a manifest.
+        let covered_end = if pointer.start < pointer.end { pointer.end } else { trimmed_below };
+        self.deleted_below = self.covered_end;
+        self.covered_end = self.covered_end.max(covered_end);
     }
 }

@@ -83,6 +83,17 @@ fn a_leader_deletes_tail_backups_once_and_one_round_late() {
     let mut schedule = DeletionSchedule::default();
     for (tier_end, expected) in [(10, None), (20, Some(10)), (20, Some(20)), (20, None), (30, None), (30, Some(30))] {
         assert_eq!(schedule.due_below(), expected, "{schedule:?}");
-        schedule.note_round(tier_end);
+        schedule.note_round(&TierPointer { start: 0, end: tier_end, ..Default::default() }, 0);
+    }
+}
+
+#[test]
+fn expired_tail_backups_stay_until_a_manifest_has_the_new_start() {
+    let mut schedule = DeletionSchedule::default();
+    for (start, trimmed_below, expected) in
+        [(13, 0, None), (13, 0, None), (16, 13, Some(13)), (16, 13, None), (16, 16, Some(16))]
+    {
+        schedule.note_round(&TierPointer { start, end: start, ..Default::default() }, trimmed_below);
+        assert_eq!(schedule.due_below(), expected, "{schedule:?}");
     }
 }

@@ -67,6 +67,12 @@ fn a_trim_keeps_the_object_and_the_epoch_of_the_start() {
 }
 
 #[test]
+fn a_manifest_without_objects_also_gets_a_new_start() {
+    let empty = TierManifest { log_start_offset: 8, ..Default::default() };
+    assert_eq!([8, 13].map(|start| needs_trim(&empty, start)), [false, true]);
+}
+
+#[test]
 fn a_start_beyond_the_end_empties_the_tier_and_uploads_continue_there() {
     let mut manifest = manifest(4);
     let TierPointer { end, last_epoch, bytes, .. } = pointer_to(&manifest, name(5), 33);

@@ -63,7 +63,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) 
     let mut stored = None::<Image>;
     let mut compared_at = Instant::now();
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
-        // The leaders delete tail backups one interval after a new start, so that start must be in the store sooner.
+        // A restore brings deleted records back until the store has their partition's new start.
         let interval = Duration::from_millis(node.config().tier.backup_interval_ms) / 2;
         let compares_all = compared_at.elapsed() >= interval;
         compared_at = if compares_all { Instant::now() } else { compared_at };

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use ::tier::Folder;
@@ -95,6 +96,8 @@ pub(super) struct Leader {
     pub(super) term: Term,
     pub(super) folder: Folder,
     pub(super) copy: Mutex<CopyState>,
+    /// The committed manifest, if there is one, starts at or above this offset.
+    pub(super) trimmed_below: AtomicI64,
     pub(super) progress: Arc<Mutex<Progress>>,
     /// Ends the pause of the upload loop.
     pub(super) has_work: Arc<Notify>,
@@ -160,8 +163,17 @@ impl Leader {
         let served = Arc::clone(served);
         let (running, ended) = oneshot::channel();
         let has_work = Arc::clone(&progress.lock().has_work);
-        let leader =
-            Leader { node: Arc::clone(node), tier, served, term, folder, copy: Mutex::default(), progress, has_work };
+        let leader = Leader {
+            node: Arc::clone(node),
+            tier,
+            served,
+            term,
+            folder,
+            copy: Mutex::default(),
+            trimmed_below: AtomicI64::new(0),
+            progress,
+            has_work,
+        };
         node.scheduler.spawn("tier-leader", Phase::Broker, async move {
             tokio::select! {
                 biased;

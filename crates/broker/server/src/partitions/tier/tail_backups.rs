@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::tier::seal;
@@ -177,14 +178,14 @@ impl TailBackupWriter<'_> {
     }
 
     async fn delete_garbage(&mut self) -> Result<(), TierError> {
-        let tier_end = self.tier_end();
+        let pointer = self.leader.pointer().unwrap_or_default();
         if let Some(offset) = self.deletions.due_below() {
             let _turn = self.leader.tier.tail_backups.0.acquire().await;
             let mut keys = list(self.leader).await?;
             keys.retain(|key| tail_backups::is_garbage(key, offset));
             self.leader.node.tier_store()?.delete(&keys).await?;
         }
-        self.deletions.note_round(tier_end);
+        self.deletions.note_round(&pointer, self.leader.trimmed_below.load(Ordering::Relaxed));
         Ok(())
     }
 }

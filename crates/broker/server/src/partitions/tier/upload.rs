@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ::tier::adoption::{self, Overlap};
 use ::tier::gap::{self, Answer, Resolution};
@@ -226,11 +227,13 @@ impl<'a> Copier<'a> {
 
     async fn trim(&mut self, pointer: &TierPointer, start: i64) -> Result<(), TierError> {
         let mut manifest = self.manifest(pointer).await?;
-        if manifests::needs_trim(&manifest, start) {
+        // A first manifest from here would pass for a finished first copy. No tail backup precedes the first manifest.
+        if !pointer.manifest.is_empty() && manifests::needs_trim(&manifest, start) {
             manifests::trim(&mut manifest, start);
             self.commit(pointer, self.next_name(pointer), manifest).await?;
         }
         self.schedule.note_trim(start);
+        self.leader.trimmed_below.store(start, Ordering::Relaxed);
         Ok(())
     }
 
