@@ -57,6 +57,7 @@ const EARLIEST: i64 = -2;
 pub enum Phase {
     Faults,
     LastRequests,
+    Purge,
     Receipts,
     Schemas,
     FullIsr,
@@ -171,6 +172,10 @@ impl Clients {
             clients.extend(changes.leaving.is_none().then(|| self.lookups.growth.run(connect()).boxed_local()));
         }
         clients.count().await;
+        if self.has(Feature::Deletions) && self.has(Feature::Backup) && self.events.contains(Event::ClockSkew) {
+            self.phase.set(Phase::Purge);
+            backups::purge_kept_copies(connect()).await;
+        }
         if self.has(Feature::Erasures) {
             self.phase.set(Phase::Receipts);
             self.erasures.await_receipts(connect()).await;

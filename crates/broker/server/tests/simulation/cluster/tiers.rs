@@ -297,6 +297,8 @@ impl Cluster<'_> {
 }
 
 mod tests {
+    use std::sync::atomic::Ordering;
+
     use super::super::bad_machines::scenario;
     use super::super::layout::Layout;
     use super::*;
@@ -313,6 +315,23 @@ mod tests {
             let duration = Duration::from_secs(3);
             bucket.state().outages.extend((1..=3).map(|id| (id, (Outage::Unmounted, uptime() + duration, 1))));
             cluster.run_for(duration);
+        });
+    }
+
+    #[test]
+    fn a_purge_deletes_a_copy_whose_deadline_comes_from_a_wrong_clock() {
+        let mut layout = Layout::of(1..=1, 2..=4);
+        layout.features.enable_backup(&SeededRandom::new(0));
+        layout.features.enable(Feature::Deletions);
+        scenario(layout, |cluster| {
+            let clients = cluster.clients;
+            cluster.nodes[0].clock.skew_ms.store(1_800_000, Ordering::Relaxed);
+            clients.events.add(Event::ClockSkew);
+            cluster.run_until("the store keeps a copy with a manifest", |_| {
+                let newest = clients.tiers.newest.borrow();
+                let mut partitions = newest.image.tiers.restorable().flat_map(|(_, kept)| &kept.partitions);
+                partitions.any(|it| !it.pointer.manifest.is_empty())
+            });
         });
     }
 

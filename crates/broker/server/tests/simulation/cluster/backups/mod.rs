@@ -8,13 +8,14 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::messages::ElectLeadersRequest;
+use protocol::ErrorCode;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::{ElectLeadersRequest, RestoreTierRequest};
 
 use super::Cluster;
 use super::absence::KEYS_TOPIC;
 use super::clients::Clients;
-use super::connections::Connections;
+use super::connections::{Connections, accepted};
 use super::events::Event;
 use crate::clients::{PARTITIONS, TOPIC};
 use crate::history::Known;
@@ -45,6 +46,26 @@ pub async fn elect_empty_replicas(mut connections: Connections<'_>) {
     while connections.clients.continues_after(1_000).await {
         connections.ask_any_broker(&request, 2).await;
     }
+}
+
+/// Purges the kept copies. A wrong clock can delay their expiry beyond the end of the run.
+pub async fn purge_kept_copies(mut connections: Connections<'_>) {
+    connections.client_id = client::REPORT_CLIENT_ID;
+    connections.retry(try_purge).await;
+}
+
+async fn try_purge(connections: &mut Connections<'_>) -> Option<()> {
+    let list = RestoreTierRequest { lists_kept: true, ..Default::default() };
+    let listed = connections.ask_any_broker(&list, 0).await?;
+    accepted("RestoreTier", listed.error_code, &[])?;
+    for kept in listed.kept.into_iter().filter_map(|deletion| deletion.kept) {
+        let topic_id = kept.new_topic_id;
+        let purge = RestoreTierRequest { purges_kept: true, topic_name: kept.name, topic_id, ..Default::default() };
+        let response = connections.ask_any_broker(&purge, 0).await?;
+        // A copy stays while an eligible replica is out of sync.
+        accepted("RestoreTier", response.error_code, &[ErrorCode::PolicyViolation])?;
+    }
+    Some(())
 }
 
 impl Cluster<'_> {
