@@ -139,7 +139,7 @@ impl<'a> Listing<'a> {
             BTreeSet::from_iter(keys_of(self.folder, manifest).chain([self.folder.key(&self.pointer.manifest)]));
         let unnamed = self.numbered().filter(|(key, number)| *number <= self.number && !named.contains(*key));
         // A former leader's tail backup can arrive after the usual deletion.
-        let end = manifest.objects.last().map_or(0, |last| last.end_offset);
+        let end = manifest.objects.last().map_or(manifest.log_start_offset, |last| last.end_offset);
         let tail_backups = self.keys.iter().filter(|key| crate::tail_backups::is_garbage(key, end));
         unnamed.map(|(key, _)| key).chain(tail_backups).cloned().partition(|key| key.ends_with(".manifest")).into()
     }

@@ -106,6 +106,16 @@ fn a_failed_upload_is_garbage_only_after_the_commit_of_its_number() {
 }
 
 #[test]
+fn a_late_tail_backup_is_garbage_below_the_start_of_an_empty_manifest() {
+    let folder = folder();
+    let empty = TierManifest { log_start_offset: 13, ..Default::default() };
+    let raised = pointer_to(&empty, name(2), 16);
+    let expired = folder.key("pieces/8.13.1.1.piece");
+    let listing = Listing::new(&folder, &raised, [expired.clone(), folder.key("pieces/13.16.1.1.piece")]);
+    assert_eq!(listing.garbage(&empty).concat(), [expired]);
+}
+
+#[test]
 fn a_listing_reveals_lost_commits_and_another_store() {
     let contradicts =
         |pointer: TierPointer, keys: Vec<String>| Listing::new(&folder(), &pointer, keys).contradicts_pointer();
