@@ -86,7 +86,9 @@ pub fn choose_manifest(
         let is_overruled = last_leader.is_some_and(|(leader_epoch, epochs)| {
             leader_epoch > name.leader_epoch && epoch_before(epochs, end) > name.leader_epoch
         });
-        (!is_overruled, name.number, manifest.objects.iter().all(&exists), name.leader_epoch, end)
+        let is_complete = manifest.objects.iter().all(&exists);
+        // A failed trim can arrive late, after the leader has deleted the tail backups below a higher start.
+        (!is_overruled, name.number, is_complete, name.leader_epoch, end, manifest.log_start_offset)
     })
 }
 

@@ -3,6 +3,7 @@
 use protocol::Uuid;
 use protocol::messages::{TierEpoch, TierManifest, TierObject, TierPointer};
 use tier::manifests::{Listing, append, dropped_keys, end_of_gap, needs_trim, pointer_to, trim};
+use tier::restore::choose_manifest;
 use tier::retention::{Extent, Limits, Untiered};
 use tier::schedule::Schedule;
 use tier::{Folder, ManifestName, ObjectBuilder};
@@ -70,6 +71,15 @@ fn a_trim_keeps_the_object_and_the_epoch_of_the_start() {
 fn a_manifest_without_objects_also_gets_a_new_start() {
     let empty = TierManifest { log_start_offset: 8, ..Default::default() };
     assert_eq!([8, 13].map(|start| needs_trim(&empty, start)), [false, true]);
+}
+
+#[test]
+fn a_late_trim_does_not_lower_the_start_of_a_restore() {
+    let trimmed = |log_start_offset| (name(2), TierManifest { log_start_offset, ..Default::default() });
+    for starts in [[13, 16], [16, 13]] {
+        let (_, chosen) = choose_manifest(Vec::from(starts.map(trimmed)), None, |_| true).unwrap();
+        assert_eq!(chosen.log_start_offset, 16);
+    }
 }
 
 #[test]
