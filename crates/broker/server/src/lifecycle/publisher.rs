@@ -515,6 +515,8 @@ impl Publisher {
             self.stop_leading(topic, number);
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
+        // Rule 11 of the witness: at a gap, the absent broker would discard the second copy of the older records.
+        log.set_compaction_suspended(assigned.needs_witness());
         log.set_backup_end(assigned.committed.image.tiers.backup_end(topic.id, number));
         let name = log.id().topic_partition();
         if !self.check_backup(assigned, &log, &directory)? {
@@ -816,6 +818,12 @@ impl Assigned<'_> {
         let known = self.known;
         let is_witness = self.kind == ReplicaKind::Witness;
         !known.has_committed_records(node_id) && (is_witness || known.isr.len() >= in_sync_min(self.settings, known))
+    }
+
+    /// Whether the partition can commit records only with the witness.
+    fn needs_witness(&self) -> bool {
+        let has_witness = self.committed.image.cluster.witness().is_some();
+        has_witness && self.known.brokers_in_sync().count() < 2 && in_sync_min(self.settings, self.known) == 2
     }
 
     fn missing_records(&self, node_id: i32) -> MissingRecords {

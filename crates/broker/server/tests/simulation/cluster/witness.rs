@@ -121,7 +121,7 @@ fn a_witness_joins_although_its_links_fail_again_and_again() {
 }
 
 #[test]
-fn tombstones_wait_for_an_absent_broker_but_not_for_the_witness() {
+fn compaction_waits_for_an_absent_broker_but_not_for_the_witness() {
     let mut layout = Layout::with_witness();
     layout.features = Features::compaction();
     scenario(layout, |cluster| {
@@ -129,6 +129,9 @@ fn tombstones_wait_for_an_absent_broker_but_not_for_the_witness() {
         cluster.clients.absence.expects_removal.set(true);
         cluster.stay_away(BROKERS[1], false);
         cluster.run_for(Duration::from_secs(3));
+        // Found by seed 111363, in which the leader lost its disk during the new copy.
+        let discarded = cluster.nodes[BROKERS[1]].disk.files("-stray");
+        assert!(discarded.is_empty(), "the broker has discarded the second copy of its records: {discarded:?}");
     });
 }
 

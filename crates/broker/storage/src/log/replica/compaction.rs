@@ -12,10 +12,11 @@ pub(super) fn lacks_offset(header: &BatchHeader, next: i64) -> bool {
 }
 
 impl Log {
-    /// Returns whether the log can be compacted: its topic is compacted, and it is neither closed nor deleted. The
-    /// metadata log is never compacted.
+    /// Returns whether the log can be compacted: its topic is compacted, and it is neither closed nor deleted, nor is
+    /// its compaction suspended. The metadata log is never compacted.
     pub(crate) fn is_cleanable(&self) -> bool {
         self.state.config.load().compacted
+            && !self.state.status.is_compaction_suspended()
             && !self.is_deleted()
             && !self.is_truncating()
             && !self.is_closed()
@@ -26,6 +27,12 @@ impl Log {
     /// markers. An opened log assumes that they are not, until this call or [`become_leader`](Log::become_leader).
     pub fn set_all_in_sync(&self, are_all_in_sync: bool) {
         self.state.status.set_all_in_sync(are_all_in_sync);
+    }
+
+    /// Suspends or resumes compaction. Unlike a [pause](Log::pause_cleaner), this also cancels a running cleaning.
+    /// Erasures, repairs and retention continue.
+    pub fn set_compaction_suspended(&self, is_suspended: bool) {
+        self.state.status.set_compaction_suspended(is_suspended);
     }
 
     /// Returns whether a replica or a copy in another log directory can have a record without its tombstone or marker.

@@ -14,6 +14,7 @@ pub(in crate::log) struct Status {
     is_half_loaded: AtomicBool,
     has_consumers: AtomicBool,
     are_all_in_sync: AtomicBool,
+    is_compaction_suspended: AtomicBool,
     is_unflushed_fetchable: AtomicBool,
     /// The leader epoch after the fenced one, or 0.
     first_unfenced_epoch: AtomicI64,
@@ -92,6 +93,14 @@ impl Status {
 
     pub(in crate::log) fn set_all_in_sync(&self, are_all_in_sync: bool) {
         self.are_all_in_sync.store(are_all_in_sync, Ordering::Release);
+    }
+
+    pub(in crate::log) fn is_compaction_suspended(&self) -> bool {
+        self.is_compaction_suspended.load(Ordering::Acquire)
+    }
+
+    pub(in crate::log) fn set_compaction_suspended(&self, is_suspended: bool) {
+        self.is_compaction_suspended.store(is_suspended, Ordering::Release);
     }
 
     pub(in crate::log) fn is_unflushed_fetchable(&self) -> bool {
