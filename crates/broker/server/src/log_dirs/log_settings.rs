@@ -56,8 +56,9 @@ pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: 
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
     let is_journal_set = broker.values().is_set(YEOUL_JOURNAL_BYTES_MAX);
     let journal_share = if is_journal_set { u64::MAX } else { memory.journal_bytes };
-    // Retention starts only when the topic's own settings are known.
-    let default = LogConfig { retention: RetentionRules::KEEP, ..of(&TopicConfig::resolve(broker, &Overrides::new())) };
+    let of_broker = of(&TopicConfig::resolve(broker, &Overrides::new()));
+    // Retention and compaction wait for the topic's own settings. A log gets them only when its partition has a leader.
+    let default = LogConfig { retention: RetentionRules::KEEP, compacted: false, ..of_broker };
     LogDirOptions {
         journal_bytes_max: broker.logs.journal_bytes_max.min(journal_share),
         journal_backlog_bytes_max: if is_journal_set { u64::MAX } else { base.journal_backlog_bytes_max },
@@ -183,6 +184,15 @@ mod tests {
         assert_eq!(["false", "true"].map(deletes), [true, false]);
         let ms = |local| rules([("retention.ms", "5"), ("local.retention.ms", local)]).ms;
         assert_eq!(["3", "9", "-1"].map(ms), [3, 5, 5].map(Some));
+    }
+
+    #[test]
+    fn a_log_is_not_compacted_before_it_has_the_settings_of_its_topic() {
+        let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
+        properties.set("log.cleanup.policy", "compact");
+        let (broker, _) = BrokerConfig::new(&properties).unwrap();
+        let options = of_directory(&broker, &LogDirOptions::default(), MemoryShares::of(16 << 30));
+        assert!(!options.default_config.compacted);
     }
 
     #[test]
