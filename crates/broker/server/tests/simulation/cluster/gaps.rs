@@ -1,6 +1,6 @@
 //! The records that retention, compaction and erasures may remove. Each other missing record is lost.
 
-use protocol::records::ControlType;
+use protocol::records::{BatchHeader, ControlType};
 
 use super::clients::Clients;
 use super::events::Event;
@@ -46,10 +46,26 @@ impl Clients {
         };
         let known = self.history.known.borrow();
         let later = (gap.partition, missing.record.offset + 1)..(gap.partition, i64::MAX);
-        match self.is_committed(gap.partition, missing) {
+        match self.is_committed(gap.partition, missing) && !self.has_expired_outcome(gap.partition, missing) {
             true => known.range(later).any(|(_, later)| replaces(later)).then_some(Event::CompactedRecord),
             false => Some(Event::CompactedAbortedRecord),
         }
+    }
+
+    /// Whether nothing has shown the outcome of a record's transaction, and retention may have deleted its marker.
+    fn has_expired_outcome(&self, partition: i32, Known { header, record, .. }: &Known) -> bool {
+        // A marker with a still newer epoch ends a later transaction.
+        let is_its_marker = |later: &BatchHeader| {
+            later.is_control()
+                && later.producer_id == header.producer_id
+                && later.producer_epoch <= header.producer_epoch.saturating_add(1)
+        };
+        let known = self.history.known.borrow();
+        let mut later = known.range((partition, record.offset)..(partition, i64::MAX));
+        header.is_transactional()
+            && record.timestamp < self.history.expired_below_ms()
+            && self.outcomes.is_committed(transaction_number(record)).is_none()
+            && !later.any(|(_, later)| is_its_marker(&later.header))
     }
 
     /// Whether a record is for `read_committed` consumers. Its transaction must have ended.
@@ -73,9 +89,10 @@ impl Clients {
 
 mod tests {
     use protocol::compression::Compression;
-    use protocol::records::BatchBuilder;
+    use protocol::records::{BatchBuilder, end_txn_marker};
 
     use super::super::layout::Layout;
+    use super::super::outcomes::record_value;
     use super::*;
     use crate::history::Cleanup;
     use crate::world::now_ms;
@@ -106,5 +123,26 @@ mod tests {
     #[should_panic(expected = "lost the record at partition=0 offset=1")]
     fn the_removal_of_the_last_record_of_a_key_is_found() {
         check(Cleanup { is_compacted: true, retention_ms: Some(1_000) }, [("a", 0), ("b", 0), ("a", 0)]);
+    }
+
+    #[test]
+    fn only_an_unseen_marker_excuses_the_compaction_of_a_transaction_without_an_outcome() {
+        sim::Schedule::run(0, 0, || {
+            let mut layout = Layout::of(1..=1, 1..=1);
+            layout.features.cleanup = Cleanup { is_compacted: true, retention_ms: Some(1_000) };
+            let clients = Clients::new(layout, 0);
+            let number = clients.outcomes.begin(false);
+            clients.outcomes.request_commit(number);
+            let value = record_value(number, 0, 0);
+            let builder = BatchBuilder::new(0, Compression::None).producer(7, 0, 0).transactional();
+            clients.history.add(0, 0, &builder.append(now_ms() - 2_000, None, Some(value.as_bytes()), &[]).build());
+            let missing = clients.history.known.borrow()[&(0, 0)].clone();
+            let gap = Gap { partition: 0, offsets: 0..1, seen_ms: now_ms(), expired_below_ms: i64::MIN };
+            assert!(clients.explain(&gap, &missing).is_some());
+            clients.history.add(0, 3, &end_txn_marker(0, 7, 2, true, 0));
+            assert!(clients.explain(&gap, &missing).is_some(), "this marker commits a later transaction");
+            clients.history.add(0, 1, &end_txn_marker(0, 7, 1, true, 0));
+            assert!(clients.explain(&gap, &missing).is_none(), "a committed record is lost");
+        });
     }
 }
