@@ -97,12 +97,12 @@ impl Cluster<'_> {
         self.clients.check_gaps();
     }
 
-    /// Needs a whole metadata log. New and replaced brokers can start at a snapshot of the only voter, so its log
-    /// counts too.
+    /// Needs a whole metadata log. Brokers can replace theirs by a snapshot of the only voter. The operator can make
+    /// any controller the only voter, so the logs of the controllers count too.
     fn check_unclean(&self, replicas: &[&StoredLog], logs: &BTreeMap<i32, Logs>) {
-        let only_voter = self.nodes.iter().find(|node| self.layout.controllers == (node.id..=node.id));
-        let voter_logs = only_voter.filter(|node| !logs.contains_key(&node.id)).map(recover);
-        let metadata_logs = logs.values().chain(&voter_logs).filter_map(|logs| logs.get(names::METADATA_DIR));
+        let controllers = self.nodes.iter().filter(|node| !self.layout.brokers.contains(&node.id));
+        let controller_logs: Vec<Logs> = controllers.map(recover).collect();
+        let metadata_logs = logs.values().chain(&controller_logs).filter_map(|logs| logs.get(names::METADATA_DIR));
         let whole_logs = metadata_logs.filter(|log| log.start == 0);
         let metadata_log = whole_logs.max_by_key(|log| log.end()).expect("a node has the whole metadata log");
         for log in replicas.iter() {
