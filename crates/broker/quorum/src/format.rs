@@ -11,7 +11,7 @@ use protocol::messages::{MetadataRecord, VotersRecord, voters_record};
 use protocol::{EncodeError, Uuid, metadata_record};
 use storage::files::meta_properties::{self, MetaProperties};
 use storage::files::snapshot::{self, SnapshotWriter};
-use storage::files::{FileError, names};
+use storage::files::{FileError, make_durable_dir, names};
 use thiserror::Error;
 
 use crate::directories::{self, VerifyError, new_directory_id};
@@ -248,7 +248,7 @@ impl Formatter<'_> {
         let kind = self.kind(path);
         let directory_id = self.directory_id(kind);
         let disk = &*self.host.disk;
-        make_durable_dir(disk, path)?;
+        make_durable_dir(disk, path).map_err(|source| FormatError::Io { path: path.to_owned(), source })?;
         snapshot::store(disk, &path.join(snapshot::BOOTSTRAP), &self.bootstrap)?;
         if kind != DirectoryKind::Data
             && let Some(voters) = self.voters(directory_id)
@@ -305,7 +305,7 @@ impl Formatter<'_> {
     /// Writes the first snapshot of the metadata log, which contains only the voters (KIP-853).
     fn store_voters(&self, path: &Path, voters: VotersRecord) -> Result<(), FormatError> {
         let dir = path.join(names::METADATA_DIR);
-        make_durable_dir(&*self.host.disk, &dir)?;
+        make_durable_dir(&*self.host.disk, &dir).map_err(|source| FormatError::Io { path: dir.clone(), source })?;
         let now_ms = self.host.clock.now_ms();
         let content = SnapshotWriter::new(0, now_ms, now_ms, Some(voters))?.finish();
         Ok(snapshot::store(&*self.host.disk, &dir.join(names::of_snapshot(0, 0)), &content)?)
@@ -338,17 +338,4 @@ fn bootstrap_checkpoint(host: &Host, records: &[MetadataRecord]) -> Result<Bytes
         writer.push(&metadata_record::encode(record, 0)?);
     }
     Ok(writer.finish())
-}
-
-/// Creates a directory with its parents, and flushes every new directory entry.
-fn make_durable_dir(disk: &dyn Disk, path: &Path) -> Result<(), FormatError> {
-    let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && !disk.exists(dir);
-    let new: Vec<&Path> = path.ancestors().take_while(is_new).collect();
-    let io_error = |source| FormatError::Io { path: path.to_owned(), source };
-    disk.create_dir_all(path).map_err(io_error)?;
-    for dir in new.iter().rev() {
-        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-        disk.sync_dir(parent.unwrap_or(Path::new("."))).map_err(io_error)?;
-    }
-    Ok(())
 }

@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 pub use ids::{TopicIdPartition, TopicPartition};
-pub use whole::{load_whole, remove_if_there, set_marker, store_whole};
+pub use whole::{load_whole, make_durable_dir, remove_if_there, set_marker, store_whole};
 
 /// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

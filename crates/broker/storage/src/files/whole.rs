@@ -1,4 +1,4 @@
-//! Reads and replaces small files as a whole.
+//! Reads and replaces small files as a whole, and creates their directories.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,6 +60,24 @@ pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<bool, FileError> 
     removed.map(|()| true).map_err(|source| FileError::Io { path: path.to_owned(), source })
 }
 
+/// Creates a directory with its parents, and flushes every new directory entry. Does nothing if the path exists.
+///
+/// # Errors
+/// The error of the operating system if the creation or a flush fails.
+pub fn make_durable_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    if disk.exists(path) {
+        return Ok(());
+    }
+    let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && !disk.exists(dir);
+    let new: Vec<&Path> = path.ancestors().take_while(is_new).collect();
+    disk.create_dir_all(path)?;
+    for dir in new.iter().rev() {
+        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+        disk.sync_dir(parent.unwrap_or(Path::new(".")))?;
+    }
+    Ok(())
+}
+
 /// Decodes a text file, if it exists. Bytes that are not valid UTF-8 become U+FFFD.
 pub(super) fn load_text<T>(
     disk: &dyn Disk,
@@ -106,4 +124,29 @@ fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         disk.sync_dir(directory)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use host::sim::{SeededRandom, SimDisk};
+
+    use super::*;
+
+    #[sim::test]
+    fn a_directory_with_new_parents_survives_a_power_failure() {
+        let path = Path::new("/var/lib/data");
+        for seed in 0..20 {
+            let disk = SimDisk::new();
+            make_durable_dir(&disk, path).unwrap();
+            disk.lose_power(&SeededRandom::new(seed));
+            assert!(disk.exists(path), "seed {seed}");
+        }
+    }
+
+    #[sim::test]
+    fn a_new_directory_with_a_relative_path_needs_a_flush() {
+        let disk = SimDisk::new();
+        make_durable_dir(&disk, Path::new("data")).unwrap();
+        assert_eq!(disk.write_counts().flushes, 1);
+    }
 }

@@ -17,7 +17,8 @@ use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLi
 use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
 use crate::files::{
-    FileError, TopicIdPartition, TopicPartition, clean_shutdown, names, partition_metadata, store_whole,
+    FileError, TopicIdPartition, TopicPartition, clean_shutdown, make_durable_dir, names, partition_metadata,
+    store_whole,
 };
 use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_deletion, finish_replacement};
@@ -490,18 +491,6 @@ fn is_unused(entries: &[DirEntry]) -> bool {
     entries.iter().all(|entry| entry.name == partition_metadata::NAME || is_empty(entry))
 }
 
-/// Creates the log directory if necessary, and flushes its parent, so that a crash cannot lose the new directory.
-fn make_root(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    if disk.exists(path) {
-        return Ok(());
-    }
-    disk.create_dir_all(path)?;
-    match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        Some(parent) => disk.sync_dir(parent),
-        None => Ok(()),
-    }
-}
-
 /// The file that a broker locks in each log directory, as Apache Kafka does.
 pub const LOCK_FILE: &str = ".lock";
 
@@ -511,7 +500,7 @@ pub const LOCK_FILE: &str = ".lock";
 /// `Locked` if another broker holds the lock; the call does not wait.
 /// `Io` if the directory or the lock file cannot be created.
 pub fn lock(host: &Host, path: &Path) -> Result<Box<dyn FileLock>, StorageError> {
-    make_root(&*host.disk, path).map_err(|source| StorageError::io(path, source))?;
+    make_durable_dir(&*host.disk, path).map_err(|source| StorageError::io(path, source))?;
     host.disk.lock(&path.join(LOCK_FILE)).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => StorageError::Locked(path.to_owned()),
         _ => StorageError::io(path, source),
