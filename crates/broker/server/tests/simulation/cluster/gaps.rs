@@ -53,7 +53,7 @@ impl Clients {
     }
 
     /// Whether nothing has shown the outcome of a record's transaction, and retention may have deleted its marker.
-    fn has_expired_outcome(&self, partition: i32, Known { header, record, .. }: &Known) -> bool {
+    pub fn has_expired_outcome(&self, partition: i32, Known { header, record, .. }: &Known) -> bool {
         // A marker with a still newer epoch ends a later transaction.
         let is_its_marker = |later: &BatchHeader| {
             later.is_control()
@@ -63,6 +63,7 @@ impl Clients {
         let known = self.history.known.borrow();
         let mut later = known.range((partition, record.offset)..(partition, i64::MAX));
         header.is_transactional()
+            && !header.is_control()
             && record.timestamp < self.history.expired_below_ms()
             && self.outcomes.is_committed(transaction_number(record)).is_none()
             && !later.any(|(_, later)| is_its_marker(&later.header))
@@ -141,6 +142,8 @@ mod tests {
             assert!(clients.explain(&gap, &missing).is_some());
             clients.history.add(0, 3, &end_txn_marker(0, 7, 2, true, 0));
             assert!(clients.explain(&gap, &missing).is_some(), "this marker commits a later transaction");
+            let marker = clients.history.known.borrow()[&(0, 3)].clone();
+            assert!(!clients.has_expired_outcome(0, &marker), "a marker names no transaction");
             clients.history.add(0, 1, &end_txn_marker(0, 7, 1, true, 0));
             assert!(clients.explain(&gap, &missing).is_none(), "a committed record is lost");
         });

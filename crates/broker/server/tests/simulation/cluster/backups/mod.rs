@@ -134,11 +134,13 @@ impl Clients {
         let content = log.content();
         for ((_, offset), known) in self.history.known.borrow().range((*number, 0)..(*number, copy.end)) {
             let Known { header, record, .. } = known;
-            let is_committed = self.is_committed(*number, known);
+            let is_unknown = self.has_expired_outcome(*number, known);
+            let is_committed = !is_unknown && self.is_committed(*number, known);
             if let Some((stored_header, stored)) = content.records.get(offset) {
                 assert!(stored == record, "{name} has another record at offset={offset}");
                 let is_visible = !header.is_control() && log.is_committed(stored_header) == Some(true);
-                assert!(is_committed || !is_visible, "{name} returns the aborted record at offset={offset}");
+                let may_commit = is_committed || is_unknown;
+                assert!(may_commit || !is_visible, "{name} returns the aborted record at offset={offset}");
                 // No index has the outcome of a transaction that begins in a tail backup.
                 let may_abort = !is_committed || *offset >= copy.objects_end;
                 assert!(is_visible || may_abort, "{name} aborts the committed record at offset={offset}");
