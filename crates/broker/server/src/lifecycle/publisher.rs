@@ -19,7 +19,7 @@ use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic
 use protocol::Uuid;
 use quorum::{CommittedImage, MetadataListener};
 use replica::Witnessed;
-use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
+use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -507,6 +507,7 @@ impl Publisher {
     fn apply_replica(&self, assigned: &Assigned<'_>) -> Result<(), AppendError> {
         let Assigned { topic, number, known, .. } = *assigned;
         if known.leader < 0 {
+            self.update_cleanup(assigned);
             // A request may still hold the log.
             return Ok(self.end_role(topic, number).map_or(Ok(()), |log| log.become_follower(known.leader_epoch))?);
         }
@@ -514,7 +515,8 @@ impl Publisher {
             // Resign first. Otherwise the next leader's high watermark would release the coordinator's waiting replies.
             self.stop_leading(topic, number);
         }
-        let LocatedLog { log, directory, former } = self.log_of(assigned)?;
+        let LocatedLog { log, directory, former } =
+            self.log_of(assigned).inspect_err(|_| self.update_cleanup(assigned))?;
         // Rule 11 of the witness: at a gap, the absent broker would discard the second copy of the older records.
         log.set_compaction_suspended(assigned.needs_witness());
         log.set_backup_end(assigned.committed.image.tiers.backup_end(topic.id, number));
@@ -535,6 +537,23 @@ impl Publisher {
             delete_former(former, &name);
         }
         Ok(())
+    }
+
+    /// Retention and compaction also run on a log that gets no role, so they need the topic's current settings.
+    fn update_cleanup(&self, assigned: &Assigned<'_>) {
+        let name = TopicPartition::new(Arc::clone(&assigned.topic.name), assigned.number);
+        let logs = self.directories.online().filter_map(|opened| opened.dir.log(&name));
+        for log in logs.filter(|log| log.id().topic_id == assigned.topic.id) {
+            let Some(config) = log_settings::changed_cleanup(&log.config(), &self.log_config(assigned)) else {
+                continue;
+            };
+            // Only the next role tells the cleaner what the other replicas and the backup have.
+            log.set_compaction_suspended(true);
+            log.update_config(config);
+            if assigned.kind != ReplicaKind::Tiered {
+                log.set_tier(0, 0);
+            }
+        }
     }
 
     /// Returns false while a log has no role, because it loads its backup. A witness never loads one.
@@ -702,16 +721,23 @@ impl Publisher {
         }
     }
 
+    fn log_config(&self, replica: &Assigned<'_>) -> LogConfig {
+        let Assigned { topic, settings, kind, .. } = *replica;
+        let config = log_settings::of_topic(&topic.name, settings, &self.decompressed_bytes);
+        match kind {
+            ReplicaKind::Local => config,
+            ReplicaKind::Tiered => {
+                LogConfig { local_retention: Some(log_settings::local_retention(settings)), ..config }
+            }
+            ReplicaKind::Witness => log_settings::of_witness(config),
+        }
+    }
+
     /// Returns the log of a partition. Creates it if it does not exist.
     fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
-        let Assigned { topic, settings, number, known, .. } = *replica;
+        let Assigned { topic, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
-        let mut config = log_settings::of_topic(&topic.name, settings, &self.decompressed_bytes);
-        match replica.kind {
-            ReplicaKind::Local => {}
-            ReplicaKind::Tiered => config.local_retention = Some(log_settings::local_retention(settings)),
-            ReplicaKind::Witness => config = log_settings::of_witness(config),
-        }
+        let config = self.log_config(replica);
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;
@@ -729,7 +755,7 @@ impl Publisher {
                 directory
             }
             LogLocation::Copied(copy, original) => {
-                copy.dir.promote_future_log(&partition)?;
+                promote_copy(&copy.dir, &partition, &config)?;
                 tracing::info!(%partition, dir = %copy.dir.path().display(), "moved the replica to another log directory");
                 former = original.cloned();
                 copy
@@ -878,6 +904,16 @@ fn save_abandoned(dir: &LogDir, log: &Log, known: &metadata::Partition) {
             tracing::error!(%partition, %error, "the witness cannot save the records that an unclean election has given up")
         }
     }
+}
+
+/// A copy has the settings from the start of its move, and retention can run right after the promotion.
+fn promote_copy(dir: &LogDir, partition: &TopicPartition, config: &LogConfig) -> Result<(), StorageError> {
+    if let Some(copy) = dir.future_log(partition)
+        && let Some(updated) = log_settings::changed_cleanup(&copy.config(), config)
+    {
+        copy.update_config(updated);
+    }
+    dir.promote_future_log(partition).map(drop)
 }
 
 /// Deletes the original of a log that has moved.

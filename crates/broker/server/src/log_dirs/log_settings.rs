@@ -49,6 +49,15 @@ pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
     }
 }
 
+/// Returns the settings of a log with the retention and the compaction of its topic, if these differ.
+/// A log that deletes nothing, as after a start, can wait for its next role.
+pub(crate) fn changed_cleanup(log: &LogConfig, topic: &LogConfig) -> Option<LogConfig> {
+    let deletes = log.compacted || log.local_retention.unwrap_or(log.retention).delete;
+    let LogConfig { compacted, compaction, retention, local_retention, .. } = *topic;
+    let updated = LogConfig { compacted, compaction, retention, local_retention, ..log.clone() };
+    (deletes && updated != *log).then_some(updated)
+}
+
 /// Returns the settings of a log directory. All log directories share the memory for tails.
 /// `base` has the values that no setting determines.
 pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: MemoryShares) -> LogDirOptions {
@@ -193,6 +202,19 @@ mod tests {
         let (broker, _) = BrokerConfig::new(&properties).unwrap();
         let options = of_directory(&broker, &LogDirOptions::default(), MemoryShares::of(16 << 30));
         assert!(!options.default_config.compacted);
+    }
+
+    #[test]
+    fn a_log_without_a_role_follows_only_the_cleanup_of_its_topic() {
+        let keeping = LogConfig { retention: RetentionRules::KEEP, ..LogConfig::default() };
+        let compacted = LogConfig { compacted: true, ..keeping.clone() };
+        let tiered = LogConfig { local_retention: Some(LogConfig::default().retention), ..keeping.clone() };
+        let topic = LogConfig { ack_from_memory: true, ..keeping.clone() };
+        for deleting in [LogConfig::default(), compacted, tiered] {
+            assert_eq!(changed_cleanup(&deleting, &topic).as_ref(), Some(&keeping));
+            assert_eq!(changed_cleanup(&deleting, &deleting), None);
+            assert_eq!(changed_cleanup(&keeping, &deleting), None);
+        }
     }
 
     #[test]
