@@ -166,10 +166,13 @@ impl TailBackupWriter<'_> {
         let Leader { node, folder, term, .. } = self.leader;
         let store = node.tier_store()?;
         let _write = self.leader.begin_write();
+        // The epochs come first. They must reach back to the start, and each later read proves the leadership.
+        let epochs = tier_epochs(&log.epochs());
         let local_start = log.local_log_start_offset();
         let stored_start = self.leader.pointer().map_or(local_start, |pointer| pointer.start);
         let log_start_offset = if term.is_backup { stored_start.max(local_start) } else { stored_start };
-        let tail_backup = TierTailBackup { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
+        let time_ms = node.host.clock.now_ms();
+        let tail_backup = TierTailBackup { log_start_offset, epochs, time_ms, ..Default::default() };
         let log = Arc::clone(log);
         let term = *term;
         let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, term)).await?;
@@ -203,8 +206,6 @@ fn fill(
     offsets: Range<i64>,
     Term { leader_epoch, is_backup, .. }: Term,
 ) -> Result<(TailBackupName, Bytes), ExportError> {
-    // Each read proves that the leadership still lasts, so the epochs come first.
-    let epochs = tier_epochs(&log.epochs());
     let mut export = Export::new(log, offsets.clone(), leader_epoch);
     if is_backup {
         export = export.continuing_backup(tail_backup.log_start_offset);
@@ -217,8 +218,7 @@ fn fill(
     }
     let last = protocol::records::Batches::new(&batches).map_while(Result::ok).last();
     let end_offset = last.ok_or(ExportError::Changed)?.0.next_offset();
-    let last_epoch = tail_backups::epoch_before(&epochs, end_offset);
-    let tail_backup =
-        TierTailBackup { high_watermark: log.high_watermark(), epochs, batches: batches.into(), ..tail_backup };
+    let last_epoch = tail_backups::epoch_before(&tail_backup.epochs, end_offset);
+    let tail_backup = TierTailBackup { high_watermark: log.high_watermark(), batches: batches.into(), ..tail_backup };
     Ok((TailBackupName { base_offset: offsets.start, end_offset, last_epoch, leader_epoch }, seal(&tail_backup)))
 }
