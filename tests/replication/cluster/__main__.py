@@ -67,6 +67,7 @@ LONG_LAYOUTS = {
     "shapes, static": LAYOUTS["shapes, defaults"]._replace(scenarios=[shapes.replaced_nodes, shapes.promotion]),
     "shapes, dynamic": Layout([shapes.replaced_nodes, shapes.new_id], WITH_WITNESS, {}, ["yeoul"] * 3, voters.format_dynamic),
     "shapes, demotion": Layout([shapes.demotion], [COMBINED] * 3, {}, ["yeoul"] * 3, shapes.use_defaults),
+    "leaderless": Layout(replication.LEADERLESS_SCENARIOS, SEPARATE, replication.LEADERLESS_PROPERTIES, ["yeoul"] * 4),
     "racing aborts": Layout([transactions.racing_aborts], SEPARATE, transactions.PROPERTIES, ["yeoul"] * 4),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
 }

@@ -2,10 +2,15 @@
 
 from contextlib import closing
 
-from tests.harness.checks import check
+from tests.harness.checks import check, same
+from tests.harness.replica_logs import directory_of
+from tests.replication.cluster.admin import TOPIC, alter
 from tests.replication.cluster.topics import EARLIEST, NO_LEADER, PREFERRED, Topic, expect, retried
 
 PROPERTIES = {"log.cleaner.backoff.ms": 200, "log.cleaner.dedupe.buffer.size": 1 << 21}
+LEADERLESS_PROPERTIES = PROPERTIES | {"log.cleanup.policy": "compact", "log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 200}
+# A full index ends a segment after a few batches.
+UNCOMPACTED = {"cleanup.policy": "delete", "min.insync.replicas": 1, "segment.index.bytes": 60, "index.interval.bytes": 1}
 
 
 def diverged_leader(cluster):
@@ -153,4 +158,45 @@ def parked_consumer(cluster):
         expect(consumer.receive()["responses"][0]["partitions"][0], "NOT_LEADER_OR_FOLLOWER")
 
 
+def default_compaction(cluster):
+    """the broker's default policy does not compact a partition that has no leader after a start"""
+    topic, values = Topic(cluster, "uncompacted", [1, 2], UNCOMPACTED), "a" * 30
+    topic.write(*values, key="k")
+    cluster[1].stop()
+    topic.wait_for(isr={2})
+    cluster[2].stop()
+    cluster.start(1)
+    topic.wait_for(leader=NO_LEADER)
+    control = Topic(cluster, "cleaned", [1], UNCOMPACTED | {"cleanup.policy": "compact"})
+    control.write(*values, key="k")
+    cluster.until(lambda: len(control.records()) < len(values), "the cleaner has run")
+    control.delete()
+    topic.restore_preferred_leader()
+    topic.check_values(values)
+
+
+def raised_retention(cluster):
+    """a partition without a leader keeps its records after the operator has raised retention.ms"""
+    topic, control = (Topic(cluster, name, [1, 2], UNCOMPACTED | {"retention.ms": 45_000}) for name in ("raised", "expiring"))
+    values = "a" * 30
+    topic.write(*values)
+    control.write(*values)
+    # A stop moves the records from the journal to the segments.
+    cluster[1].stop()
+    cluster.start().wait_until_in_sync()
+    cluster[1].pause()
+    topic.wait_for(isr={2})
+    cluster[2].stop()
+    cluster[1].resume()
+    topic.wait_for(leader=NO_LEADER)
+    same(alter(cluster[1], (TOPIC, topic.name, "retention.ms", "-1")), ["NONE"])
+    kept, expiring = (directory_of(cluster[1], it.name, 0) / f"{0:020}.log" for it in (topic, control))
+    check(kept.exists(), "the records have expired before the change")
+    cluster.until(lambda: not expiring.exists(), "younger records of another topic have expired")
+    control.delete()
+    topic.restore_preferred_leader()
+    topic.check_values(values)
+
+
+LEADERLESS_SCENARIOS = [default_compaction, raised_retention]
 SCENARIOS = [idle_partition, parked_consumer, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]
