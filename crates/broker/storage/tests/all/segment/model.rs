@@ -150,6 +150,58 @@ impl TestSegment {
         let got = range.map(|range| self.segment.read(range.position, range.len).expect("the disk works"));
         assert_eq!(got.unwrap_or_default(), expected);
     }
+
+    /// Recovers from `bytes`, which are damaged at position `at`, and checks the batches before that position.
+    fn check_recovery(&self, bytes: &[u8], at: usize) {
+        let path = self.segment.path(names::LOG);
+        std::fs::write(&path, bytes).expect("the disk works");
+        let mut verified = Vec::new();
+        let mut on_batch = |_: &BatchHeader, batch: &[u8]| verified.extend_from_slice(batch);
+        let (segment, _) =
+            Segment::recover(self.partition_dir.clone(), BASE, 0, BASE, INTERVAL, &mut on_batch).expect("a segment");
+        let kept = std::fs::read(&path).expect("a log file");
+        assert_eq!((&verified, segment.size()), (&kept, kept.len() as u64));
+        let mut start = 0;
+        let mut previous_end = BASE;
+        for (header, batch) in &self.batches {
+            let end = start + batch.len();
+            if end > at {
+                break;
+            }
+            if kept.len() == start && is_disputed(header, previous_end, &bytes[end..]) {
+                let saved_path = path.with_file_name(names::of_offset(previous_end, names::SAVED));
+                let saved = std::fs::read(saved_path).expect("a saved file");
+                assert_eq!(saved, &bytes[start..]);
+            } else {
+                assert_eq!(kept.get(start..end), Some(&bytes[start..end]));
+            }
+            start = end;
+            previous_end = header.next_offset();
+        }
+    }
+}
+
+/// Returns whether a batch overlaps the next one, but would fit if the gap before it were smaller.
+/// The checksum does not cover base offsets, so either batch can be the damaged one.
+fn is_disputed(batch: &BatchHeader, previous_end: i64, rest: &[u8]) -> bool {
+    let gap = batch.base_offset - previous_end;
+    let end = batch.next_offset();
+    BatchHeader::parse(rest).is_ok_and(|next| (end - gap..end).contains(&next.base_offset))
+}
+
+#[test]
+fn recovery_saves_both_batches_if_either_offset_can_be_the_damaged_one() {
+    let mut test = TestSegment::create();
+    for (records, gap) in [(3, 1), (1, 0), (2, 0)] {
+        test.apply(&Step::Append { records, gap, value_bytes: 100, timestamp: 1, compression: 0 });
+    }
+    let path = test.segment.path(names::LOG);
+    let mut bytes = std::fs::read(&path).unwrap();
+    // The base offsets 6, 9 and 10 become 6, 8 and 10. They could also have been 5, 8 and 10.
+    let at = test.batches[0].1.len() + 7;
+    bytes[at] ^= 1;
+    test.check_recovery(&bytes, at);
+    assert_eq!(std::fs::read(test.segment.path(names::SAVED)).unwrap(), bytes);
 }
 
 proptest! {
@@ -182,22 +234,7 @@ proptest! {
         let mut bytes = std::fs::read(&path).expect("a log file");
         let at = place.index(bytes.len());
         if cut { bytes.truncate(at) } else { bytes[at] ^= 1 << bit }
-        std::fs::write(&path, &bytes).expect("the disk works");
-
-        let mut verified = Vec::new();
-        let mut on_batch = |_: &BatchHeader, batch: &[u8]| verified.extend_from_slice(batch);
-        let (segment, _) = Segment::recover(test.partition_dir.clone(), BASE, 0, BASE, INTERVAL, &mut on_batch)
-            .expect("a segment");
-        let kept = std::fs::read(&path).expect("a log file");
-        assert_eq!((&verified, segment.size()), (&kept, kept.len() as u64));
-        let mut position = 0;
-        let damaged = test.batches.iter().take_while(|(_, batch)| {
-            position += batch.len();
-            position <= at
-        });
-        // The checksum does not cover the base offset and the leader epoch.
-        let whole: usize = damaged.map(|(_, batch)| batch.len()).sum();
-        assert!(kept.len() >= whole && kept[..whole] == bytes[..whole]);
+        test.check_recovery(&bytes, at);
     }
 
     #[test]
