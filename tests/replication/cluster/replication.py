@@ -198,5 +198,25 @@ def raised_retention(cluster):
     topic.check_values(values)
 
 
-LEADERLESS_SCENARIOS = [default_compaction, raised_retention]
+def missed_retention(cluster):
+    """a broker keeps its records if the operator has raised retention.ms during its pause"""
+    topic, control = (Topic(cluster, name, [1, 2, 3], UNCOMPACTED | {"retention.ms": 30_000}) for name in ("missed", "unchanged"))
+    values = "a" * 30
+    topic.write(*values)
+    control.write(*values)
+    # A stop moves the records from the journal to the segments.
+    cluster[1].stop()
+    cluster.start().wait_until_in_sync()
+    cluster[1].pause()
+    topic.wait_for(isr={2, 3})
+    same(alter(cluster[2], (TOPIC, topic.name, "retention.ms", "-1")), ["NONE"])
+    check(topic.offset(EARLIEST) == 0, "the records have expired before the change")
+    cluster.until(lambda: control.offset(EARLIEST) > 0, "younger records of another topic have expired")
+    control.delete()
+    cluster[1].resume()
+    topic.restore_preferred_leader()
+    topic.check_values(values)
+
+
+LEADERLESS_SCENARIOS = [default_compaction, raised_retention, missed_retention]
 SCENARIOS = [idle_partition, parked_consumer, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]

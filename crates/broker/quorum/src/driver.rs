@@ -6,6 +6,7 @@
 mod committing;
 mod following;
 mod leading;
+pub(crate) mod lease;
 mod responding;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,7 +15,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kraft::{Destination, Effect, ElectionState, Input, Machine, Token, Violation, VoterSet};
+use kraft::messages::Request;
+use kraft::{Destination, Effect, ElectionState, Input, Machine, RequestId, Token, Violation, VoterSet};
 use metadata::Loader;
 use protocol::messages::MetadataRecord;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
@@ -64,6 +66,8 @@ pub(crate) struct Driver {
 
     peers: Peers,
     addresses: Addresses,
+    /// The last fetch of this node, and the uptime at which the node sent it.
+    last_fetch: Option<(RequestId, u64)>,
     /// The response that the machine received last.
     last_reply: Option<Reply>,
     /// The parts of the snapshot that this node is fetching.
@@ -106,6 +110,7 @@ impl Driver {
             bootstrap,
             batches: VecDeque::new(),
             addresses: Addresses::new(network, settings),
+            last_fetch: None,
             last_reply: None,
             fetched_snapshot: Vec::new(),
             calls,
@@ -173,6 +178,7 @@ impl Driver {
                 self.execute(effect).await?;
             }
             self.activate_if_ready()?;
+            self.renew_lease_if_leading();
             self.publish_voters();
             self.publish_leadership();
             self.shared.meter.lock().note_state(&self.machine);
@@ -250,7 +256,12 @@ impl Driver {
         match effect {
             Effect::PersistState(state) => self.persist(state).await?,
             Effect::Send(id, destination, request) => match self.addresses.of(&self.machine, destination) {
-                Some(address) if !self.is_silent(&address) => self.peers.send(id, address, request),
+                Some(address) if !self.is_silent(&address) => {
+                    if matches!(request, Request::Fetch(_)) {
+                        self.last_fetch = Some((id, self.uptime_ms()));
+                    }
+                    self.peers.send(id, address, request);
+                }
                 _ => self.input(Input::Answered(id, None)),
             },
             Effect::Respond(token, response, read) => self.respond(token, response, read).await?,

@@ -89,6 +89,7 @@ mod wire;
 pub use crate::quorum::{Changed, Leadership, OtherVoters, Quorum};
 pub use activity::Activity;
 pub use directories::{LoadedDirectories, LoadedDirectory, VerifyError, load_directories};
+pub use driver::lease::MetadataLease;
 pub use error::QuorumError;
 pub use features::FeatureError;
 pub use format::{

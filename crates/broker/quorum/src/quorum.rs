@@ -25,7 +25,8 @@ use crate::shared::{Phase, Shared};
 use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter, voter_ids};
 use crate::wire::METADATA_TOPIC;
 use crate::{
-    Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, election,
+    Address, CommittedImage, Endpoint, MetadataLease, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings,
+    election,
 };
 
 /// The number of received requests that can wait for the task of the quorum. Further callers wait in their own tasks.
@@ -102,6 +103,7 @@ async fn open(
             phase: watch::channel(Phase::CatchingUp).0,
             snapshot_files: Mutex::new(()),
             image: ArcSwap::from_pointee(loaded.applied.image()),
+            lease: Arc::default(),
             kraft_version: AtomicI16::new(has_voters.into()),
             pending: Mutex::new(PendingChanges::default()),
             has_changes: Notify::new(),
@@ -225,6 +227,11 @@ impl Quorum {
     /// Whether this node is the only voter. Then it needs no other node to catch up.
     pub fn is_only_voter(&self) -> bool {
         self.shared.voter_status.get() == VoterStatus::OnlyVoter
+    }
+
+    /// Returns the lease that says whether an image is current.
+    pub fn lease(&self) -> Arc<MetadataLease> {
+        Arc::clone(&self.shared.lease)
     }
 
     /// Watches whether this node is a voter.

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::activity::{ChannelMeter, LogMeter};
 use crate::changes::{DiskFull, PendingChanges};
-use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus};
+use crate::{CommittedImage, Leadership, MetadataLease, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus};
 
 /// Interval at which a full disk is checked for free space.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);
@@ -42,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) snapshot_files: Mutex<()>,
     /// The committed metadata.
     pub(crate) image: ArcSwap<CommittedImage>,
+    pub(crate) lease: Arc<MetadataLease>,
     /// The committed level of `kraft.version`.
     pub(crate) kraft_version: AtomicI16,
     /// Changes that are decided but not committed yet. Closed when the quorum stops or has failed.

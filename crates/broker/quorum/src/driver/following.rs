@@ -21,18 +21,22 @@ impl Driver {
         }
         if let Some(reply) = &reply {
             self.addresses.learn(&self.machine, reply.announcement());
-            self.note_high_watermark(&reply.response);
+            self.note_high_watermark(id, &reply.response);
         }
         self.last_reply = reply;
     }
 
     /// The node has caught up at the first high watermark that a leader reports. It might never reach the newest.
-    fn note_high_watermark(&mut self, response: &Response) {
+    fn note_high_watermark(&mut self, id: RequestId, response: &Response) {
         if let ResponseBody::Fetch(Fetched { high_watermark: Some(offset), .. }) = response.body
             && !response.error.is_error()
             && response.epoch == self.machine.election().epoch
         {
             self.publisher.start_offset.get_or_insert(offset);
+            // The response may have waited during a pause, so the time of the request counts.
+            if let Some((_, sent_ms)) = self.last_fetch.filter(|(fetch_id, _)| *fetch_id == id) {
+                self.renew_lease(offset, sent_ms);
+            }
         }
     }
 

@@ -30,6 +30,10 @@ impl Driver {
     }
 
     fn received(&mut self, Incoming { request, announcement, .. }: Incoming, caller: Caller) {
+        // A fetch that has waited during a long pause must not confirm a leader whose time has run out.
+        if self.machine.is_leader() && self.machine.next_tick_ms().is_some_and(|at_ms| at_ms < self.uptime_ms()) {
+            self.input(Input::Tick);
+        }
         self.last_token.0 += 1;
         self.callers.insert(self.last_token, caller);
         match request {

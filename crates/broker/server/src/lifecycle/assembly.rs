@@ -86,6 +86,9 @@ impl Assembly<'_> {
         let (publish, published) = watch::channel(Arc::default());
         let listeners = self.listeners;
         let broker = Arc::new(self.into_broker(quorum, published));
+        for opened in broker.log_dirs.directories.opened() {
+            opened.dir.set_settings_lease(broker.node.settings_lease());
+        }
         Ok(Server {
             publisher: spawn_publisher(publisher(&broker, publish, assigned), updates).map_err(StartError::Thread)?,
             network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),

@@ -102,6 +102,14 @@ impl Node {
         self.published.get()
     }
 
+    /// Returns a check of whether the published settings are current. The check does not keep the node alive.
+    pub(crate) fn settings_lease(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let lease = self.quorum.lease();
+        let published = self.published.clone();
+        let clock = Arc::clone(&self.host.clock);
+        move || lease.covers(published.get().offset, clock.uptime_ms())
+    }
+
     /// Returns the current configuration.
     pub(crate) fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()

@@ -176,7 +176,7 @@ impl Cleaner {
         let logs = self.dirs.iter().flat_map(|dir| {
             let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log);
             let is_online = dir.failure().is_none();
-            let logs = if is_online { dir.logs() } else { Vec::new() };
+            let logs = if is_online && dir.has_current_settings() { dir.logs() } else { Vec::new() };
             logs.into_iter().filter(cleanable).map(move |log| (dir, log))
         });
         let dirty_part = logs.filter_map(|(dir, log)| {

@@ -23,8 +23,8 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host::threads::{Mutex, RwLock};
@@ -98,6 +98,7 @@ pub(crate) struct Context<L: Member> {
     /// The last journal entry that deletes a log.
     pub(crate) last_deletion: AtomicU64,
     pub(crate) health: Health,
+    pub(crate) settings_lease: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) witness_mark: witness::WitnessMark,
     pub(crate) space_limits: SpaceLimits,
     pub(crate) reserve: Reserve,
@@ -172,6 +173,7 @@ impl<L: Member> Context<L> {
             announcer,
             last_deletion: AtomicU64::new(0),
             health: Health::default(),
+            settings_lease: OnceLock::new(),
             logs: RwLock::default(),
             futures: RwLock::default(),
             unopened: RwLock::default(),
@@ -181,6 +183,11 @@ impl<L: Member> Context<L> {
             stored_high_watermarks: Default::default(),
             storing_high_watermarks: Mutex::new(()),
         }
+    }
+
+    /// Whether the logs may delete records by their settings. Ask before you read the settings.
+    pub(crate) fn has_current_settings(&self) -> bool {
+        self.settings_lease.get().is_none_or(|is_valid| is_valid())
     }
 
     /// Schedules files or directories for removal.

@@ -66,6 +66,7 @@ impl Leader {
             self.raise_start(local_start).await?;
         }
         let Some(pointer) = self.pointer() else { return Ok(()) };
+        let has_current_settings = self.node.settings_lease()();
         let settings = self.settings(&partition);
         let now_ms = self.node.host.clock.now_ms();
         let untiered = self.survey(Arc::clone(&partition.log), pointer.end).await?;
@@ -75,6 +76,7 @@ impl Leader {
         self.has_work.notify_one();
         let retention = Limits { ms: settings.retention_ms, bytes: settings.retention_bytes };
         if settings.cleanup_policy.delete
+            && has_current_settings
             && let Some(start) = self.expired_below(&pointer, &untiered, retention, oldest).await?
         {
             self.raise_start(start).await?;

@@ -38,8 +38,9 @@ impl Log {
         let committed_end = self.known_high_watermark();
         let RetentionFacts { segments, unwritten, bounds } = self.segments.retention_facts(committed_end, now_ms);
         let extents = extents(&segments, &unwritten);
+        let is_current = self.state.context.has_current_settings();
         let config = self.state.config.load();
-        let rules = config.local_retention.unwrap_or(config.retention);
+        let rules = if is_current { config.local_retention.unwrap_or(config.retention) } else { RetentionRules::KEEP };
         let largest = |number: usize| {
             let unwritten = unwritten.max_timestamp.filter(|_| number + 1 == segments.len());
             match segments[number].largest_timestamp()?.max(unwritten.unwrap_or(i64::MIN)) {

@@ -25,10 +25,20 @@ impl Failures {
 }
 
 impl LogDir {
+    /// Suspends retention and compaction while `is_valid` returns false, even on a full disk. A replica that deletes
+    /// by outdated settings can lead later. Only the first call has an effect.
+    pub fn set_settings_lease(&self, is_valid: impl Fn() -> bool + Send + Sync + 'static) {
+        let _ = self.context.settings_lease.set(Box::new(is_valid));
+    }
+
+    pub(crate) fn has_current_settings(&self) -> bool {
+        self.context.has_current_settings()
+    }
+
     /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log
     /// start offset. Also finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
     ///
-    /// Returns false if a log has failed, or must wait for space on the disk.
+    /// Returns false if a log has failed, or must wait for space on the disk or for current settings.
     ///
     /// # Errors
     /// A refusal or a disk error in a step that all logs share: the checkpoint, the write of the journal, or the
@@ -61,7 +71,7 @@ impl LogDir {
             }
         }
         self.try_to_finish_deletions(&mut self.deletions.lock())?;
-        Ok(failures.count == 0)
+        Ok(failures.count == 0 && self.has_current_settings())
     }
 
     /// Advances the log start offsets with a single flush.

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -238,6 +239,21 @@ fn shorter_retention_frees_space_on_a_full_disk() {
 #[sim::test]
 fn expired_records_free_space_on_a_full_disk() {
     relieve(|full| full.clock.advance(25 * HOUR));
+}
+
+#[sim::test]
+fn records_expire_only_by_current_settings() {
+    relieve(|full| {
+        let is_valid = Arc::new(AtomicBool::new(false));
+        let lease = Arc::clone(&is_valid);
+        full.dir.set_settings_lease(move || lease.load(Ordering::SeqCst));
+        full.clock.advance(25 * HOUR);
+        // A checkpoint tries to free space, and can fail.
+        let _ = full.dir.checkpoint();
+        assert!(!matches!(full.dir.apply_retention(), Ok(true)));
+        assert_eq!(full.old.local_log_start_offset(), 0);
+        is_valid.store(true, Ordering::SeqCst);
+    });
 }
 
 #[sim::test]
