@@ -590,3 +590,18 @@ fn a_copy_of_quarantined_records_never_fills_the_disk() {
     assert!(dir.save_before_truncation(&log, 10).unwrap_err().is_disk_full());
     assert!(disk.files("-stray").is_empty());
 }
+
+#[sim::test]
+fn a_full_disk_keeps_quarantined_records_while_retention_is_suspended() {
+    for has_lease in [false, true] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        dir.set_settings_lease(move || has_lease);
+        let (log, _) = long_follower(&dir);
+        dir.save_before_truncation(&log, 10).unwrap();
+        disk.fail_writes(".log", std::io::ErrorKind::StorageFull);
+        log.append_fetched(fetched(200, 400, 1), 1).unwrap().wait().unwrap();
+        assert!(dir.checkpoint().is_err());
+        assert_eq!(disk.files(".saved").is_empty(), has_lease);
+    }
+}
