@@ -58,6 +58,8 @@ pub struct Erasures {
     listings: RefCell<Vec<(i32, Uuid)>>,
     /// Whether an erasure has completed since the last search of the disks.
     pub has_new_receipt: Cell<bool>,
+    /// A scenario waits for an erasure, so the operator skips no round.
+    pub is_awaited: Cell<bool>,
 }
 
 impl Target {
@@ -93,7 +95,7 @@ impl Erasures {
         let one_in = clients.any_of(&[2, 4, 12]);
         let mut newest = None;
         while clients.continues_after(600).await {
-            if clients.random.below(one_in) == 0 {
+            if self.is_awaited.get() || clients.random.below(one_in) == 0 {
                 newest = self.erase(&mut connections).await.or(newest);
             }
             if let Some(newest) = newest {

@@ -149,7 +149,9 @@ fn a_broker_follows_the_witness_after_an_erasure_in_a_compacted_topic() {
         cluster.kill(absent, Duration::MAX);
         cluster.await_writes();
         let new = (0, history.end_offset(0))..(1, 0);
+        cluster.clients.erasures.is_awaited.set(true);
         cluster.run_until("a new record is erased", |_| history.erased.borrow().iter().any(|it| new.contains(it)));
+        cluster.clients.erasures.is_awaited.set(false);
         cluster.await_writes();
         cluster.kill(last, Duration::MAX);
         cluster.nodes[absent].down_until = uptime();
