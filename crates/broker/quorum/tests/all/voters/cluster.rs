@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::Host;
 use host::sim::{DiskSpeed, ScheduleClock, SeededRandom, SimDisk};
+use host::{Clock, Host};
 use metadata::Delta;
 use net::{Link, SimulatedHost, SimulatedNetwork, SocketOptions, Sockets};
 use protocol::Uuid;
@@ -85,6 +85,22 @@ struct Process {
     listener: JoinHandle<()>,
 }
 
+/// A clock that a test can move ahead, as a process sees it after a pause.
+struct JumpingClock {
+    steady: Arc<dyn Clock>,
+    jump: Arc<Mutex<Duration>>,
+}
+
+impl Clock for JumpingClock {
+    fn now_ms(&self) -> i64 {
+        self.steady.now_ms()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.steady.monotonic() + *self.jump.lock().expect("no panic")
+    }
+}
+
 /// A machine. Its settings apply at its next start.
 pub struct Node {
     pub disk: SimDisk,
@@ -92,6 +108,7 @@ pub struct Node {
     pub network: QuorumNetwork,
     pub options: LogDirOptions,
     pub is_old: bool,
+    jump: Arc<Mutex<Duration>>,
     sockets: SimulatedHost,
     process: Option<Process>,
 }
@@ -164,7 +181,8 @@ impl Cluster {
             bootstrap_servers: (0..voters).filter(|_| kraft_version > 0).map(address).collect(),
         };
         let settings = QuorumSettings::new(id as i32, directory_id, configured);
-        Node { disk, settings, network, options: small_options(), is_old: false, sockets, process: None }
+        let jump = Arc::default();
+        Node { disk, settings, network, options: small_options(), is_old: false, jump, sockets, process: None }
     }
 
     /// Formats further controllers. They know only the addresses of the initial voters.
@@ -228,7 +246,8 @@ impl Cluster {
         if node.process.is_some() {
             return Ok(());
         }
-        let host = host(&node.disk, &self.random);
+        let mut host = host(&node.disk, &self.random);
+        host.clock = Arc::new(JumpingClock { steady: host.clock.clone(), jump: node.jump.clone() });
         let opener = host.clone();
         let options = node.options.clone();
         let opened = spawn_blocking(move || LogDir::open(opener, Path::new(DIR), options));
@@ -276,6 +295,11 @@ impl Cluster {
         for id in ids {
             self.stop(*id).await;
         }
+    }
+
+    /// Raises the uptime of a node, but fires none of its timers.
+    pub fn skip_time(&self, id: usize, time: Duration) {
+        *self.nodes[id].jump.lock().expect("no panic") += time;
     }
 
     pub fn cut(&self, from: usize, to: usize, is_cut: bool) {

@@ -5,6 +5,7 @@
 //! `SEED=123 cargo test --workspace --test quorum -- voters::one_seed --nocapture`
 
 mod cluster;
+mod lease;
 #[path = "../../../examples/quorum_node/listener.rs"]
 mod listener;
 mod lost_disks;

@@ -45,6 +45,18 @@ fn a_log_knows_its_newest_timestamp_after_all_its_records_were_cleaned() {
 }
 
 #[sim::test]
+fn the_cleaner_waits_for_its_lease() {
+    let running = RunningLog::open(&SimDisk::new(), 1, NOW_MS, settings());
+    fill(&running, &mut Keys::default(), 200, 10);
+    let is_valid = Arc::new(AtomicBool::new(false));
+    let lease = Arc::clone(&is_valid);
+    running.dir.set_settings_lease(move || lease.load(Ordering::SeqCst));
+    assert!(running.cleaner.clean_filthiest().is_none());
+    is_valid.store(true, Ordering::SeqCst);
+    assert!(running.cleaner.clean_filthiest().is_some());
+}
+
+#[sim::test]
 fn a_cleaned_log_contains_the_last_value_of_each_key_even_after_a_restart() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
