@@ -87,9 +87,9 @@ pub enum StorageError {
     /// A truncation of the log is running, or has failed.
     #[error("the log is being truncated")]
     Truncating,
-    /// Acknowledged records are lost, and the operator has not accepted that yet. No record was changed.
+    /// Acknowledged records are lost, and the operator has not accepted that yet. No intact record was deleted.
     #[error(
-        "{}: {lost_records}. No record was changed. To start without the lost records, run: \
+        "{}: {lost_records}. No intact record was deleted. To start without the lost records, run: \
          yeoul storage recover --log-dir {} --accept-data-loss {}",
         dir.display(),
         shell_quoted(dir),

@@ -52,10 +52,15 @@ fn differs_in_one_bit(stored: i64, correct: i64) -> bool {
     (stored ^ correct).count_ones() == 1
 }
 
-/// Returns the base offsets that differ from the stored one in one bit, and with which the batch lies within a range.
-fn variants_within(batch: BatchHeader, range: Range<i64>) -> impl Iterator<Item = i64> {
-    let fits = move |offset: &i64| *offset >= range.start && offset.saturating_add(offset_count(&batch)) <= range.end;
-    (0..i64::BITS).map(move |bit| batch.base_offset ^ (1 << bit)).filter(fits)
+/// Returns the base offsets that a damaged batch within a range can have had: the start of a range that it fills
+/// exactly, or else those that differ from the stored one in one bit.
+fn original_offsets(batch: &BatchHeader, range: Range<i64>) -> Vec<i64> {
+    let highest = range.end.saturating_sub(offset_count(batch));
+    if highest == range.start {
+        return vec![range.start];
+    }
+    let flipped = (0..i64::BITS).map(|bit| batch.base_offset ^ (1 << bit));
+    flipped.filter(|offset| (range.start..=highest).contains(offset)).collect()
 }
 
 impl Neighbors {
@@ -73,53 +78,49 @@ impl Neighbors {
         if stored == expected || batch.is_legacy() {
             return (stored >= expected).then_some(stored);
         }
-        let expected_end = expected.saturating_add(offset_count(batch));
-        match (self.fills_range(batch, expected_end), self.can_follow_gap(batch, expected_end)) {
-            (true, false) => Some(expected),
-            (false, true) => Some(stored),
-            (false, false) => self.only_variant(batch),
-            (true, true) => None,
+        if self.next[0].is_none() && differs_in_one_bit(stored, expected) && self.excludes_gap(batch) {
+            return Some(expected);
         }
+        let limit = self.limit_before(self.next[0]);
+        if check_within(batch, expected..limit.unwrap_or(i64::MAX)).is_ok() {
+            return Some(stored);
+        }
+        let mut possible = original_offsets(batch, expected..limit?);
+        if stored > expected && self.can_blame_next(batch) {
+            possible.push(stored);
+        }
+        possible.pop().filter(|_| possible.is_empty())
     }
 
-    /// Returns the offset that one flipped bit explains, unless another flipped bit of this batch or of the next one
-    /// explains the order too.
-    fn only_variant(&self, batch: &BatchHeader) -> Option<i64> {
-        let [limit, next_limit] = self.next.map(|next| next.map(|next| next.base_offset).or(self.next_base));
-        let after_stored = batch.next_offset()..next_limit.unwrap_or(i64::MAX);
-        let next_can_move = self.next[0].is_some_and(|next| variants_within(next, after_stored).next().is_some());
-        if batch.base_offset > self.previous_end && next_can_move {
-            return None;
-        }
-        let mut variants = variants_within(*batch, self.previous_end..limit?);
-        variants.next().filter(|_| variants.next().is_none())
+    /// Returns the highest end offset of a batch that `next` follows in the segment.
+    fn limit_before(&self, next: Option<BatchHeader>) -> Option<i64> {
+        next.map(|next| next.base_offset).or(self.next_base)
     }
 
-    /// Returns whether the batch exactly fills the range between its neighbors.
-    fn fills_range(&self, batch: &BatchHeader, expected_end: i64) -> bool {
-        match self.next[0] {
-            Some(next) => next.base_offset == expected_end,
-            None => {
-                let can_be_compacted = self.next_base.is_some() || self.previous_end < self.complete_below;
-                let is_own = !can_be_compacted && self.led_epoch == Some(batch.partition_leader_epoch);
-                let is_flipped = differs_in_one_bit(batch.base_offset, self.previous_end);
-                is_flipped && (is_own || self.known_end == Some(expected_end))
-            }
-        }
+    /// Returns whether the last batch of the segment must directly follow the previous one.
+    fn excludes_gap(&self, batch: &BatchHeader) -> bool {
+        let expected_end = self.previous_end.saturating_add(offset_count(batch));
+        self.is_own(batch, self.previous_end) || self.known_end == Some(expected_end)
     }
 
-    /// Returns whether the stored offset can be right: the next batch follows it, or is the misplaced one.
-    fn can_follow_gap(&self, batch: &BatchHeader, expected_end: i64) -> bool {
+    /// Returns whether this broker appended a batch as the leader, and compaction cannot have left a gap before it.
+    fn is_own(&self, batch: &BatchHeader, previous_end: i64) -> bool {
+        let can_be_compacted = self.next_base.is_some() || previous_end < self.complete_below;
+        !can_be_compacted && self.led_epoch == Some(batch.partition_leader_epoch)
+    }
+
+    /// Returns whether a batch that overlaps the next one can be intact, and follow a real gap.
+    fn can_blame_next(&self, batch: &BatchHeader) -> bool {
+        let [Some(next), after] = self.next else { return false };
         let end = batch.next_offset();
-        batch.base_offset > self.previous_end
-            && match self.next {
-                [None, _] => !self.fills_range(batch, expected_end) && self.next_base.is_none_or(|base| end <= base),
-                [Some(next), after] => {
-                    let next_fills =
-                        after.is_some_and(|after| after.base_offset == end.wrapping_add(offset_count(&next)));
-                    !(expected_end..end).contains(&next.base_offset) || next_fills
-                }
-            }
+        if self.is_own(batch, self.previous_end) {
+            return false;
+        }
+        // Unless this batch ends at the known end, the next one or a later one does.
+        let known_end = self.known_end.filter(|known| *known > self.previous_end && *known != end);
+        let limit = self.limit_before(after).into_iter().chain(known_end).min();
+        let possible = original_offsets(&next, end..limit.unwrap_or(i64::MAX));
+        if self.is_own(&next, end) { possible.contains(&end) } else { !possible.is_empty() }
     }
 
     /// Returns the true leader epoch of a batch. Epochs never decrease, so this corrects one that is out of order and
@@ -170,9 +171,12 @@ mod tests {
             (12, &[], Some(12)),
             // A real gap, and the next batch is the damaged one.
             (12, &[5], Some(12)),
-            (14, &[11, 16], Some(14)),
+            (15, &[10, 17], Some(15)),
             // Either batch can be the damaged one.
+            (12, &[9], None),
             (12, &[9, 14], None),
+            (12, &[9, 20], None),
+            (14, &[11, 16], None),
             (12, &[11, 20], None),
             (0, &[], None),
         ] {
@@ -180,6 +184,71 @@ mod tests {
             let neighbors = Neighbors { previous_end: 8, next, ..Neighbors::default() };
             assert_eq!(neighbors.base_offset(&batch(stored, 3)), expected, "{stored} before {later:?}");
         }
+    }
+
+    /// Returns all segments that start at `base`, and have `len` batches of 1 to 3 records after gaps of 0 to 4.
+    fn segments(base: i64, len: usize) -> Vec<Vec<BatchHeader>> {
+        if len == 0 {
+            return vec![Vec::new()];
+        }
+        let template = batch(0, 3);
+        let mut all = Vec::new();
+        for base_offset in base..base + 5 {
+            for last_offset_delta in 0..3 {
+                let first = BatchHeader { base_offset, last_offset_delta, ..template };
+                for rest in segments(first.next_offset(), len - 1) {
+                    all.push([vec![first], rest].concat());
+                }
+            }
+        }
+        all
+    }
+
+    /// Flips each low bit of each offset. If that contradicts the order, each placed batch must have its true offset.
+    fn check_flips(start: Neighbors, intact: &[BatchHeader]) {
+        for (damaged, bit) in (0..intact.len()).flat_map(|index| (0..6).map(move |bit| (index, bit))) {
+            let mut stored = intact.to_vec();
+            stored[damaged].base_offset ^= 1 << bit;
+            let is_ordered = stored.is_sorted_by(|first, second| first.next_offset() <= second.base_offset);
+            if is_ordered && stored[0].base_offset >= start.previous_end {
+                continue;
+            }
+            let mut neighbors = start;
+            for (index, correct) in intact.iter().enumerate() {
+                neighbors.next = next(stored[index + 1..].iter().copied());
+                let Some(offset) = neighbors.base_offset(&stored[index]) else { break };
+                assert_eq!(offset, correct.base_offset, "bit {bit} of batch {damaged} in {intact:?}, {start:?}");
+                neighbors.pass(correct);
+            }
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_that_contradicts_the_order_misplaces_no_batch() {
+        for (previous_end, len) in [(4, 2), (5, 2), (4, 3), (5, 3)] {
+            for intact in segments(previous_end, len) {
+                let end = intact[len - 1].next_offset();
+                let flushed = intact.iter().map(|batch| (Some(batch.next_offset()), None));
+                for (known_end, next_base) in flushed.chain([(None, None), (Some(end + 2), Some(end + 2))]) {
+                    check_flips(Neighbors { previous_end, known_end, next_base, ..Neighbors::default() }, &intact);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_batch_before_the_last_needs_a_known_end_or_must_be_the_leaders_own() {
+        let open = Neighbors { previous_end: 8, next: [Some(batch(9, 3)), None], ..Neighbors::default() };
+        let offset = |neighbors: Neighbors| neighbors.base_offset(&batch(12, 3));
+        assert_eq!([3, 2].map(|epoch| offset(Neighbors { led_epoch: Some(epoch), ..open })), [Some(8), None]);
+        assert_eq!(offset(Neighbors { led_epoch: Some(3), complete_below: 9, ..open }), None);
+        for (end, expected) in [(8, None), (9, Some(8)), (10, Some(8)), (13, None), (14, None)] {
+            assert_eq!(offset(Neighbors { known_end: Some(end), ..open }), expected, "{end}");
+        }
+        // Both batches end at the known end.
+        let flushed = Neighbors { known_end: Some(10), complete_below: 10, ..open };
+        assert_eq!(flushed.base_offset(&batch(9, 3)), None);
+        assert_eq!(Neighbors { led_epoch: Some(3), ..flushed }.base_offset(&batch(9, 3)), Some(8));
     }
 
     #[test]

@@ -231,6 +231,7 @@ impl Segment {
             complete_below,
             led_epoch,
         };
+        let mut follows_placed = true;
         loop {
             let copy = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset);
             let copy = copy.ok().map(|index| &journalled[index].1);
@@ -274,7 +275,10 @@ impl Segment {
                 }
             };
             sink(&header, bytes);
-            let position = self.append(&header, index_interval_bytes);
+            // Either of two overlapping batches can be the damaged one. Without index entries, readers compare both.
+            let is_certain = is_placed && follows_placed;
+            let position = self.append(&header, if is_certain { index_interval_bytes } else { u32::MAX });
+            follows_placed = is_placed;
             if is_damaged {
                 self.state.write().add_unverified_times(position..position + header.size_in_bytes() as u64);
             }

@@ -171,6 +171,12 @@ impl LogDir {
         }
         self.create_missing_logs(opening.replays, opening.report)?;
         check_lost_records(&self.context.dir, &self.options, &opening.report.lost_records)?;
+        // Until the operator accepts a loss, the saved files must show it to each start.
+        for log in self.context.all_logs() {
+            if let Some(dir) = opening.report.saved_dirs.iter_mut().find(|dir| **dir == log.dir()) {
+                *dir = self.move_saved_files(&log)?;
+            }
+        }
         let is_stored = |log: &Arc<Log>| {
             log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
         };
@@ -371,16 +377,18 @@ impl LogDir {
         let config = LogConfig { retention, ..self.options.default_config.clone() };
         let flushed_end = files.flushed_end();
         // A crash can have interrupted the previous recovery.
-        let has_saved_files = files.entries.iter().any(saved::is_saved);
+        let had_saved_files = files.entries.iter().any(saved::is_saved);
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
         report.add(&partition, &recovery);
-        if has_saved_files || recovery.saved_bytes > 0 {
-            report.saved_dirs.push(self.move_saved_files(&log)?);
+        let has_saved_files = had_saved_files || recovery.saved_bytes > 0;
+        if has_saved_files {
+            report.saved_dirs.push(log.dir().to_owned());
         }
         let log_end_offset = log.log_end_offset();
-        if log.id().topic_id == Uuid::METADATA_TOPIC_ID {
-            // Without these records, the broker would set the partitions of the newest topics aside as strays.
+        let is_only_copy = !self.options.has_peers && log.dir().ends_with(log.id().dir_name());
+        // Without the last metadata records, the broker would set the partitions of the newest topics aside as strays.
+        if (has_saved_files && is_only_copy) || log.id().topic_id == Uuid::METADATA_TOPIC_ID {
             report.lost_records.missing.add(partition.clone(), log_end_offset..flushed_end);
         } else if log_end_offset < flushed_end {
             tracing::error!(

@@ -14,7 +14,9 @@ use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, verify};
 use sim::Schedule;
 use storage::files::{clean_shutdown, load_whole, names, offset_checkpoint, partition_metadata, store_whole};
-use storage::{Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, RecoveryReport, Scan, SliceData, TopicIdPartition};
+use storage::{
+    Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, RecoveryReport, Scan, SliceData, StorageError, TopicIdPartition,
+};
 
 use crate::support::*;
 
@@ -154,24 +156,43 @@ fn recovery_repairs_the_batches_on_both_sides_of_the_recovery_point() {
     for_each_flip(&[5], &[&OFFSET_BITS[..], &FRAME_BITS].concat(), write, Stopped::check_repaired);
 }
 
-#[test]
-fn an_earlier_batch_that_seems_to_end_at_the_recovery_point_does_not_cut_the_log() {
-    for later in [0, 1] {
-        let write = || {
-            Stopped::after(id("t", 0), |dir, log| {
-                append(log, 0..6, LARGE_BYTES);
-                dir.checkpoint().unwrap();
-                append(log, 6..6 + later, LARGE_BYTES);
-            })
-        };
-        for_each_flip(&[4], &[(7, 1)], write, |stopped, context| {
-            // An index entry for the next batch would make recovery skip the flipped one.
-            for path in stopped.log_files(names::OFFSET_INDEX).iter() {
-                stopped.disk.remove_file(path).unwrap();
-            }
-            stopped.check_repaired(context);
-        });
+/// Returns a log in which two batches end at the recovery point, because the earlier one has a flipped offset.
+fn with_two_ends(later_batches: u64) -> Stopped {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        append(log, 0..6, LARGE_BYTES);
+        dir.checkpoint().expect("the disk works");
+        append(log, 6..6 + later_batches, LARGE_BYTES);
+    });
+    stopped.flip(4, (7, 1));
+    // An index entry for the next batch would make recovery skip the flipped one.
+    for path in stopped.log_files(names::OFFSET_INDEX).iter() {
+        stopped.disk.remove_file(path).expect("the file exists");
     }
+    stopped
+}
+
+#[sim::test]
+fn an_earlier_batch_that_seems_to_end_at_the_recovery_point_does_not_cut_the_log() {
+    with_two_ends(1).check_repaired("the last batch confirms the second end");
+}
+
+#[sim::test]
+fn a_single_node_starts_without_flushed_batches_only_after_the_operator_accepts_that() {
+    let stopped = with_two_ends(0);
+    let start = |accepted_lost_records| {
+        stopped.disk.kill();
+        let options = LogDirOptions { accepted_lost_records, ..small_options() };
+        LogDir::open(scheduled_host(&stopped.disk, 1), DIR.as_ref(), options)
+    };
+    for accepted in [0, 0, 3] {
+        let Err(StorageError::LostRecords { lost_records, .. }) = start(accepted) else { panic!("it starts") };
+        assert_eq!(lost_records.missing.to_string(), "t-0 offsets 8 to 11");
+    }
+    let (dir, report) = start(4).unwrap();
+    assert!(read_all(&dir.logs()[0], 0) == stopped.batches[..4]);
+    let saved = stopped.file_bytes(&stopped.files(&report.saved_dirs[0], names::SAVED)[0]);
+    assert!(content(&saved).ends_with(content(&stopped.batches[5].1)));
+    assert!(start(0).is_ok());
 }
 
 #[test]
@@ -240,7 +261,15 @@ fn recovery_keeps_the_real_gaps_of_a_follower() {
         Schedule::run(1, 0, || Stopped::after(id("t", 0), |_, log| fetch(log, offsets)).check_repaired("no damage"));
     }
     let write = || Stopped::after(id("t", 0), |_, log| fetch(log, &[0, 16, 17, 18]));
-    for_each_flip(&[2], &OFFSET_BITS, write, Stopped::check_repaired);
+    for_each_flip(&[2], &[(7, 0), (0, 7)], write, Stopped::check_repaired);
+    // A raised offset is ambiguous: 21 and 18 can have been 17 and 18, or 21 and 22.
+    for_each_flip(&[2], &[(7, 1), (7, 2), (5, 4)], write, |stopped, context| {
+        let (_dir, log, report) = stopped.start();
+        assert!(read_all(&log, 0) == stopped.batches[..2], "{context}");
+        assert_eq!(report.saved_dirs.len(), 1, "{context}");
+    });
+    let write = || Stopped::after(id("t", 0), |_, log| fetch(log, &[15, 16, 17, 18]));
+    for_each_flip(&[1], &OFFSET_BITS, write, Stopped::check_repaired);
 }
 
 #[test]
@@ -414,20 +443,34 @@ fn recovery_without_a_recovery_point_repairs_the_last_batch_of_an_old_segment() 
     stopped.check_repaired("a flipped bit in a record");
 }
 
+/// Returns a compacted log that the next start verifies completely.
+fn unverified(offsets: &[i64]) -> Stopped {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        fetch(log, offsets);
+        dir.close().expect("the disk works");
+    });
+    let path = |name| Path::new(DIR).join(name);
+    let cleaned = [("t", 0, offsets[4])].into_iter();
+    offset_checkpoint::store(&stopped.disk, &path(offset_checkpoint::CLEANER), cleaned).expect("the disk works");
+    for name in [clean_shutdown::NAME, offset_checkpoint::RECOVERY_POINT] {
+        stopped.disk.remove_file(&path(name)).expect("the file exists");
+    }
+    stopped
+}
+
+#[sim::test]
+fn a_reader_gets_neither_of_two_batches_that_claim_one_offset() {
+    let stopped = unverified(&[0, 4, 6, 7, 8]);
+    stopped.flip(3, (7, 0));
+    let (_dir, log, _) = stopped.start();
+    for offset in 5..8 {
+        assert_eq!(consume(&log, offset, 1), (vec![], false), "offset {offset}");
+    }
+}
+
 #[test]
 fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
-    let write = || {
-        let stopped = Stopped::after(id("t", 0), |dir, log| {
-            fetch(log, &WITH_GAPS);
-            dir.close().unwrap();
-        });
-        let path = |name| Path::new(DIR).join(name);
-        offset_checkpoint::store(&stopped.disk, &path(offset_checkpoint::CLEANER), [("t", 0, 11)].into_iter()).unwrap();
-        for name in [clean_shutdown::NAME, offset_checkpoint::RECOVERY_POINT] {
-            stopped.disk.remove_file(&path(name)).unwrap();
-        }
-        stopped
-    };
+    let write = || unverified(&WITH_GAPS);
     for_each_flip(&[2, 3], &[(5, 4), (2, 0), (0, 7)], write, Stopped::check_repaired);
     for_each_flip(&[2], &[(7, 3)], write, |stopped, _| {
         let (_dir, log, report) = stopped.start();
