@@ -29,11 +29,16 @@ def damage(node, topic, offset, bytes_before=0):
         segment.write(bytes(bytes_before + len(value)))
 
 
-def stored(cluster, name, configs=None):
-    """Returns a topic with all values in the segments of the stopped brokers."""
-    topic = Topic(cluster, name, [1, 2, 3], SMALL_SEGMENTS | (configs or {}))
+def filled(cluster, name, replicas, configs=None):
+    topic = Topic(cluster, name, replicas, SMALL_SEGMENTS | (configs or {}))
     for value in VALUES:
         topic.write(value, key=value)
+    return topic
+
+
+def stored(cluster, name, configs=None):
+    """Returns a topic with all values in the segments of the stopped brokers."""
+    topic = filled(cluster, name, [1, 2, 3], configs)
     for node in reversed(cluster.brokers):
         node.stop()
     return topic
@@ -45,15 +50,21 @@ def scrub(topic, *flags):
 
 def damaged_leader(cluster):
     """a leader repairs a damaged batch and missing segments without an operator, when a follower copies the log that it cannot open"""
+    # This topic cannot reach min.insync.replicas without the damaged follower.
+    pair = filled(cluster, "pair", [1, 3])
     topic = stored(cluster, "rotten")
     damage(cluster[1], topic, 28)
     for path in segments(cluster[1], topic)[0:3:2]:
         path.unlink()
     damage(cluster[3], topic, 29, HEADER_BYTES)
+    damage(cluster[3], pair, 29, HEADER_BYTES)
     cluster.start(1)
     cluster.start()
     topic.wait_for(leader=1, isr={1, 2, 3})
     topic.check_values(VALUES)
+    pair.wait_for(leader=1, isr={1, 3})
+    pair.check_values(VALUES)
+    pair.delete()
 
 
 def damage_everywhere(cluster):

@@ -843,7 +843,10 @@ impl Assigned<'_> {
     fn is_dispensable(&self, node_id: i32) -> bool {
         let known = self.known;
         let is_witness = self.kind == ReplicaKind::Witness;
-        !known.has_committed_records(node_id) && (is_witness || known.isr.len() >= in_sync_min(self.settings, known))
+        // If the minimum needs all replicas, the ISR cannot reach it without this one.
+        let has_all_others = known.replicas.len() > 1 && known.brokers_in_sync().count() + 1 == known.replicas.len();
+        let has_enough = has_all_others || known.isr.len() >= in_sync_min(self.settings, known);
+        !known.has_committed_records(node_id) && (is_witness || has_enough)
     }
 
     /// Whether the partition can commit records only with the witness.
