@@ -57,7 +57,7 @@ use controller_channel::ControllerChannel;
 use loggers::Loggers;
 use memory::MemoryShares;
 use outgoing::{Outgoing, Route};
-pub(crate) use retry::Retry;
+pub(crate) use retry::{Rest, Retry};
 pub(crate) use scheduler::{LastSuccess, Phase, Scheduler, Shutdown};
 pub use start_error::StartError;
 

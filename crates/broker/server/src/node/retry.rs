@@ -5,6 +5,7 @@ use std::time::Duration;
 use host::threads::uptime;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const FIRST_REST_MS_MAX: i64 = 30_000;
 
 /// How an operation is repeated. Declare it as a constant, and give each loop that warns or backs off its own copy.
 pub(crate) struct Retry {
@@ -65,6 +66,22 @@ impl Retry {
     }
 }
 
+/// Limits a pause that grows with the duration of a failed attempt.
+/// An attempt also lasts while the process is paused or a disk hangs, so only repeated long ones raise the limit.
+#[derive(Clone, Default)]
+pub(crate) struct Rest {
+    last_ms: i64,
+}
+
+impl Rest {
+    /// Returns the part of the wanted pause that the limit allows.
+    pub(crate) fn next_ms(&mut self, wanted_ms: i64) -> i64 {
+        let limit_ms = FIRST_REST_MS_MAX.max(2 * self.last_ms);
+        self.last_ms = wanted_ms.min(limit_ms);
+        self.last_ms
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::ready;
@@ -103,5 +120,15 @@ mod tests {
     async fn an_exponential_pause_doubles_up_to_its_limit() {
         let (attempts, _) = fail(Retry::exponential(Duration::from_secs(1), Duration::from_secs(5)), 5).await;
         assert_eq!(attempts, [0, 1, 3, 7, 12, 17]);
+    }
+
+    #[test]
+    fn only_repeated_long_attempts_cause_a_long_rest() {
+        let mut rest = Rest::default();
+        assert_eq!(rest.next_ms(1_200_000), 30_000);
+        assert_eq!(rest.next_ms(50), 50);
+        for expected_ms in [30_000, 60_000, 100_000, 100_000] {
+            assert_eq!(rest.next_ms(100_000), expected_ms);
+        }
     }
 }

@@ -25,7 +25,7 @@ use storage::{AcceptedLoss, Log};
 use super::replication::PartitionId;
 use super::{Partitions, ServedPartitions};
 use crate::log_dirs::directories::Directories;
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, Rest};
 
 /// The interval in which the tasks look for work.
 const POLL: Duration = Duration::from_millis(500);
@@ -49,6 +49,7 @@ struct Finding {
     can_mix: bool,
     /// The uptime of the next attempt, or of the end of the report after a repair.
     due_ms: i64,
+    rest: Rest,
 }
 
 /// What the tasks use.
@@ -118,8 +119,8 @@ impl Scrub {
             let state = RepairState::Repairing;
             let report =
                 DamagedReplica { broker, topic, partition, corrupt_ranges, lost: Vec::new(), state, obstacle: None };
-            findings
-                .insert(id_of(log), Finding { report, accepted: AcceptedLoss::default(), can_mix: false, due_ms: 0 });
+            let accepted = AcceptedLoss::default();
+            findings.insert(id_of(log), Finding { report, accepted, can_mix: false, due_ms: 0, rest: Rest::default() });
         }
     }
 }

@@ -14,8 +14,8 @@ use crate::partitions::replication::PartitionId;
 
 /// The shortest pause after an attempt that has not changed the log.
 const RETRY_MS: i64 = 1_000;
-/// The pause is also this many times as long as the attempt, so that hopeless attempts cost little.
-const RETRY_FACTOR: i64 = 5;
+/// The pause is also up to this many times as long as the attempt, so that hopeless attempts cost little.
+const RETRY_FACTOR: i64 = 4;
 const LAST_RESORT: &str = ". If that is impossible, run `yeoul scrub --bootstrap-server BROKER` with --topic, --partition and --accept-data-loss. The replica then \
                            takes the batches of other replicas, and deleted keys can return";
 
@@ -78,7 +78,10 @@ impl Scrubber {
         finding.due_ms = match finding.report.state {
             _ if has_changed_log => 0,
             state if state.is_whole() => begin_ms + REPORT_MS,
-            _ => begin_ms + RETRY_MS.max(RETRY_FACTOR * (clock.uptime_ms() - begin_ms)),
+            _ => {
+                let took_ms = clock.uptime_ms() - begin_ms;
+                begin_ms + RETRY_MS.max(took_ms + finding.rest.next_ms(RETRY_FACTOR * took_ms))
+            }
         };
         let is_whole = finding.report.state.is_whole();
         // An operator can have accepted the loss during the attempt.

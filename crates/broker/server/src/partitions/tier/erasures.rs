@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::leader::Leader;
 use super::{Tier, backup, deletion};
-use crate::node::{Node, Retry};
+use crate::node::{Node, Rest, Retry};
 use crate::partitions::replication::PartitionId;
 
 /// The partitions that finish within this time share a confirmation.
@@ -36,6 +36,7 @@ pub(super) struct Work {
     pub(super) obstacle: Option<String>,
     /// The uptime before which the uploads have their turn, after a failure. Otherwise 0.
     pub(super) retry_ms: i64,
+    pub(super) rest: Rest,
 }
 
 /// A running write of records to the store. It lasts until it is dropped.

@@ -18,6 +18,7 @@ use super::TierError;
 use super::erasures::{Work, records_of, removed_records};
 use super::leader::{Leader, on_disk};
 use super::upload::Copier;
+use crate::node::Rest;
 
 /// The first sweep can adopt a manifest, and the second can commit one that makes the files of a failed upload garbage.
 const SWEEPS_MAX: usize = 3;
@@ -40,7 +41,7 @@ impl Copier<'_> {
         }
     }
 
-    /// Executes all due erasures together. A failure leaves the uploads as much time as it took.
+    /// Executes all due erasures together. A failure leaves the uploads as much time as it took, within a limit.
     pub(super) async fn erase(&mut self) {
         let Leader { node, tier, folder, term, progress, .. } = self.leader;
         let (requests, begin_ms) = (progress.lock().erasures.due.clone(), node.host.clock.uptime_ms());
@@ -55,8 +56,11 @@ impl Copier<'_> {
         if obstacle.is_none() {
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
             self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), now_ms);
+            work.retry_ms = 0;
+            work.rest = Rest::default();
+        } else {
+            work.retry_ms = now_ms + RETRY_MS.max(work.rest.next_ms(now_ms - begin_ms));
         }
-        work.retry_ms = obstacle.as_ref().map_or(0, |_| now_ms + RETRY_MS.max(now_ms - begin_ms));
         work.obstacle = obstacle;
     }
 
