@@ -307,16 +307,28 @@ impl Segment {
         let _guard = self.flushing.lock();
         let extent @ (before, _) = self.extent();
         let Some(located) = self.locate(offset, before)? else { return Ok(0) };
+        if located.header.base_offset < offset {
+            // With a raised last offset, a batch that must remain seems to contain the offset.
+            self.verify_skipped(located)?;
+        }
         self.flush_guarded(false)?;
         self.truncate_aborted(located.header.base_offset)?;
         // This reads the remaining headers again. If it stops early, the segment must not end there.
-        self.trust_below(located.header.base_offset, before, index_interval_bytes).inspect_err(|_| {
+        self.end_before(located, before, index_interval_bytes).inspect_err(|_| {
             let mut state = self.state.write();
             (state.size, state.next_offset) = extent;
         })?;
         self.truncate_log(located.position)?;
         self.finish_index_truncation()?;
         Ok(before - located.position)
+    }
+
+    /// Drops the index entries and headers from a batch on. Fails unless the remaining headers lead to that batch,
+    /// because the next append would overwrite the bytes in between.
+    fn end_before(&self, batch: Located, len: u64, index_interval_bytes: u32) -> Result<(), SegmentError> {
+        self.trust_below(batch.header.base_offset, len, index_interval_bytes)?;
+        let size = self.size();
+        if size == batch.position { Ok(()) } else { Err(self.corrupt(size, MISPLACED)) }
     }
 
     /// Flushes the truncated indexes. Otherwise, removed entries could return after a power failure, and a later

@@ -416,15 +416,19 @@ fn truncation_removes_batches_and_their_index_entries() {
 
 #[test]
 fn a_truncation_that_meets_a_damaged_header_keeps_the_end_of_the_segment() {
-    let bench = Bench::new();
-    let batches = batches(0, 9, 1_500);
-    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
-    fill(&segment, &batches);
-    let extent = segment.extent();
-    // The seventh batch has an index entry, so the truncation finds it before it reads the sixth.
-    segment.log_file().unwrap().write_all_at(&[0; 8], 5 * batches[0].len() as u64).unwrap();
-    assert!(matches!(segment.truncate(20, INTERVAL), Err(SegmentError::Corrupt { .. })));
-    assert_eq!((segment.extent(), bench.bytes(0, names::LOG).len() as u64), (extent, extent.0));
+    // The seventh batch has an index entry for offset 20, so a truncation there finds it before it reads the sixth.
+    let cases =
+        [("lower offset", 7, 0, 20), ("higher offset", 6, 1, 20), ("length", 9, 1, 20), ("last offset", 26, 3, 18)];
+    for (damage, position, byte, cut) in cases {
+        let bench = Bench::new();
+        let batches = batches(0, 9, 1_500);
+        let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+        fill(&segment, &batches);
+        let extent = segment.extent();
+        segment.log_file().unwrap().write_all_at(&[byte], 5 * batches[0].len() as u64 + position).unwrap();
+        assert!(matches!(segment.truncate(cut, INTERVAL), Err(SegmentError::Corrupt { .. })), "{damage}");
+        assert_eq!((segment.extent(), bench.bytes(0, names::LOG).len() as u64), (extent, extent.0), "{damage}");
+    }
 }
 
 #[test]

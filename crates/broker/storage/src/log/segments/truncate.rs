@@ -10,6 +10,19 @@ use crate::journal::Lsn;
 use crate::segment::Segment;
 
 impl LogSegments {
+    /// Checks the headers below `offset` that [`truncate`](Self::truncate) reads from the file. The tail can have
+    /// intact copies of them, so other reads prove nothing.
+    pub(in crate::log) fn check_kept_headers(&self, offset: i64) -> Result<(), StorageError> {
+        self.retry_if_replaced(|| {
+            if offset < self.state.offsets.destaged_end()
+                && let Some(segment) = self.holding(offset)
+            {
+                segment.end_below(offset)?;
+            }
+            Ok(())
+        })
+    }
+
     /// Removes the batches from `offset` on, which must lie between two batches. Lowers the offsets and shortens the
     /// tail under the same lock, so that no thread writes these batches again. `lsn` is the truncation's journal entry.
     pub(in crate::log) fn truncate(&self, offset: i64, lsn: Lsn) -> Result<(), StorageError> {

@@ -209,9 +209,8 @@ impl Truncation {
             self.log.state.offsets.begin_full_truncation();
             return Ok(());
         }
-        // A trial: `apply` needs the same batches, but would meet their damage only after it has truncated the log.
         if self.can_cancel
-            && let Err(error) = self.log.rebuild_producers(end_offset)
+            && let Err(error) = self.check_kept_batches(end_offset)
         {
             self.cancel_if_damaged(&error);
             return Err(if self.log.is_closed() { StorageError::Closed } else { error });
@@ -219,6 +218,12 @@ impl Truncation {
         self.offset = end_offset;
         self.log.state.offsets.begin_truncation(end_offset);
         self.flush_kept_records()
+    }
+
+    /// A trial: `apply` needs the same batches, but would meet their damage only after it has truncated the log.
+    fn check_kept_batches(&self, end_offset: i64) -> Result<(), StorageError> {
+        self.log.segments.check_kept_headers(end_offset)?;
+        self.log.rebuild_producers(end_offset).map(drop)
     }
 
     /// The next appends go to the journal, which must not continue after records that only the page cache has.
