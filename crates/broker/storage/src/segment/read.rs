@@ -83,13 +83,19 @@ impl Segment {
     }
 
     /// Verifies the CRC of a batch that a search skips because of its header. No reader would verify it.
-    pub(super) fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
+    fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
         let mut checksum = Checksum::new(&header);
         let size = header.size_in_bytes();
         for start in (0..size).step_by(SKIPPED_READ_BYTES) {
             checksum.update(&self.read(position + start as u64, SKIPPED_READ_BYTES.min(size - start))?);
         }
         checksum.verify().map_err(|fault| self.corrupt(position, fault))
+    }
+
+    /// Verifies the first batch that a truncation at `offset` removes, if it starts earlier.
+    /// With a raised last offset, a batch that must remain seems to contain the offset.
+    pub(super) fn verify_if_split(&self, batch: Located, offset: i64) -> Result<(), SegmentError> {
+        if batch.header.base_offset < offset { self.verify_skipped(batch) } else { Ok(()) }
     }
 
     fn search(&self, offset: i64, end_position: u64, check: GapCheck) -> Result<Option<Located>, SegmentError> {
@@ -123,8 +129,12 @@ impl Segment {
         let mut batches = Ordered::at_entry(self, start, self.size())?;
         let mut end_offset = self.base_offset;
         while end_offset < offset
-            && let Some((_, header)) = batches.next()?.filter(|(_, header)| header.last_offset() < offset)
+            && let Some((position, header)) = batches.next()?
         {
+            if header.last_offset() >= offset {
+                self.verify_if_split(Located { position, header }, offset)?;
+                break;
+            }
             end_offset = header.next_offset();
         }
         Ok(end_offset)

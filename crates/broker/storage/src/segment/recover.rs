@@ -307,10 +307,7 @@ impl Segment {
         let _guard = self.flushing.lock();
         let extent @ (before, _) = self.extent();
         let Some(located) = self.locate(offset, before)? else { return Ok(0) };
-        if located.header.base_offset < offset {
-            // With a raised last offset, a batch that must remain seems to contain the offset.
-            self.verify_skipped(located)?;
-        }
+        self.verify_if_split(located, offset)?;
         self.flush_guarded(false)?;
         self.truncate_aborted(located.header.base_offset)?;
         // This reads the remaining headers again. If it stops early, the segment must not end there.

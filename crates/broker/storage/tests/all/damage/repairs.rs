@@ -421,16 +421,18 @@ fn a_read_across_a_gap_into_a_corrupt_range_is_not_taken_for_the_end_of_the_log(
 }
 
 #[sim::test]
-fn a_truncation_behind_a_damaged_length_succeeds_after_the_repair() {
+fn a_truncation_behind_a_damaged_length_or_last_offset_succeeds_after_the_repair() {
     let batches = batches();
-    let replica = Replica::with(&batches).restart(|it| it.damage(&batches[20], 9..10));
-    replica.log.truncate(21, EPOCH).unwrap_err();
-    assert_eq!(replica.scan_suspects(), [(20, 21)]);
-    // The broker repeats the truncation every second.
-    replica.log.truncate(21, EPOCH).unwrap_err();
-    replica.repair(&[&Replica::with(&batches[..21])]).unwrap();
-    replica.log.truncate(21, EPOCH).unwrap();
-    assert_eq!(replica.crash(1).stored(), batches[..21]);
+    for bytes in [9..10, 26..27] {
+        let replica = Replica::with(&batches).restart(|it| it.damage(&batches[20], bytes));
+        replica.log.truncate(21, EPOCH).unwrap_err();
+        assert_eq!(replica.scan_suspects(), [(20, 21)]);
+        // The broker repeats the truncation every second.
+        replica.log.truncate(21, EPOCH).unwrap_err();
+        replica.repair(&[&Replica::with(&batches[..21])]).unwrap();
+        replica.log.truncate(21, EPOCH).unwrap();
+        assert_eq!(replica.crash(1).stored(), batches[..21]);
+    }
 }
 
 #[sim::test]
