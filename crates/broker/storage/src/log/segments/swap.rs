@@ -20,7 +20,7 @@ use host::{DirEntry, Disk};
 
 use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
-use crate::segment::{FileState, PartitionDir, Segment};
+use crate::segment::{FileState, MISPLACED, PartitionDir, Segment};
 
 /// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
@@ -100,7 +100,7 @@ fn finish_replacements(
     remove(partition_dir, found.cleaned.iter().map(|name| format!("{name}{}", names::CLEANED)))?;
     remove(partition_dir, found.deleted.iter().map(|name| format!("{name}{}", names::DELETED)))?;
     for base_offset in swap.iter().filter_map(|name| names::offset_in(name, names::LOG)) {
-        let end_offset = end_of_swap(partition_dir, base_offset)?;
+        let end_offset = end_of_swap(partition_dir, base_offset, entries)?;
         remove(partition_dir, replaced(base_offset, end_offset, entries))?;
     }
     let (logs, others): (Vec<&String>, Vec<&String>) = swap.iter().partition(|name| name.ends_with(names::LOG));
@@ -132,9 +132,22 @@ pub(super) fn offset_of(name: &str) -> Option<i64> {
 }
 
 /// Returns the offset after the last record of a segment with `.swap` files.
-fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64) -> Result<i64, StorageError> {
-    let segment = Segment::open_swap(partition_dir.clone(), base_offset)?;
-    Ok(segment.last_batch()?.map_or(base_offset, |last| last.next_offset()))
+/// Fails if that is beyond the end of the log, because a damaged offset would remove all later segments.
+fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[DirEntry]) -> Result<i64, StorageError> {
+    let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
+    let end_offset = stored_end(&swap)?;
+    let segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
+    if let Some((last_base, size)) = segments.max()
+        && (base_offset + 1..end_offset).contains(&last_base)
+        && end_offset > stored_end(&Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX))?
+    {
+        return Err(swap.corrupt(swap.size(), MISPLACED).into());
+    }
+    Ok(end_offset)
+}
+
+fn stored_end(segment: &Segment) -> Result<i64, StorageError> {
+    Ok(segment.last_batch()?.map_or(segment.base_offset(), |last| last.next_offset()))
 }
 
 /// Returns the remaining files that the new segment replaces. Files after its last record can stay, because the log
