@@ -83,7 +83,7 @@ impl Segment {
     }
 
     /// Verifies the CRC of a batch that a search skips because of its header. No reader would verify it.
-    fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
+    pub(crate) fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
         let mut checksum = Checksum::new(&header);
         let size = header.size_in_bytes();
         for start in (0..size).step_by(SKIPPED_READ_BYTES) {

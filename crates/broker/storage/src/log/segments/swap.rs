@@ -20,7 +20,7 @@ use host::{DirEntry, Disk};
 
 use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
-use crate::segment::{FileState, MISPLACED, PartitionDir, Segment};
+use crate::segment::{FileState, Located, MISPLACED, PartitionDir, Segment};
 
 /// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
@@ -132,22 +132,25 @@ pub(super) fn offset_of(name: &str) -> Option<i64> {
 }
 
 /// Returns the offset after the last record of a segment with `.swap` files.
-/// Fails if that is beyond the end of the log, because a damaged offset would remove all later segments.
+/// Fails if a damaged header would remove later segments.
 fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[DirEntry]) -> Result<i64, StorageError> {
     let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
-    let end_offset = stored_end(&swap)?;
+    let Some(header) = swap.last_batch()? else { return Ok(base_offset) };
+    let position = swap.size() - header.size_in_bytes() as u64;
+    let end_offset = header.next_offset();
     let segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
-    if let Some((last_base, size)) = segments.max()
-        && (base_offset + 1..end_offset).contains(&last_base)
-        && end_offset > stored_end(&Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX))?
-    {
-        return Err(swap.corrupt(swap.size(), MISPLACED).into());
+    let is_merged = |(base, _): &(i64, u64)| (base_offset + 1..end_offset).contains(base);
+    if segments.clone().any(|segment| is_merged(&segment)) {
+        swap.verify_skipped(Located { position, header })?;
+    }
+    // The CRC does not cover the base offset.
+    if let Some((last_base, size)) = segments.max().filter(is_merged) {
+        let last = Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX).last_batch()?;
+        if last.is_none_or(|last| last.next_offset() < end_offset) {
+            return Err(swap.corrupt(position, MISPLACED).into());
+        }
     }
     Ok(end_offset)
-}
-
-fn stored_end(segment: &Segment) -> Result<i64, StorageError> {
-    Ok(segment.last_batch()?.map_or(segment.base_offset(), |last| last.next_offset()))
 }
 
 /// Returns the remaining files that the new segment replaces. Files after its last record can stay, because the log

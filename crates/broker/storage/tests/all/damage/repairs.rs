@@ -547,16 +547,19 @@ fn a_log_whose_damage_prevents_a_truncation_can_start_again() {
 }
 
 #[sim::test]
-fn an_interrupted_swap_that_ends_beyond_the_log_removes_no_segment() {
-    let replica = Replica::with(&batches());
-    let second_base = Scan::all(&replica.log)[1].base_offset();
-    replica.dir.close().unwrap();
-    replica.damage(&batches()[second_base as usize - 1], 6..7);
-    let segments = replica.segments();
-    replica.disk.rename(&segments[0], &segments[0].with_extension("log.swap")).unwrap();
-    let (dir, _) = open(&replica.disk, 1).unwrap();
-    assert_eq!(replica.segments(), segments[1..]);
-    assert!(dir.is_unopened(&replica.log.id().topic_partition()));
+fn an_interrupted_swap_with_a_damaged_end_removes_no_segment() {
+    // The base offset leads beyond the log, and the last offset into the next segment.
+    for bytes in [6..7, 26..27] {
+        let replica = Replica::with(&batches());
+        let second_base = Scan::all(&replica.log)[1].base_offset();
+        replica.dir.close().unwrap();
+        replica.damage(&batches()[second_base as usize - 1], bytes);
+        let segments = replica.segments();
+        replica.disk.rename(&segments[0], &segments[0].with_extension("log.swap")).unwrap();
+        let (dir, _) = open(&replica.disk, 1).unwrap();
+        assert_eq!(replica.segments(), segments[1..]);
+        assert!(dir.is_unopened(&replica.log.id().topic_partition()));
+    }
 }
 
 const EPOCHS: [i32; 9] = [0, 0, 1, 1, 2, 4, 4, 5, 8];
