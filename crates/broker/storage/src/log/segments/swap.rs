@@ -98,11 +98,12 @@ fn finish_replacements(
     let (swap, incomplete): (Vec<String>, Vec<String>) = found.swap.into_iter().partition(is_complete);
     remove(partition_dir, incomplete.iter().map(|name| format!("{name}{}", names::SWAP)))?;
     remove(partition_dir, found.cleaned.iter().map(|name| format!("{name}{}", names::CLEANED)))?;
-    remove(partition_dir, found.deleted.iter().map(|name| format!("{name}{}", names::DELETED)))?;
     for base_offset in swap.iter().filter_map(|name| names::offset_in(name, names::LOG)) {
         let end_offset = end_of_swap(partition_dir, base_offset, entries)?;
         remove(partition_dir, replaced(base_offset, end_offset, entries))?;
     }
+    // Keep this order: if a swap is damaged, its originals can have the only intact records.
+    remove(partition_dir, found.deleted.iter().map(|name| format!("{name}{}", names::DELETED)))?;
     let (logs, others): (Vec<&String>, Vec<&String>) = swap.iter().partition(|name| name.ends_with(names::LOG));
     let rename = || {
         for name in logs.into_iter().chain(others) {
@@ -132,7 +133,8 @@ pub(super) fn offset_of(name: &str) -> Option<i64> {
 }
 
 /// Returns the offset after the last record of a segment with `.swap` files.
-/// Fails if a damaged header would remove later segments.
+/// If that offset would remove later segments, the last batch must match its CRC, and must not end beyond the log.
+/// A damaged base offset that stays within the log passes.
 fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[DirEntry]) -> Result<i64, StorageError> {
     let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
     let Some(header) = swap.last_batch()? else { return Ok(base_offset) };

@@ -556,7 +556,10 @@ fn an_interrupted_swap_with_a_damaged_end_removes_no_segment() {
         replica.damage(&batches()[second_base as usize - 1], bytes);
         let segments = replica.segments();
         replica.disk.rename(&segments[0], &segments[0].with_extension("log.swap")).unwrap();
+        let original = segments[0].with_extension("log.deleted");
+        storage::files::store_whole(&replica.disk, &original, b"original").unwrap();
         let (dir, _) = open(&replica.disk, 1).unwrap();
+        assert!(replica.disk.exists(&original));
         assert_eq!(replica.segments(), segments[1..]);
         assert!(dir.is_unopened(&replica.log.id().topic_partition()));
     }
