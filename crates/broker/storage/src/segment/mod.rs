@@ -155,9 +155,9 @@ pub enum SegmentError {
         /// The cause.
         source: BatchError,
     },
-    /// The disk is too full for a copy of the valid batches that recovery must remove from the log file.
+    /// The disk is too full for a copy of the batches that recovery must remove from the log file.
     #[error(
-        "{}: recovery must save {bytes} bytes with valid batches before it truncates this file: {source}. No record was removed. Free \
+        "{}: recovery must save {bytes} bytes before it truncates this file: {source}. No record was removed. Free \
          that much space on the disk, or enlarge it, and start the broker again",
         path.display()
     )]

@@ -67,7 +67,7 @@ pub struct SegmentRecovery {
     pub damaged_batches: u64,
     /// Number of truncated bytes. Does not include space that was reserved for later batches.
     pub truncated_bytes: u64,
-    /// Number of truncated bytes that are in a [`.saved`](names::SAVED) file, because they contain valid batches.
+    /// Number of truncated bytes that are in a [`.saved`](names::SAVED) file.
     pub saved_bytes: u64,
     /// The error in the first truncated batch.
     pub fault: Option<BatchError>,
@@ -80,7 +80,7 @@ impl Segment {
     /// remaining batches, in order.
     ///
     /// # Errors
-    /// `NoSpaceToSave` if the disk is too full for the valid batches after the damage: the log file keeps them. `Io` or
+    /// `NoSpaceToSave` if the disk is too full for the bytes that recovery must save: the log file keeps them. `Io` or
     /// `Index` if a file cannot be read or written. Another call repeats the recovery.
     pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
@@ -177,7 +177,7 @@ impl Segment {
     fn verify_rest(
         &self,
         len: u64,
-        on_disk @ OnDisk { flushed_below, journalled, complete_below, .. }: OnDisk<'_>,
+        on_disk @ OnDisk { flushed_below, journalled, next_base, complete_below, .. }: OnDisk<'_>,
         index_interval_bytes: u32,
         sink: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Result<SegmentRecovery, SegmentError> {
@@ -192,6 +192,11 @@ impl Segment {
             let may_be_damage = !is_reserved || self.next_offset() < complete_below;
             if may_be_damage || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
                 recovery.saved_bytes = self.save_rest(end, len, journalled)?;
+            }
+            let checkpointed_end = flushed_below.min(complete_below).min(next_base.unwrap_or(i64::MAX));
+            if recovery.saved_bytes == 0 && self.next_offset() < checkpointed_end {
+                // These bytes were flushed records. Their file shows the loss to this start and to later ones.
+                recovery.saved_bytes = self.save(end..len)?;
             }
             self.truncate_log(end)?;
         }

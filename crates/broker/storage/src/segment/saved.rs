@@ -1,4 +1,4 @@
-//! Saves valid batches that recovery cannot keep in the log.
+//! Saves the valid or flushed batches that recovery cannot keep in the log.
 //!
 //! They first go to a [`.saved`](names::SAVED) file in the partition's directory. The log directory then moves that
 //! file to a stray directory.
@@ -30,6 +30,11 @@ impl Segment {
         journalled: &[(BatchHeader, Bytes)],
     ) -> Result<u64, SegmentError> {
         let Some(end) = self.end_of_unique_batches(start, len, journalled)? else { return Ok(0) };
+        self.save(start..end)
+    }
+
+    /// Copies a range of the log file to a new saved file, and flushes it. Returns its size.
+    pub(super) fn save(&self, Range { start, end }: Range<u64>) -> Result<u64, SegmentError> {
         let path = self.unused_saved_path(self.next_offset());
         let bytes = end - start;
         match self.copy_to(&path, start..end) {

@@ -32,7 +32,8 @@ pub struct RecoverArgs {
     /// Log directory; can be repeated
     #[arg(long, visible_alias = "data", value_name = "DIR", conflicts_with = "config")]
     log_dir: Vec<PathBuf>,
-    /// Accept the loss of up to this many acknowledged records. If more are lost, the command only lists them
+    /// Accept the loss of up to this many acknowledged records. If more are lost, the command lists them and fails.
+    /// Even then, it can truncate a damaged log, after it has saved the removed batches
     #[arg(
         long = "accept-data-loss",
         alias = "accept-loss",
@@ -122,7 +123,7 @@ fn line(path: &Path, report: &RecoveryReport) -> String {
     let RecoveryReport { replayed_batches, replayed_bytes, truncated_bytes, took, .. } = report;
     let batches = if *replayed_batches == 1 { "batch" } else { "batches" };
     let saved: Vec<String> =
-        report.saved_dirs.iter().map(|dir| format!(", valid batches saved in {}", dir.display())).collect();
+        report.saved_dirs.iter().map(|dir| format!(", batches saved in {}", dir.display())).collect();
     let recovered = format!(
         "{path}: recovered {logs} in {} ms, {replayed_batches} {batches} ({replayed_bytes} bytes) from the journal, \
          {truncated_bytes} bytes truncated{}",

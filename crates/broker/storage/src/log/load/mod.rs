@@ -54,7 +54,7 @@ pub(crate) struct LogFiles {
 pub(crate) struct LogRecovery {
     pub(crate) verified_bytes: u64,
     pub(crate) truncated_bytes: u64,
-    /// Size of the files with valid batches that the log could not keep.
+    /// Size of the files with valid or flushed batches that the log could not keep.
     pub(crate) saved_bytes: u64,
     pub(crate) replayed_batches: u64,
     pub(crate) replayed_bytes: u64,

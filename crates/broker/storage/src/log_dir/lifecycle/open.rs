@@ -386,9 +386,10 @@ impl LogDir {
             report.saved_dirs.push(log.dir().to_owned());
         }
         let log_end_offset = log.log_end_offset();
-        let is_only_copy = !self.options.has_peers && log.dir().ends_with(log.id().dir_name());
+        let is_future = !log.dir().ends_with(log.id().dir_name());
+        let is_served_without_peers = !is_future && !self.options.has_peers;
         // Without the last metadata records, the broker would set the partitions of the newest topics aside as strays.
-        if (has_saved_files && is_only_copy) || log.id().topic_id == Uuid::METADATA_TOPIC_ID {
+        if (has_saved_files && is_served_without_peers) || log.id().topic_id == Uuid::METADATA_TOPIC_ID {
             report.lost_records.missing.add(partition.clone(), log_end_offset..flushed_end);
         } else if log_end_offset < flushed_end {
             tracing::error!(

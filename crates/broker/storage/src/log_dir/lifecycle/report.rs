@@ -35,7 +35,7 @@ pub struct RecoveryReport {
     pub deleted_logs: usize,
     /// Acknowledged records that are lost.
     pub lost_records: LostRecords,
-    /// New stray directories with valid batches that followed a damaged or incomplete one, so that their logs could not
+    /// New stray directories with batches from a damaged or incomplete one on, so that their logs could not
     /// keep them. On a full disk, the batches stay in the directory of their partition.
     pub saved_dirs: Vec<PathBuf>,
     /// Duration of the start.
@@ -82,7 +82,7 @@ impl fmt::Display for RecoveryReport {
                     self.replayed_batches, self.replayed_bytes
                 ),
             ),
-            (saved.len() as u64, format!("valid batches saved in {}", saved.join(" and "))),
+            (saved.len() as u64, format!("batches saved in {}", saved.join(" and "))),
         ]
         .into_iter()
         .filter_map(|(count, text)| (count > 0).then_some(text))

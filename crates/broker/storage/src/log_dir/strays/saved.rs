@@ -28,7 +28,7 @@ impl LogDir {
             Err(error) if error.is_disk_full() => {
                 tracing::error!(
                     log = %log.id(), dir = %log.dir().display(), %error,
-                    "recovery saved valid batches in .saved files, but the disk is too full to move them to a stray directory. The next \
+                    "recovery saved batches in .saved files, but the disk is too full to move them to a stray directory. The next \
                      start tries again. Copy the files before you delete or move this partition"
                 );
                 Ok(log.dir().to_owned())
@@ -51,8 +51,8 @@ impl LogDir {
         move_files().map_err(|source| StorageError::io(&stray, source))?;
         tracing::error!(
             log = %log.id(), dir = %stray.display(),
-            "recovery found valid batches after a damaged or incomplete one, and saved them in this directory. If the disk damaged \
-             the log, they can contain acknowledged records. To read them, run `yeoul dump-log --print-data-log --files FILE` \
+            "recovery truncated the log at a damaged or incomplete batch, and saved the rest in this directory. If the disk damaged \
+             the log, the files can contain acknowledged records. To read their valid batches, run `yeoul dump-log --print-data-log --files FILE` \
              for each .saved file"
         );
         Ok(stray)

@@ -195,6 +195,34 @@ fn a_single_node_starts_without_flushed_batches_only_after_the_operator_accepts_
     assert!(start(0).is_ok());
 }
 
+#[sim::test]
+fn a_single_node_refuses_a_destroyed_last_batch_until_the_operator_accepts_its_loss() {
+    for byte in [0, 0x55] {
+        let stopped = Stopped::after(id("t", 0), |dir, log| {
+            append(log, 0..3, LARGE_BYTES);
+            dir.close().unwrap();
+        });
+        stopped.disk.remove_file(&Path::new(DIR).join(clean_shutdown::NAME)).unwrap();
+        let position = stopped.batches[0].1.len() + stopped.batches[1].1.len();
+        let file = stopped.disk.open(&stopped.log_files(names::LOG)[0], OpenMode::Existing).unwrap();
+        file.write_all_at(&[byte; 512], position as u64).and_then(|()| file.sync_data()).unwrap();
+        let start = |accepted_lost_records| {
+            stopped.disk.kill();
+            let options = LogDirOptions { accepted_lost_records, ..small_options() };
+            LogDir::open(scheduled_host(&stopped.disk, 1), DIR.as_ref(), options)
+        };
+        for accepted in [0, 0, 1] {
+            let Err(StorageError::LostRecords { lost_records, .. }) = start(accepted) else { panic!("it starts") };
+            assert_eq!(lost_records.missing.to_string(), "t-0 offsets 4 to 5");
+        }
+        let (dir, report) = start(2).unwrap();
+        assert!(read_all(&dir.logs()[0], 0) == stopped.batches[..2]);
+        let saved = stopped.file_bytes(&stopped.files(&report.saved_dirs[0], names::SAVED)[0]);
+        assert!(saved.ends_with(&stopped.batches[2].1[512..]));
+        assert!(start(0).is_ok());
+    }
+}
+
 #[test]
 fn a_lowered_offset_after_the_recovery_point_casts_no_doubt_on_an_earlier_gap() {
     let write = || {

@@ -133,6 +133,10 @@ fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
     let remove = |disk: &SimDisk| disk.remove_dir_all(Path::new("/data/t-0"));
     let shorten =
         |disk: &SimDisk| disk.open(Path::new("/data/t-0/00000000000000000000.log"), OpenMode::ReadWrite)?.set_len(30);
+    let epoch_with_peers = |disk: &SimDisk| {
+        let options = LogDirOptions { has_peers: true, ..small_options() };
+        LogDir::open(host(disk, 2), Path::new(DIR), options).unwrap().0.broker_epoch()
+    };
     for end in [LogDir::close, LogDir::checkpoint] {
         for (damage, expected) in [remove, shorten, |_: &SimDisk| Ok(())].into_iter().zip([-1, -1, 7]) {
             let disk = crashed(|dir| {
@@ -141,8 +145,8 @@ fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
                 end(dir).unwrap();
             });
             damage(&disk).unwrap();
-            assert_eq!(epoch_on(&disk), expected);
-            assert!(epoch_on(&disk) <= expected);
+            assert_eq!(epoch_with_peers(&disk), expected);
+            assert!(epoch_with_peers(&disk) <= expected);
         }
     }
 }
