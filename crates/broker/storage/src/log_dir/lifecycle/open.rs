@@ -61,6 +61,8 @@ struct Opening<'a> {
     /// The cleaner stores the recovery points first, so a lower recovery point is outdated.
     cleaned_offsets: Offsets,
     log_starts: Offsets,
+    /// Partition directories whose saved files must move to a stray directory.
+    dirs_with_saved_files: Vec<PathBuf>,
     report: &'a mut RecoveryReport,
 }
 
@@ -158,6 +160,7 @@ impl LogDir {
             has_lost_recovery_points,
             cleaned_offsets: self.load_offsets(offset_checkpoint::CLEANER)?,
             log_starts,
+            dirs_with_saved_files: Vec::new(),
             report,
         };
         let mut progress = Progress::new(&self.context, entries.len());
@@ -169,14 +172,10 @@ impl LogDir {
             self.open_entry(&entry.name, &mut opening)?;
             progress.step(&self.context);
         }
-        self.create_missing_logs(opening.replays, opening.report)?;
+        self.create_missing_logs(&mut opening)?;
         check_lost_records(&self.context.dir, &self.options, &opening.report.lost_records)?;
         // Until the operator accepts a loss, the saved files must show it to each start.
-        for log in self.context.all_logs() {
-            if let Some(dir) = opening.report.saved_dirs.iter_mut().find(|dir| **dir == log.dir()) {
-                *dir = self.move_saved_files(&log)?;
-            }
-        }
+        opening.report.saved_dirs = self.move_all_saved_files(&opening.dirs_with_saved_files)?;
         let is_stored = |log: &Arc<Log>| {
             log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
         };
@@ -332,7 +331,7 @@ impl LogDir {
             clean: opening.clean,
             replay,
         };
-        match (self.add_log(files, logs, opening.report), journalled) {
+        match (self.add_log(files, logs, opening), journalled) {
             (Err(error), Some(batches))
                 if error.is_damaged_batch() || matches!(error, StorageError::Unopened { .. }) =>
             {
@@ -370,7 +369,7 @@ impl LogDir {
         Ok(Some(topic_id))
     }
 
-    fn add_log(&self, files: LogFiles, logs: &Logs, report: &mut RecoveryReport) -> Result<(), StorageError> {
+    fn add_log(&self, files: LogFiles, logs: &Logs, opening: &mut Opening<'_>) -> Result<(), StorageError> {
         // Keep everything until the topic's own retention settings are known: on a full disk, expired segments are
         // deleted at once.
         let retention = RetentionRules::KEEP;
@@ -380,17 +379,17 @@ impl LogDir {
         let had_saved_files = files.entries.iter().any(saved::is_saved);
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
-        report.add(&partition, &recovery);
+        opening.report.add(&partition, &recovery);
         let has_saved_files = had_saved_files || recovery.saved_bytes > 0;
         if has_saved_files {
-            report.saved_dirs.push(log.dir().to_owned());
+            opening.dirs_with_saved_files.push(log.dir().to_owned());
         }
         let log_end_offset = log.log_end_offset();
         let is_future = !log.dir().ends_with(log.id().dir_name());
         let is_served_without_peers = !is_future && !self.options.has_peers;
         // Without the last metadata records, the broker would set the partitions of the newest topics aside as strays.
         if (has_saved_files && is_served_without_peers) || log.id().topic_id == Uuid::METADATA_TOPIC_ID {
-            report.lost_records.missing.add(partition.clone(), log_end_offset..flushed_end);
+            opening.report.lost_records.missing.add(partition.clone(), log_end_offset..flushed_end);
         } else if log_end_offset < flushed_end {
             tracing::error!(
                 %partition, log_end_offset, flushed_end,
@@ -403,8 +402,8 @@ impl LogDir {
     }
 
     /// Creates the logs whose records are in the journal but whose directories were lost in a power failure.
-    fn create_missing_logs(&self, replays: Replays, report: &mut RecoveryReport) -> Result<(), StorageError> {
-        for (id, replay) in replays.by_log {
+    fn create_missing_logs(&self, opening: &mut Opening<'_>) -> Result<(), StorageError> {
+        for (id, replay) in std::mem::take(&mut opening.replays.by_log) {
             let partition = id.topic_partition();
             let is_here = self.log(&partition).is_some() || self.future_log(&partition).is_some();
             if replay.deleted || is_here {
@@ -420,7 +419,7 @@ impl LogDir {
                 continue;
             }
             self.make_dir(&dir, &id)?;
-            report.recreated_logs += 1;
+            opening.report.recreated_logs += 1;
             let entries = Vec::new();
             let recovery_point = 0;
             let log_start = 0;
@@ -437,7 +436,7 @@ impl LogDir {
                 clean,
                 replay,
             };
-            self.add_log(files, &self.context.logs, report)?;
+            self.add_log(files, &self.context.logs, opening)?;
         }
         Ok(())
     }

@@ -17,9 +17,20 @@ pub(crate) fn is_saved(entry: &DirEntry) -> bool {
 }
 
 impl LogDir {
+    /// Moves the saved files of the logs in these directories. Returns the directories that then have the files.
+    pub(crate) fn move_all_saved_files(&self, partition_dirs: &[PathBuf]) -> Result<Vec<PathBuf>, StorageError> {
+        let mut saved_dirs = Vec::new();
+        for log in self.context.all_logs() {
+            if partition_dirs.iter().any(|dir| dir.as_path() == log.dir()) {
+                saved_dirs.push(self.move_saved_files(&log)?);
+            }
+        }
+        Ok(saved_dirs)
+    }
+
     /// Moves the saved files of a log to a new stray directory, unless the disk is full.
     /// Returns the directory that has them.
-    pub(crate) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
+    fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
         let moved = match self.move_to_stray(log) {
             Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => self.move_to_stray(log),
             moved => moved,
