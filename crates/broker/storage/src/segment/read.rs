@@ -18,8 +18,8 @@ use crate::files::time_index::TimeEntry;
 /// Bytes per read of a skipped batch, whose length can be damaged too.
 const SKIPPED_READ_BYTES: usize = 128 * 1024;
 
-/// Checks the batch before a gap in the offsets.
-type GapCheck = fn(&Segment, Located) -> Result<(), SegmentError>;
+/// Checks a batch that a search skips, such as the one before a gap in the offsets.
+type SkipCheck = fn(&Segment, Located) -> Result<(), SegmentError>;
 
 /// A batch in the log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,9 +72,11 @@ impl Segment {
     /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header.
     /// A missing or wrong index only makes it slower.
     pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
-        self.search(offset, end_position, |segment, batch| {
-            check_count(&batch.header).map_err(|fault| segment.corrupt(batch.position, fault))
-        })
+        self.search(offset, end_position, Segment::check_record_count)
+    }
+
+    fn check_record_count(&self, batch: Located) -> Result<(), SegmentError> {
+        check_count(&batch.header).map_err(|fault| self.corrupt(batch.position, fault))
     }
 
     /// Fails if the offset is in a gap behind a damaged batch, because a lowered last offset imitates a gap.
@@ -98,7 +100,7 @@ impl Segment {
         if batch.header.base_offset < offset { self.verify_skipped(batch) } else { Ok(()) }
     }
 
-    fn search(&self, offset: i64, end_position: u64, check: GapCheck) -> Result<Option<Located>, SegmentError> {
+    fn search(&self, offset: i64, end_position: u64, check: SkipCheck) -> Result<Option<Located>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
         let located = self.scan_for(hint, end_position, offset, check);
         // The index may be damaged although the log is not. An entry with this very offset excludes a gap.
@@ -117,15 +119,24 @@ impl Segment {
 
     /// Returns the end of the last whole batch below an offset, or the base offset if there is no such batch.
     pub(crate) fn end_below(&self, offset: i64) -> Result<i64, SegmentError> {
+        self.search_end_below(offset, |_, _| Ok(()))
+    }
+
+    /// Checks the order and the record counts of the headers that a truncation at `offset` reads again.
+    pub(crate) fn check_headers_below(&self, offset: i64) -> Result<(), SegmentError> {
+        self.search_end_below(offset, Segment::check_record_count).map(drop)
+    }
+
+    fn search_end_below(&self, offset: i64, check: SkipCheck) -> Result<i64, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) < offset)?;
-        match self.scan_end_below(hint, offset) {
+        match self.scan_end_below(hint, offset, check) {
             Ok(end_offset) if end_offset > self.base_offset => Ok(end_offset),
             // The index may be damaged although the log is not.
-            _ => self.scan_end_below(None, offset),
+            _ => self.scan_end_below(None, offset, check),
         }
     }
 
-    fn scan_end_below(&self, start: Option<OffsetEntry>, offset: i64) -> Result<i64, SegmentError> {
+    fn scan_end_below(&self, start: Option<OffsetEntry>, offset: i64, check: SkipCheck) -> Result<i64, SegmentError> {
         let mut batches = Ordered::at_entry(self, start, self.size())?;
         let mut end_offset = self.base_offset;
         while end_offset < offset
@@ -135,6 +146,7 @@ impl Segment {
                 self.verify_if_split(Located { position, header }, offset)?;
                 break;
             }
+            check(self, Located { position, header })?;
             end_offset = header.next_offset();
         }
         Ok(end_offset)
@@ -145,7 +157,7 @@ impl Segment {
         start: Option<OffsetEntry>,
         end: u64,
         offset: i64,
-        check: GapCheck,
+        check: SkipCheck,
     ) -> Result<Option<Located>, SegmentError> {
         let [corrupt, _] = self.corrupt_ranges_around(offset);
         let mut batches =

@@ -17,7 +17,7 @@ impl LogSegments {
             if offset < self.state.offsets.destaged_end()
                 && let Some(segment) = self.holding(offset)
             {
-                segment.end_below(offset)?;
+                segment.check_headers_below(offset)?;
             }
             Ok(())
         })

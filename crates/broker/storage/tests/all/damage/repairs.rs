@@ -436,20 +436,22 @@ fn a_truncation_behind_a_damaged_length_or_last_offset_succeeds_after_the_repair
 }
 
 #[sim::test]
-fn a_truncation_in_the_tail_waits_for_the_repair_of_a_damaged_offset_in_the_file() {
+fn a_truncation_in_the_tail_waits_for_the_repair_of_a_damaged_offset_or_count_in_the_file() {
     let batches = batches();
-    let replica = Replica::open(SimDisk::new());
-    for batch in &batches[..5] {
-        replica.log.append_fetched(batch.clone(), EPOCH).unwrap().wait().unwrap();
+    for bytes in [6..7, 57..58] {
+        let replica = Replica::open(SimDisk::new());
+        for batch in &batches[..5] {
+            replica.log.append_fetched(batch.clone(), EPOCH).unwrap().wait().unwrap();
+        }
+        replica.dir.checkpoint().unwrap();
+        replica.damage(&batches[1], bytes);
+        assert_eq!(replica.scan(), [(1, 2)]);
+        replica.log.truncate(2, EPOCH).unwrap_err();
+        replica.repair(&[&Replica::with(&batches[..2])]).unwrap();
+        replica.log.truncate(2, EPOCH).unwrap();
+        replica.log.append_fetched(batches[2].clone(), EPOCH).unwrap().wait().unwrap();
+        assert_eq!(replica.restart(|_| {}).stored(), batches[..3]);
     }
-    replica.dir.checkpoint().unwrap();
-    replica.damage(&batches[1], 6..7);
-    assert_eq!(replica.scan(), [(1, 2)]);
-    replica.log.truncate(2, EPOCH).unwrap_err();
-    replica.repair(&[&Replica::with(&batches[..2])]).unwrap();
-    replica.log.truncate(2, EPOCH).unwrap();
-    replica.log.append_fetched(batches[2].clone(), EPOCH).unwrap().wait().unwrap();
-    assert_eq!(replica.restart(|_| {}).stored(), batches[..3]);
 }
 
 #[sim::test]
