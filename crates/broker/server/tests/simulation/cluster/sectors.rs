@@ -84,7 +84,14 @@ impl Damage {
     fn remains(&self, node: &Node) -> bool {
         let has_damage = |bytes: Vec<u8>| bytes.get(self.positions.clone()) == self.damaged.get(self.positions.clone());
         let mut files = segments_beside(node, &self.path).filter(|path| path.file_name() == self.path.file_name());
-        files.any(|path| read(node, &path).is_none_or(has_damage))
+        files.any(|path| read(node, &path).is_none_or(has_damage)) || self.may_be_unopened(node)
+    }
+
+    /// Whether the log has an unfinished swap, or the mark of a failed recovery.
+    /// Its segments can then lack the damage, although the node cannot open the log.
+    fn may_be_unopened(&self, node: &Node) -> bool {
+        let mut files = [".log.swap", "incomplete.log.saved"].into_iter().flat_map(|name| node.disk.files(name));
+        files.any(|path| partition_of(&path) == partition_of(&self.path))
     }
 }
 
