@@ -490,15 +490,27 @@ impl Segment {
         Ok(first)
     }
 
-    /// Returns the header of the last batch, if there is one.
-    pub(crate) fn last_batch(&self) -> Result<Option<BatchHeader>, SegmentError> {
+    /// Returns the last whole batch, if there is one.
+    pub(crate) fn last_batch(&self) -> Result<Option<Located>, SegmentError> {
         let start = self.offset_floor(|_| true)?.map_or(0, |entry| u64::from(entry.position));
         let mut headers = Headers::new(self, start, self.size())?;
         let mut last = None;
-        while let Some((_, header)) = headers.next()? {
-            last = Some(header);
+        while let Some((position, header)) = headers.next()? {
+            last = Some(Located { position, header });
         }
         Ok(last)
+    }
+
+    /// Returns the first batch that ends at or after an offset, and verifies its CRC. Uses no index, and accepts gaps.
+    pub(crate) fn first_batch_reaching(&self, offset: i64) -> Result<Option<BatchHeader>, SegmentError> {
+        let mut headers = Headers::new(self, 0, self.size())?.with_read_ahead();
+        while let Some((position, header)) = headers.next()? {
+            if header.last_offset() >= offset {
+                self.verify_skipped(Located { position, header })?;
+                return Ok(Some(header));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the largest timestamp of the batches between two positions.

@@ -17,10 +17,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::{DirEntry, Disk};
+use protocol::records::BatchHeader;
 
 use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
-use crate::segment::{FileState, Located, MISPLACED, PartitionDir, Segment};
+use crate::segment::{FileState, Located, MISPLACED, PartitionDir, Segment, SegmentError};
 
 /// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
@@ -133,26 +134,42 @@ pub(super) fn offset_of(name: &str) -> Option<i64> {
 }
 
 /// Returns the offset after the last record of a segment with `.swap` files.
-/// If that offset would remove later segments, the last batch must match its CRC, and must not end beyond the log.
-/// A damaged base offset that stays within the log passes.
+/// If that offset would remove later segments, the last batch must end the file and match its CRC. The CRC does not
+/// cover the base offset, so the last of these segments must not contradict the batch either.
+///
+/// A damaged base offset still passes if it leads into a gap between two segments, or to a possible original.
 fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[DirEntry]) -> Result<i64, StorageError> {
     let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
-    let Some(header) = swap.last_batch()? else { return Ok(base_offset) };
-    let position = swap.size() - header.size_in_bytes() as u64;
+    let Some(Located { position, header }) = swap.last_batch()? else { return Ok(base_offset) };
     let end_offset = header.next_offset();
-    let segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
-    let is_merged = |(base, _): &(i64, u64)| (base_offset + 1..end_offset).contains(base);
-    if segments.clone().any(|segment| is_merged(&segment)) {
-        swap.verify_skipped(Located { position, header })?;
+    let mut segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
+    let merged = segments.clone().filter(|(base, _)| (base_offset + 1..end_offset).contains(base));
+    let Some((last_base, size)) = merged.max() else { return Ok(end_offset) };
+    swap.verify_skipped(Located { position, header })?;
+    let last_merged = Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX);
+    let is_in_place = match last_merged.first_batch_reaching(header.last_offset()) {
+        Ok(Some(original)) => can_result_from(&header, &original),
+        // A crash can leave any subset of the originals. But a swap never replaces the active segment.
+        Ok(None) | Err(SegmentError::Corrupt { .. }) => segments.any(|(base, _)| base >= end_offset),
+        Err(error) => return Err(error.into()),
+    };
+    let ends_file = position + header.size_in_bytes() as u64 == swap.size();
+    if is_in_place && ends_file { Ok(end_offset) } else { Err(swap.corrupt(position, MISPLACED).into()) }
+}
+
+/// Returns whether the cleaner of Yeoul or of Apache Kafka can have turned `original` into `cleaned`.
+fn can_result_from(cleaned: &BatchHeader, original: &BatchHeader) -> bool {
+    // Batches of old formats do not keep their bounds.
+    if original.is_legacy() {
+        return true;
     }
-    // The CRC does not cover the base offset.
-    if let Some((last_base, size)) = segments.max().filter(is_merged) {
-        let last = Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX).last_batch()?;
-        if last.is_none_or(|last| last.next_offset() < end_offset) {
-            return Err(swap.corrupt(position, MISPLACED).into());
-        }
-    }
-    Ok(end_offset)
+    let place = |header: &BatchHeader| (header.base_offset, header.last_offset(), header.partition_leader_epoch);
+    let producer = |header: &BatchHeader| (header.producer_id, header.producer_epoch, header.base_sequence);
+    let is_empty = cleaned.records_count == 0;
+    let has_shrunk = cleaned.records_count < original.records_count;
+    let has_new_horizon = cleaned.delete_horizon_ms() != original.delete_horizon_ms();
+    let is_rewritten = (has_shrunk || has_new_horizon) && producer(cleaned) == producer(original);
+    place(cleaned) == place(original) && (cleaned.crc == original.crc || is_empty || is_rewritten)
 }
 
 /// Returns the remaining files that the new segment replaces. Files after its last record can stay, because the log

@@ -567,6 +567,20 @@ fn an_interrupted_swap_with_a_damaged_end_removes_no_segment() {
     }
 }
 
+#[sim::test]
+fn an_interrupted_swap_whose_flipped_base_offset_stays_within_the_log_removes_no_segment() {
+    let replica = Replica::with(&batches());
+    let last_offset = Scan::all(&replica.log)[1].base_offset() - 1;
+    assert!(last_offset < 64, "the flip must add 64");
+    replica.dir.close().unwrap();
+    replica.flip(&batches()[last_offset as usize], [7 * 8 + 6]);
+    let segments = replica.segments();
+    replica.disk.rename(&segments[0], &segments[0].with_extension("log.swap")).unwrap();
+    let (dir, _) = open(&replica.disk, 1).unwrap();
+    assert_eq!(replica.segments(), segments[1..]);
+    assert!(dir.is_unopened(&replica.log.id().topic_partition()));
+}
+
 const EPOCHS: [i32; 9] = [0, 0, 1, 1, 2, 4, 4, 5, 8];
 
 /// Returns a batch of one record for each epoch.
