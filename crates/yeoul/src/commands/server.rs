@@ -62,6 +62,11 @@ const LOST_RECORDS_HINT: &str = "\nhint: in a cluster, accepting the loss can ma
      Instead, move this log directory aside, and start the node with --replace";
 const LOST_METADATA_HINT: &str = "\nhint: in a cluster, do not accept the loss. Start the node with --replace: it copies the metadata \
      log again, and keeps its partitions";
+const DAMAGED_REPLICA_HINT: &str = "\nhint: move the log directory of this file aside, and start the node with \
+     `yeoul server FILE --replace`: it copies the partitions from the other replicas";
+const DAMAGED_ONLY_COPY_HINT: &str = "\nhint: no other node has this partition. To give up the records in its folder, \
+     move that folder out of the log directory, and run `yeoul storage recover --log-dir DIR`. The partition then has \
+     only its newest records, from the journal. Keep the folder, because it can have the only copy of the others";
 
 /// The beginning of the last line of a broker that fails.
 const ERROR: &str = "yeoul server: ";
@@ -228,6 +233,10 @@ fn explain_start(error: &StartError, has_peers: bool, log_dirs: &[PathBuf]) -> S
         }
         StartError::Storage(StorageError::LostRecords { .. }) if has_peers => {
             let hint = if error.needs_new_metadata_log() { LOST_METADATA_HINT } else { LOST_RECORDS_HINT };
+            format!("{error}{hint}")
+        }
+        StartError::Storage(cause) if cause.is_damaged_batch() => {
+            let hint = if has_peers { DAMAGED_REPLICA_HINT } else { DAMAGED_ONLY_COPY_HINT };
             format!("{error}{hint}")
         }
         _ => already_running(error).unwrap_or_else(|| format!("{error}{}", denied_hint(log_dirs))),
