@@ -7,12 +7,31 @@ use crate::context::UnopenedLog;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
 use crate::log_dir::LogDir;
+use crate::segment::SegmentError;
 
 /// Returns the error for a log with the file [`names::INCOMPLETE`].
 pub(super) fn incomplete(path: &Path) -> StorageError {
     let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
                   out of the log directory";
     StorageError::io(path, io::Error::new(io::ErrorKind::UnexpectedEof, reason))
+}
+
+/// Returns the advice for a log that has no other replica.
+fn last_resort(error: &StorageError) -> String {
+    // Recovery cannot help, because each start completes a swap before it recovers the log.
+    if let StorageError::Segment(error) = error
+        && let SegmentError::Corrupt { path, .. } = &**error
+        && path.to_string_lossy().ends_with(names::SWAP)
+    {
+        return "give up its records: stop the broker, move the partition's folder out of the log directory, and start \
+                the broker again. The offsets then restart at 0. Keep the folder, because it has the only copy"
+            .to_owned();
+    }
+    format!(
+        "keep the records before the damage: stop the broker, delete the file {} in the log directory, and start the \
+         broker again",
+        clean_shutdown::NAME
+    )
 }
 
 impl LogDir {
@@ -33,9 +52,8 @@ impl LogDir {
             %partition, dir = %dir.display(), %error,
             "the broker cannot open this log, and leaves its files unchanged. It copies the partition again if enough other replicas are \
              in sync. Otherwise the replica is offline. If it leads, stop this broker, and elect another replica with \
-             `yeoul leader-election --election-type unclean`. Only if no other replica exists, keep the records before the damage: \
-             stop the broker, delete the file {} in the log directory, and start the broker again",
-            clean_shutdown::NAME
+             `yeoul leader-election --election-type unclean`. Only if no other replica exists, {}",
+            last_resort(error)
         );
         self.context.unopened.write().insert(partition, log);
     }
