@@ -233,7 +233,9 @@ impl World {
             offsets.clone().all(|offset| self.holds(member, offset) || (offset as i64) < self.partition.start_offset());
         let result = self.partition.acknowledge(member, &acknowledgements, &self.settings, self.now_ms);
         assert_eq!(result.is_ok(), is_valid, "one_lock");
-        for (offset, kind) in offsets.zip(types.into_iter().cycle()).filter(|_| is_valid) {
+        // The leader ignores an extra offset below its start offset, so a renewal does not restore an expired lock.
+        let verdicts = offsets.zip(types.into_iter().cycle());
+        for (offset, kind) in verdicts.filter(|(offset, _)| is_valid && held.contains(offset)) {
             let model = &mut self.offsets[offset];
             model.may_be_accepted |= kind <= 1;
             model.may_be_dead |= kind == 3;
