@@ -152,6 +152,7 @@ impl Node {
     /// Gives the machine a turn. It starts its server again after each end, as systemd does.
     pub fn run_for(&mut self, duration: Duration) {
         let now = uptime();
+        self.disk.set_now_ms(self.clock.now_ms());
         self.status.scrubs.set(self.scrubs);
         self.has_served |= self.status.is_serving.get();
         if self.disk_fault_until.is_some_and(|until| until <= now) {

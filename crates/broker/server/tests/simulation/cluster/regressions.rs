@@ -4,16 +4,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host::Disk;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
+use host::{Disk, OpenMode};
 use protocol::Uuid;
 use storage::files::partition_metadata;
 
 use super::bad_machines::scenario;
+use super::damage::segments;
 use super::disks::{quorum_state, read};
 use super::layout::Layout;
+use super::node::Node;
 use super::simulate_faults;
+use crate::world::STARTED_MS;
 
 /// A leader with a slow disk has unreplicated records when it hands over its partitions.
 /// It truncates them while it stops.
@@ -99,5 +102,18 @@ fn the_first_vote_survives_a_power_failure() {
             node.lose_power();
             assert!(quorum_state(node).is_some(), "node {} has lost its vote", node.id);
         }
+    });
+}
+
+/// Found by seed 123944. Retention takes the age of a damaged segment from its file.
+#[test]
+fn a_simulated_segment_has_a_modification_time() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        let is_dated = |node: &Node| {
+            let mut files = segments(node).filter_map(|path| node.disk.open(&path, OpenMode::Read).ok());
+            files.any(|file| file.modified_ms().is_ok_and(|modified_ms| modified_ms >= STARTED_MS))
+        };
+        cluster.warm_up();
+        cluster.run_until("a segment has a time within the run", |cluster| cluster.nodes.iter().any(is_dated));
     });
 }
