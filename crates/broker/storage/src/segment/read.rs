@@ -463,12 +463,20 @@ impl Segment {
     /// timestamp, like Kafka, or if a batch is damaged.
     pub(crate) fn largest_timestamp(&self) -> Result<i64, SegmentError> {
         match self.max_timestamp() {
-            Ok(Some(max)) if max.timestamp >= 0 => Ok(max.timestamp),
+            Ok(Some(max)) if max.timestamp >= 0 => self.raise_if_damaged(max.timestamp),
             Err(error) if !matches!(error, SegmentError::Corrupt { .. }) => Err(error),
             // An erasure of all records writes a new file, which must not delay retention.
             Ok(None) if let Ok(Some(timestamp @ 0..)) = self.first_timestamp() => Ok(timestamp),
             _ => self.modified_ms(),
         }
+    }
+
+    /// Raises the largest timestamp to the modification time if damage can have lowered it.
+    fn raise_if_damaged(&self, timestamp: i64) -> Result<i64, SegmentError> {
+        self.borrow_file(|| match self.verify_times(self.base_offset) {
+            Err(error) if error.is_damage() => Ok(timestamp.max(self.modified_ms()?)),
+            verified => verified.map(|()| timestamp),
+        })
     }
 
     pub(crate) fn modified_ms(&self) -> Result<i64, SegmentError> {

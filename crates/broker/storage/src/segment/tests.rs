@@ -578,17 +578,19 @@ fn a_search_by_time_does_not_skip_a_batch_with_a_lowered_timestamp() {
 }
 
 #[test]
-fn a_search_by_time_does_not_skip_a_segment_whose_largest_timestamp_was_lowered_before_a_start() {
+fn neither_a_search_nor_retention_trusts_a_largest_timestamp_that_was_lowered_before_a_start() {
     let bench = Bench::new();
     let all = batches(0, 20, 900);
     let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
     fill(&segment, &all);
     segment.seal().unwrap();
     assert!(bench.open(0).is_older_than(2_000, 0).unwrap());
+    assert_eq!(bench.open(0).largest_timestamp().unwrap(), 1_192);
     segment.log_file().unwrap().write_all_at(&[0; 8], 19 * all[0].len() as u64 + 35).unwrap();
     let check = |started: Segment| {
         assert!(!started.is_older_than(1_100, 0).unwrap());
         assert!(matches!(started.is_older_than(1_190, 0), Err(SegmentError::Corrupt { .. })));
+        assert_eq!(started.largest_timestamp().unwrap(), started.modified_ms().unwrap());
     };
     check(bench.open(0));
     check(bench.recover(0, 60).0);
