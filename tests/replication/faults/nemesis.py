@@ -6,7 +6,7 @@ import time
 from collections import Counter
 
 from tests.harness.broker import default_kind
-from tests.replication.cluster.topics import Topic, expect, retried
+from tests.replication.cluster.topics import PREFERRED, Topic, expect, retried
 from tests.stress.soak.actor import CLIENTS
 from tests.stress.soak.load import TOPICS
 
@@ -76,6 +76,15 @@ class Nemesis:
             return partitions and not any(victim.id in partition.isr for partition in partitions.values())
         self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
         self.workload.wait_for_writes()
+
+    def elect_preferred_leaders(self, broker):
+        """After a replica takes over from an unreachable leader, the periodic election skips the partition for an hour."""
+        def are_elected():
+            broker.probe("ElectLeaders", 2, {"election_type": PREFERRED, "topic_partitions": None})
+            partitions = broker.partitions()
+            return partitions and all(found.leader == found.replicas[0] for found in partitions.values())
+        self.cluster.until(are_elected, "ElectLeaders restores the preferred leaders")
+        self.cluster.wait_for_preferred_leaders()
 
     def kill_node(self, victim, second, *_):
         victim.kill()
@@ -149,7 +158,7 @@ class Nemesis:
         """The victim loses its followers, and then its power. Eligible leader replicas must take over."""
         def is_last_replica():
             return any(partition.isr == {victim.id} for partition in (second.partitions(*TOPICS) or {}).values())
-        self.cluster.wait_for_preferred_leaders()
+        self.elect_preferred_leaders(second)
         for follower in (second, third):
             self.network.drop(follower, victim, victim.port)
         self.cluster.until(is_last_replica, f"node {victim.id} is the only member of an ISR")
