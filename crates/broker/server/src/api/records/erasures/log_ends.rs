@@ -12,13 +12,21 @@ use crate::Broker;
 /// The timestamp that selects the high watermark.
 const LATEST: i64 = -1;
 
-/// Compares the offsets with the high watermarks of their leaders.
+/// Checks that the offsets exist. A final refusal needs current metadata, because the topic or the leader epoch can be
+/// new, and a deposed leader has an old high watermark.
 pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), Refusal> {
-    // The topic or the leader epoch can be newer than this broker's metadata.
-    let is_refused = offsets_to_check(&broker.node.published().image, request).is_err();
-    if is_refused && Box::pin(broker.node.catch_up()).await.is_err() {
+    let Err(refusal) = compare(broker, request).await else { return Ok(()) };
+    if refusal.error == ErrorCode::LeaderNotAvailable {
+        return Err(refusal);
+    }
+    if Box::pin(broker.node.catch_up()).await.is_err() {
         return Err(Refusal { error: ErrorCode::NotController, message: client::OUTDATED_BROKER.to_owned() });
     }
+    compare(broker, request).await
+}
+
+/// Compares the offsets with the high watermarks of their leaders.
+async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), Refusal> {
     let published = broker.node.published();
     let topic = &request.topic_name;
     let offsets = offsets_to_check(&published.image, request)?;

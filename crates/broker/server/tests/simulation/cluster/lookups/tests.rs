@@ -278,6 +278,31 @@ fn a_broker_that_knows_an_erasure_does_not_pass_on_the_record_of_a_leader_that_m
     });
 }
 
+/// Found by seed 127450.
+#[test]
+fn a_deposed_leader_does_not_call_the_offset_of_an_erasure_out_of_range() {
+    script(Layout::of(1..=1, 2..=5), |script| {
+        // A broker with a follower does not consider itself isolated.
+        script.create_partition("other", &[2, 5], &[]);
+        script.create(&[2, 3, 4], &[], "old");
+        script.cluster.run_for(SETTLING);
+        script.cut_off(&[2, 5]);
+        script.write(3, 0, "new");
+        let record = script.get(3).record.expect("the key has a value");
+        let entry =
+            ErasureEntry { offset: record.offset, leader_epoch: -1, timestamp: record.timestamp, ..Default::default() };
+        let request = EraseRecordsRequest {
+            erasure_id: Uuid([7; 16]),
+            topic_id: script.retry(async |connections| connections.describe(3, STOCK_TOPIC).await).topic_id,
+            topic_name: STOCK_TOPIC.to_owned(),
+            entries: vec![entry],
+            ..Default::default()
+        };
+        let response = script.retry(async move |connections| connections.request(2, &request, 0).await);
+        assert_eq!(response.error_code, ErrorCode::NotController.code(), "{response:?}");
+    });
+}
+
 #[test]
 fn an_only_replica_that_moves_away_and_back_has_the_new_value() {
     script(Layout::of(1..=1, 2..=3), |script| {
