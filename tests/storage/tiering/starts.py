@@ -51,11 +51,27 @@ def running_transaction(cluster):
     cluster.start().wait_until_in_sync()
     lead(topic, 2).add(5)
     cluster.until(lambda: topic.offset(LATEST_TIERED) == 10, "a leader that does not know the transaction extends the tier")
-    # Later versions refuse this sequence number from an unknown producer.
-    expect(producer.produce("aborted", sequence=1, version=11))
+    expect(producer.produce("aborted", sequence=1))
     lead(topic, 1).add(1)
     producer.end(False)
     topic.add(1).wait_until_only_in_tier().check_records(6)
+
+
+def empty_tier(cluster):
+    """a follower that is behind an empty tier, or has other records, recognizes the retry of a deleted batch"""
+    found = []
+    for lost in (0, 5):
+        topic = History(cluster, f"emptied-{lost}", [1, 2], {"min.insync.replicas": 2}).keep_local()
+        cluster[2].stop()
+        topic.send(cluster.producer(**{"acks": 1, "enable.idempotence": False}), lost)
+        cluster[1].stop()
+        cluster.start(2)
+        topic.configure(ALONE | {"local.retention.ms": 1})
+        same(topic.write("once", producer=(4711, 0, 0)), [0])
+        expect(topic.wait_until_only_in_tier().delete_records(1))
+        cluster.start().wait_until_in_sync()
+        found += lead(topic, 1).write("once", producer=(4711, 0, 0))
+    same(found, [0, 0])
 
 
 def other_store(cluster):
@@ -129,4 +145,4 @@ def many_replicas(cluster):
     return f"in sync after {time.monotonic() - began:.1f} s"
 
 
-LONG_SCENARIOS = [follower_ahead, other_store, lost_markers, running_transaction]
+LONG_SCENARIOS = [follower_ahead, other_store, lost_markers, running_transaction, empty_tier]

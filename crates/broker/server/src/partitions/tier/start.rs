@@ -240,6 +240,15 @@ impl Starts {
             end_role();
             log.become_follower(known.leader_epoch)
         };
+        // An empty tier has no producers. The follower gets them from its leader, as it does without a tier.
+        if !tiered.has_records() && !known.has_committed_records(node_id) {
+            if replica.standing(&tiered.pointer)? == Standing::Contradicts {
+                stop()?;
+                replica.discard_contradicting_log()?;
+            }
+            let continues = replica.standing(&tiered.pointer)? == Standing::Continues;
+            return Ok(Some(if continues { self.stored_end(replica) } else { 0 }));
+        }
         let empty = TierEnd::default();
         let end = if tiered.has_records() { self.loaded_end(id, tiered) } else { Some((&tiered.pointer, &empty)) };
         if let Some((pointer, end)) = end
@@ -321,6 +330,17 @@ impl TieredLog<'_> {
             producers.retain(survives_loss);
         }
         Ok(Some(FullTruncation { log, offset: pointer.end, leader_epoch, producers }))
+    }
+
+    /// Lets a follower start like a new replica if it still contradicts an empty tier. The role of the log has ended.
+    fn discard_contradicting_log(&self) -> Result<(), AppendError> {
+        let _truncating = self.directory.truncating.lock();
+        let pointer = &self.tiered.pointer;
+        if self.standing(pointer)? != Standing::Contradicts {
+            return Ok(());
+        }
+        self.save_other_records(Standing::Contradicts, pointer, &[])?;
+        self.log.truncate_fully_and_start_at(0, self.known.leader_epoch)
     }
 
     /// Saves the records that the tier does not have, if they may have been committed.
