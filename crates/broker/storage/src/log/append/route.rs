@@ -179,6 +179,15 @@ impl Log {
         }
     }
 
+    /// Returns a note of the records that recovery has flushed above the recovery point, if there are any.
+    /// Without it, the next recovery would mistake their damage for an incomplete write.
+    pub(crate) fn recovery_note(self: &Arc<Self>) -> Option<Entry> {
+        let flushed_end = self.state.offsets.flushed_end();
+        // The journal identifies a log by its topic id.
+        let has_id = !self.state.id.topic_id.is_zero();
+        (has_id && flushed_end > self.recovery_point()).then(|| self.entry(EntryKind::Flushed, flushed_end))
+    }
+
     /// Prepares a checkpoint, which releases the last note in the journal.
     pub(crate) fn expire_note(&self) {
         self.writer.lock().routing.expire_note();

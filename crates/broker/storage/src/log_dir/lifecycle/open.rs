@@ -20,7 +20,7 @@ use crate::files::{
     FileError, TopicIdPartition, TopicPartition, clean_shutdown, make_durable_dir, names, partition_metadata,
     store_whole,
 };
-use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
+use crate::journal::{self, Entry, FoundJournal, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_deletion, finish_replacement};
 use crate::log_dir::destage::destager::Destager;
 use crate::log_dir::partitions::delete;
@@ -119,10 +119,26 @@ impl LogDir {
             // The crash can have come between a deletion and its wipe.
             context.work.journal_needs_wipe();
         }
+        // Keep this order: a checkpoint raises the recovery points before it stores them.
+        let notes = log_dir.logs().iter().filter_map(Log::recovery_note).collect();
         log_dir.start_threads().map_err(|source| StorageError::io(path, source))?;
+        log_dir.journal_recovery_notes(notes)?;
         log_dir.try_to_finish_deletions(&mut log_dir.deletions.lock())?;
         report.took = context.host.clock.monotonic().saturating_sub(started);
         Ok((log_dir, report))
+    }
+
+    /// Writes the [notes](Log::recovery_note), and waits until they are on disk.
+    fn journal_recovery_notes(&self, notes: Vec<Entry>) -> Result<(), StorageError> {
+        if notes.is_empty() {
+            return Ok(());
+        }
+        let journal = &self.context.journal;
+        match journal.submit_all(notes.into_iter()).and_then(|last| journal.wait_durable(last)) {
+            // A full disk must not prevent the start.
+            Err(StorageError::Failing(_)) => Ok(()),
+            written => written,
+        }
     }
 
     fn open_logs(

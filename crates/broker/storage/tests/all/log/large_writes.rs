@@ -12,6 +12,7 @@ use host::{Disk, Host, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use sim::Schedule;
+use storage::files::offset_checkpoint;
 use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions, RecoveryReport, StorageError};
 
 use crate::support::*;
@@ -326,6 +327,34 @@ fn a_damaged_large_append_does_not_remove_the_ones_after_it() {
     let log = create(&dir);
     let found: Vec<_> = read_all(&log, 2).iter().map(|(_, batch)| content(batch).to_vec()).collect();
     assert_eq!(found, expected(&[(2, 5_000), (3, 5_000), (4, 10)]));
+}
+
+#[sim::test]
+fn large_appends_that_a_start_has_verified_survive_damage_and_a_second_crash() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1);
+    let log = create(&dir);
+    // The clock stands still, so the journal notes only the first append.
+    append_all(&log, &numbered(0..4, 2_000));
+    let path = log.dir().join("00000000000000000000.log");
+    let at = last_byte_of(&log, 1);
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+
+    // Neither an append nor a checkpoint follows this start.
+    let hold = disk.hold_writes(offset_checkpoint::RECOVERY_POINT);
+    let (dir, _) = open(&disk, 2);
+    disk.lose_power(&SeededRandom::new(2));
+    drop((hold, dir));
+
+    // Two flipped bits cannot be repaired.
+    disk.flip_bit(&path, at * 8).unwrap();
+    disk.flip_bit(&path, (at - 700) * 8 + 3).unwrap();
+    let (dir, _) = open(&disk, 3);
+    let log = create(&dir);
+    assert_eq!(log.log_end_offset(), 4);
+    let found: Vec<_> = read_all(&log, 2).iter().map(|(_, batch)| content(batch).to_vec()).collect();
+    assert_eq!(found, expected(&numbered(2..4, 2_000)));
 }
 
 fn from_memory(dir: &LogDir) -> Arc<Log> {
