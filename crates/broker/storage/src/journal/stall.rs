@@ -125,6 +125,11 @@ impl Journal {
         self.stall_count.load(Ordering::Relaxed)
     }
 
+    /// Returns whether only a checkpoint or a larger ring lets the journal continue. Never blocks on disk I/O.
+    pub(crate) fn waits_for_space(&self) -> bool {
+        self.waits_for() != WaitsFor::Disk
+    }
+
     fn waits_for(&self) -> WaitsFor {
         // The lock is held while a superblock is written.
         let Some(state) = self.ring.try_lock() else { return WaitsFor::Disk };

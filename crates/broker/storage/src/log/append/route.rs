@@ -5,17 +5,13 @@
 //! For measurements, see `docs/internals/decisions/large-writes-bypass-the-journal.md`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::records::BatchHeader;
 
 use crate::error::StorageError;
-use crate::journal::{Entry, EntryKind};
+use crate::journal::{Entry, EntryKind, Lsn};
 use crate::log::{Log, Writer};
-
-/// The journal notes the end of a log's flushed records at most this often.
-const NOTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How appended records reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,9 +58,8 @@ pub(in crate::log) struct Routing {
     journaled_end: i64,
     /// The journal contains all records below this offset, or notes that they are flushed.
     noted_end: i64,
-    /// When the last note was written, by the monotonic clock.
-    /// `None` if a checkpoint or a new leader epoch needs another note.
-    noted_at: Option<Duration>,
+    /// The last note, until a segment writer has waited for it.
+    note: Option<Lsn>,
     /// Size of the records that wait for a segment writer, which the journal's backlog includes.
     queued_bytes: usize,
     /// The log is being deleted. After a crash, a journal entry that follows the deletion would revive the log.
@@ -75,18 +70,7 @@ impl Routing {
     /// A start flushes the records above the recovery point.
     /// Until a checkpoint, only a note can tell the next start so.
     pub(in crate::log) fn starting_at(end_offset: i64, recovery_point: i64) -> Routing {
-        Routing {
-            journaled_end: end_offset,
-            noted_end: recovery_point,
-            noted_at: None,
-            queued_bytes: 0,
-            has_ended: false,
-        }
-    }
-
-    /// Makes the next segment write add a note to the journal.
-    pub(in crate::log) fn expire_note(&mut self) {
-        self.noted_at = None;
+        Routing { journaled_end: end_offset, noted_end: recovery_point, note: None, queued_bytes: 0, has_ended: false }
     }
 
     pub(in crate::log) fn truncate(&mut self, end_offset: i64) {
@@ -163,19 +147,19 @@ impl Log {
             records: Bytes::new(),
         });
         // Without the note, only a damaged disk makes a difference.
-        if noted.is_ok() {
+        if let Ok(note) = noted {
             routing.noted_end = routing.noted_end.max(offset);
-            routing.noted_at = Some(self.state.context.host.clock.monotonic());
+            routing.note = Some(note);
         }
     }
 
-    /// Does the same if the last time was long ago.
-    fn note_flushed_end_if_due(self: &Arc<Self>, writer: &mut Writer) {
-        let Routing { noted_at, noted_end, has_ended, .. } = writer.routing;
-        let is_old = |at: Duration| self.state.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
-        let is_due = noted_at.is_none_or(is_old) && self.state.offsets.flushed_end() > noted_end;
-        if is_due && !has_ended {
-            self.note_flushed_end(writer);
+    /// Waits for the note of the previous segment write, so that only a log's last write can look interrupted.
+    /// The caller must hold no lock of the log, because the journal can wait for a checkpoint.
+    fn await_note(&self) {
+        let note = self.writer.lock().routing.note.take();
+        if let Some(note) = note {
+            // A journal that loses the note rejects all further appends.
+            let _ = self.state.context.journal.wait_durable(note);
         }
     }
 
@@ -188,16 +172,15 @@ impl Log {
         (has_id && flushed_end > self.recovery_point()).then(|| self.entry(EntryKind::Flushed, flushed_end))
     }
 
-    /// Prepares a checkpoint, which releases the last note in the journal.
-    pub(crate) fn expire_note(&self) {
-        self.writer.lock().routing.expire_note();
-    }
-
     /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer
     /// must write them too. Otherwise, this passes them to the journal.
-    fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
+    fn end_segment_write(self: &Arc<Self>, flushed_before: i64, has_failed: bool) -> bool {
         let mut writer = self.writer.lock();
-        self.note_flushed_end_if_due(&mut writer);
+        // Records in the journal's queue also need a note, for which the next write can wait.
+        let needs_note = self.state.offsets.flushed_end() > writer.routing.noted_end.min(flushed_before);
+        if needs_note && !writer.routing.has_ended {
+            self.note_flushed_end(&mut writer);
+        }
         let routing = &mut writer.routing;
         let tail = self.state.tail.read();
         let rest: usize = tail.since(self.state.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
@@ -244,6 +227,10 @@ impl Log {
     /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns
     /// whether a segment writer must call this again. Blocks on disk I/O.
     pub(crate) fn write_segment(self: &Arc<Self>) -> bool {
+        if !self.config().ack_from_memory {
+            self.await_note();
+        }
+        let flushed_before = self.state.offsets.flushed_end();
         let written = self.segments.write_next_run();
         self.announce_high_watermark();
         if let Err(error) = &written
@@ -251,7 +238,7 @@ impl Log {
         {
             self.state.context.note_failed_write(error);
         }
-        let continues = self.end_segment_write(written.is_err());
+        let continues = self.end_segment_write(flushed_before, written.is_err());
         self.state.context.announcer.announce();
         self.evict_outside_window();
         self.state.context.sweep_tails_if_due();

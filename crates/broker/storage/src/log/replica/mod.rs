@@ -55,7 +55,6 @@ impl Log {
         writer.leadership.begin(Role::Leader, leader_epoch)?;
         self.state.status.note_role();
         if is_new_epoch {
-            writer.routing.expire_note();
             writer.producers.allow_searches();
         }
         let high_watermark = self.high_watermark();

@@ -68,7 +68,6 @@ fn flush_logs(logs: &[Arc<Log>], throttle: &mut WriteThrottle) -> Result<(), Sto
 fn flush_log(log: &Arc<Log>, throttle: &Mutex<&mut WriteThrottle>, is_one_of_many: bool) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
-    log.expire_note();
     let flushed = log.flush_acknowledged(throttle);
     // Records can be waiting for this flush.
     log.announce_high_watermark();

@@ -15,7 +15,9 @@ impl LogDir {
         let now = self.context.host.clock.monotonic();
         self.watch_journal(now);
         let Context { journal, segment_writers, memory_writers, .. } = &*self.context;
-        if let Some(lasts) = segment_writers.find_stall(now).or(memory_writers.find_stall(now)) {
+        // The segment writers wait for their notes, and the journal can wait long for space on a working disk.
+        let segment_stall = if journal.waits_for_space() { None } else { segment_writers.find_stall(now) };
+        if let Some(lasts) = segment_stall.or(memory_writers.find_stall(now)) {
             self.context.journal.count_stall();
             tracing::error!(
                 dir = %self.context.dir.display(),

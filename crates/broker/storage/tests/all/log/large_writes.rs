@@ -66,12 +66,29 @@ fn a_large_append_is_on_disk_without_the_journal() {
     let log = create(&dir);
     let stall = without_journal(&disk);
     append(&log, 1, 5_000).unwrap();
-    append(&log, 2, 5_000).unwrap();
     disk.lose_power(&SeededRandom::new(1));
     drop((stall, dir, log));
     let (dir, report) = open(&disk, 2);
     assert_eq!((report.replayed_batches, report.lost_records.count()), (0, 0));
-    assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000), (2, 5_000)]));
+    assert_eq!(contents(&create(&dir)), expected(&[(1, 5_000)]));
+}
+
+#[test]
+fn a_large_append_waits_for_the_note_of_the_previous_one() {
+    Schedule::run(1, 0, || {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        let stall = without_journal(&disk);
+        append(&log, 1, 5_000).unwrap();
+        let second = log.append(batch(2, 1, 5_000), info()).unwrap();
+        // Simulated time passes only when all threads wait.
+        sleep(Duration::from_millis(100));
+        let acknowledged_end = log.high_watermark();
+        drop(stall);
+        assert_eq!(acknowledged_end, 1);
+        second.pending.wait().unwrap();
+    });
 }
 
 #[sim::test]
@@ -314,10 +331,8 @@ fn a_damaged_large_append_does_not_remove_the_ones_after_it() {
     let (dir, _) = open(&disk, 1);
     let log = create(&dir);
     append_all(&log, &numbered(0..4, 5_000));
-    // The next entry of the journal notes the end of the flushed records.
-    append(&log, 4, 10).unwrap();
     let path = Path::new(DIR).join("t-0").join(format!("{:020}.log", 0));
-    let at = last_byte_of(&log, 1);
+    let at = last_byte_of(&log, 2);
     disk.lose_power(&SeededRandom::new(1));
     drop((dir, log));
     // Two flipped bits cannot be repaired.
@@ -325,20 +340,20 @@ fn a_damaged_large_append_does_not_remove_the_ones_after_it() {
     disk.flip_bit(&path, (at - 700) * 8 + 3).unwrap();
     let (dir, _) = open(&disk, 2);
     let log = create(&dir);
-    let found: Vec<_> = read_all(&log, 2).iter().map(|(_, batch)| content(batch).to_vec()).collect();
-    assert_eq!(found, expected(&[(2, 5_000), (3, 5_000), (4, 10)]));
+    let found: Vec<_> = read_all(&log, 3).iter().map(|(_, batch)| content(batch).to_vec()).collect();
+    assert_eq!(found, expected(&[(3, 5_000)]));
 }
 
 #[sim::test]
 fn large_appends_that_a_start_has_verified_survive_damage_and_a_second_crash() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1);
-    let log = create(&dir);
-    // The clock stands still, so the journal notes only the first append.
+    // Only the start flushes these batches, so they have no earlier note.
+    let log = from_memory(&dir);
     append_all(&log, &numbered(0..4, 2_000));
     let path = log.dir().join("00000000000000000000.log");
     let at = last_byte_of(&log, 1);
-    disk.lose_power(&SeededRandom::new(1));
+    disk.kill();
     drop((dir, log));
 
     // Neither an append nor a checkpoint follows this start.
