@@ -246,8 +246,7 @@ impl Starts {
                 stop()?;
                 replica.discard_contradicting_log()?;
             }
-            let continues = replica.standing(&tiered.pointer)? == Standing::Continues;
-            return Ok(Some(if continues { self.stored_end(replica) } else { 0 }));
+            return Ok(Some(0));
         }
         let empty = TierEnd::default();
         let end = if tiered.has_records() { self.loaded_end(id, tiered) } else { Some((&tiered.pointer, &empty)) };
