@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.harness.broker import default_kind
-from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
@@ -91,6 +91,7 @@ LONG_LAYOUTS = {
     "reports": Layout(reports.SCENARIOS, SINGLE),
     "reports, restore": Layout([reports.restored_shapes], SINGLE),
     "witness": Layout([replicas.witness, starts.idle_witness], WITH_WITNESS),
+    "witness, separate controllers": Layout([starts.outdated_witness], [BROKER, BROKER, CONTROLLER, CONTROLLER, WITNESS]),
 }
 
 

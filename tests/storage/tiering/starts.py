@@ -111,6 +111,27 @@ def idle_witness(cluster):
     lead(topic.check_records(), 1).check_records()
 
 
+def outdated_witness(cluster):
+    """a broker with other records returns through a witness that has missed the deletion of the whole tier"""
+    topic = History(cluster, "outdated", [1, 2], {"min.insync.replicas": 2}).keep_local()
+    # With several committed batches, the witness skips the first ones.
+    topic.write(*"abcde")
+    cluster.witness.stop()
+    cluster[2].stop()
+    topic.send(cluster.producer(**{"acks": 1, "enable.idempotence": False}), 5)
+    cluster[1].stop()
+    cluster.start(2, cluster.witness.id)
+    topic.add(1).configure({"local.retention.ms": 1})
+    same(topic.write("once", producer=(4711, 0, 0)), [6])
+    topic.wait_until_only_in_tier()
+    cluster.witness.stop()
+    expect(topic.delete_records(7))
+    cluster[2].stop()
+    cluster.start(cluster.witness.id, 1)
+    same(topic.add(1).write("once", producer=(4711, 0, 0)), [6])
+    topic.check_records(7)
+
+
 def follower_ahead(cluster):
     """a follower that starts above the leader when tiering begins keeps its log, and leads"""
     node = cluster[1]

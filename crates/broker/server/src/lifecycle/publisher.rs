@@ -530,6 +530,13 @@ impl Publisher {
         } else {
             log.set_tier(0, 0);
             let replica = self.begin_role(assigned, &log, &directory)?;
+            if assigned.kind == ReplicaKind::Witness
+                && known.leader == self.node_id
+                && let Some(pointer) = assigned.committed.image.tiers.tiered_pointer(topic.id, number)
+            {
+                // Rule 12 of the witness. After a failure, it still serves the brokers that have the history.
+                let _ = log.follow_log_start(pointer.start);
+            }
             self.serve(assigned, log, directory, replica, None);
         }
         // No reader uses the former directory any more.
