@@ -93,7 +93,8 @@ impl Entry {
     /// Returns whether the entry is written even if the disk is full. This applies to entries that free space and to
     /// the metadata log, which records deletions and settings.
     pub(super) fn is_essential(&self) -> bool {
-        !matches!(self.kind, EntryKind::Append | EntryKind::Flushed) || self.owner.id().topic_id == Uuid::METADATA_TOPIC_ID
+        !matches!(self.kind, EntryKind::Append | EntryKind::Flushed)
+            || self.owner.id().topic_id == Uuid::METADATA_TOPIC_ID
     }
 
     /// Returns the size in the journal, in bytes.

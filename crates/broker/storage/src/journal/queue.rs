@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Entry, Lsn};
+use super::{Entry, EntryKind, Lsn};
 use crate::error::StorageError;
 
 /// Called when a producer can append.
@@ -106,7 +106,8 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, entry: Entry) -> Result<Lsn, StorageError> {
-        self.check(entry.is_essential())?;
+        // Admitted appends continue on a full disk, and so do their notes.
+        self.check(entry.is_essential() || entry.kind == EntryKind::Flushed)?;
         self.add(entry);
         Ok(self.last_lsn())
     }

@@ -182,10 +182,10 @@ impl Journal {
         written.map_err(|source| StorageError::io(&self.path, source))?;
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         let took = clock.monotonic().saturating_sub(begun);
-        self.writes.note_duration(took);
         // The note of a flush follows a large write and waits behind the next ones, so its duration would overstate the
         // cost of a flush.
         if group.entries.iter().any(|queued| queued.entry.kind != EntryKind::Flushed) {
+            self.writes.note_duration(took);
             (self.callbacks.written)(bytes, took);
         }
         let mark = FrameMark {

@@ -158,7 +158,7 @@ impl Log {
     fn await_note(&self) {
         let note = self.writer.lock().routing.note.take();
         if let Some(note) = note {
-            // A journal that loses the note rejects all further appends.
+            // A journal that loses the note admits no new append before a checkpoint, which replaces the note.
             let _ = self.state.context.journal.wait_durable(note);
         }
     }
@@ -178,7 +178,8 @@ impl Log {
         let mut writer = self.writer.lock();
         // Records in the journal's queue also need a note, for which the next write can wait.
         let needs_note = self.state.offsets.flushed_end() > writer.routing.noted_end.min(flushed_before);
-        if needs_note && !writer.routing.has_ended {
+        // A checkpoint could release a truncation, and keep a later note of the truncated records.
+        if needs_note && !writer.routing.has_ended && !self.is_truncating() {
             self.note_flushed_end(&mut writer);
         }
         let routing = &mut writer.routing;

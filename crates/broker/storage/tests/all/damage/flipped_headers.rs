@@ -32,7 +32,17 @@ const LARGE_BYTES: usize = 900;
 const WITH_GAPS: [i64; 9] = [0, 1, 4, 10, 11, 12, 13, 14, 15];
 
 fn open_dir(disk: &SimDisk) -> (Arc<LogDir>, RecoveryReport) {
-    let options = LogDirOptions { large_write_bytes: Some(1_000), checkpoint_bytes: 1 << 20, ..small_options() };
+    open_accepting(disk, 0)
+}
+
+fn open_accepting(disk: &SimDisk, accepted_lost_records: u64) -> (Arc<LogDir>, RecoveryReport) {
+    let options = LogDirOptions {
+        large_write_bytes: Some(1_000),
+        checkpoint_bytes: 1 << 20,
+        journal_bytes_min: 256 << 10,
+        accepted_lost_records,
+        ..small_options()
+    };
     LogDir::open(scheduled_host(disk, 1), DIR.as_ref(), options).expect("the directory opens")
 }
 
@@ -87,6 +97,14 @@ impl Stopped {
 
     fn start(&self) -> (Arc<LogDir>, Arc<Log>, RecoveryReport) {
         let (dir, report) = open_dir(&self.disk);
+        let log = dir.log(&self.id.topic_partition()).expect("the log opens");
+        (dir, log, report)
+    }
+
+    /// Starts a broker that must notice a loss of acknowledged records.
+    fn start_with_loss(&self) -> (Arc<LogDir>, Arc<Log>, RecoveryReport) {
+        let (dir, report) = open_accepting(&self.disk, 100);
+        assert!(!report.lost_records.is_empty(), "{report:?}");
         let log = dir.log(&self.id.topic_partition()).expect("the log opens");
         (dir, log, report)
     }
@@ -292,7 +310,7 @@ fn recovery_keeps_the_real_gaps_of_a_follower() {
     for_each_flip(&[2], &[(7, 0), (0, 7)], write, Stopped::check_repaired);
     // A raised offset is ambiguous: 21 and 18 can have been 17 and 18, or 21 and 22.
     for_each_flip(&[2], &[(7, 1), (7, 2), (5, 4)], write, |stopped, context| {
-        let (_dir, log, report) = stopped.start();
+        let (_dir, log, report) = stopped.start_with_loss();
         assert!(read_all(&log, 0) == stopped.batches[..2], "{context}");
         assert_eq!(report.saved_dirs.len(), 1, "{context}");
     });
@@ -311,7 +329,7 @@ fn valid_batches_that_recovery_cannot_place_are_saved_in_a_stray_directory() {
             for bit in bits.iter() {
                 stopped.flip(2, *bit);
             }
-            let (_dir, log, report) = stopped.start();
+            let (_dir, log, report) = stopped.start_with_loss();
             assert!(read_all(&log, 0) == stopped.batches[..2]);
             let [stray] = &report.saved_dirs[..] else { panic!("{report:?}") };
             assert_eq!(stopped.files(Path::new(DIR), "-stray"), report.saved_dirs);
@@ -511,7 +529,11 @@ fn the_verification_of_a_whole_compacted_log_never_truncates_it() {
 
 #[sim::test]
 fn a_full_disk_prevents_a_start_only_until_the_valid_batches_are_saved() {
-    let stopped = Stopped::after(id("t", 0), |_, log| append(log, 0..4, LARGE_BYTES));
+    let stopped = Stopped::after(id("t", 0), |_, log| {
+        // The journal notes none of these batches, so their loss does not stop the start.
+        log.update_config(storage::LogConfig { ack_from_memory: true, ..small_segments() });
+        append(log, 0..4, LARGE_BYTES);
+    });
     for bit in [(10, 3), (9, 1)] {
         stopped.flip(2, bit);
     }
