@@ -67,19 +67,27 @@ pub fn run(host: &Host, args: &RecoverArgs, out: &mut impl Write) -> Result<(), 
         "LostRecords",
     ]);
     let options = LogDirOptions { accepted_lost_records: args.accept_loss, ..LogDirOptions::default() };
+    let mut unopened_logs = 0;
     for path in &paths {
         let mut work = Work::new(format!("recovering {}", path.display()));
         let report = work.busy_step(|| storage::recover(host.clone(), path, options.clone()));
         let report = report.map_err(unrecovered)?;
+        unopened_logs += report.unopened_logs;
         match args.form.output {
             Output::Text => writeln!(out, "{}", line(path, &report))?,
             Output::Json => table.add(row(path, &report)),
         }
     }
-    match args.form.output {
-        Output::Text => Ok(()),
-        Output::Json => Ok(write!(out, "{}", table.show(Output::Json))?),
+    if matches!(args.form.output, Output::Json) {
+        write!(out, "{}", table.show(Output::Json))?;
     }
+    if unopened_logs > 0 {
+        let logs = counted(unopened_logs, "log");
+        return Err(Failure::Failed(format!(
+            "the recovery cannot open {logs}. The errors above name the cause and the remedy"
+        )));
+    }
+    Ok(())
 }
 
 fn unrecovered(error: StorageError) -> Failure {

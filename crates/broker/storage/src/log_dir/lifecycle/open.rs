@@ -124,6 +124,7 @@ impl LogDir {
         log_dir.start_threads().map_err(|source| StorageError::io(path, source))?;
         log_dir.journal_recovery_notes(notes)?;
         log_dir.try_to_finish_deletions(&mut log_dir.deletions.lock())?;
+        report.unopened_logs = context.unopened.read().len();
         report.took = context.host.clock.monotonic().saturating_sub(started);
         Ok((log_dir, report))
     }

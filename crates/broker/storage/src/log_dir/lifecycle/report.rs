@@ -17,6 +17,8 @@ pub struct RecoveryReport {
     pub broker_epoch: Option<i64>,
     /// Number of logs.
     pub logs: usize,
+    /// Number of further logs that could not be opened. Their files are unchanged.
+    pub unopened_logs: usize,
     /// Size of the batches above the recovery points, which were verified, in bytes.
     pub verified_bytes: u64,
     /// Bytes truncated from the ends of segments: zeroes and incomplete batches.

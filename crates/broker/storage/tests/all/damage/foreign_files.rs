@@ -71,7 +71,8 @@ fn a_damaged_partition_does_not_affect_others() {
     for (number, breaks) in breakages.iter().enumerate() {
         let disk = stopped();
         breaks(&disk);
-        let (dir, _) = open(&disk, 2).expect("the directory opens");
+        let (dir, report) = open(&disk, 2).expect("the directory opens");
+        assert_eq!(report.unopened_logs, 1);
         assert!(is_whole(&dir, "good"), "{number}");
         let bad = TopicPartition::new("bad", 0);
         assert!(dir.is_unopened(&bad) && dir.log(&bad).is_none());
