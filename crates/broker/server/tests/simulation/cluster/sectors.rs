@@ -167,7 +167,12 @@ impl Cluster<'_> {
         let file = segment.ancestors().nth(2).expect("a log has a directory").join(offset_checkpoint::RECOVERY_POINT);
         let points = offset_checkpoint::load(&node.disk, &file).unwrap_or_default();
         let point = points.iter().find(|it| partition_of(segment) == Some((&*it.topic, it.partition)));
-        !may_bypass_journal || point.is_some_and(|point| batch.last_offset() < point.offset)
+        // A later segment needs another write, which waits for the note of this one.
+        let has_batch = |path: PathBuf| read(node, &path).is_some_and(|bytes| !headers(&bytes).is_empty());
+        let is_noted = segments_beside(node, segment)
+            .filter(|path| path.file_name() > segment.file_name() && path.parent() == segment.parent())
+            .any(has_batch);
+        !may_bypass_journal || is_noted || point.is_some_and(|point| batch.last_offset() < point.offset)
     }
 
     /// Whether the other replicas have copied a log up to this batch.
