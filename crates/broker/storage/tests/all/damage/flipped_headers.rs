@@ -178,6 +178,8 @@ fn recovery_repairs_the_batches_on_both_sides_of_the_recovery_point() {
 fn with_two_ends(later_batches: u64) -> Stopped {
     let stopped = Stopped::after(id("t", 0), |dir, log| {
         append(log, 0..6, LARGE_BYTES);
+        // The journal writes the last note before simulated time passes, so the checkpoint releases it.
+        threads::sleep(Duration::from_millis(1));
         dir.checkpoint().expect("the disk works");
         append(log, 6..6 + later_batches, LARGE_BYTES);
     });
@@ -308,12 +310,8 @@ fn recovery_keeps_the_real_gaps_of_a_follower() {
     }
     let write = || Stopped::after(id("t", 0), |_, log| fetch(log, &[0, 16, 17, 18]));
     for_each_flip(&[2], &[(7, 0), (0, 7)], write, Stopped::check_repaired);
-    // A raised offset is ambiguous: 21 and 18 can have been 17 and 18, or 21 and 22.
-    for_each_flip(&[2], &[(7, 1), (7, 2), (5, 4)], write, |stopped, context| {
-        let (_dir, log, report) = stopped.start_with_loss();
-        assert!(read_all(&log, 0) == stopped.batches[..2], "{context}");
-        assert_eq!(report.saved_dirs.len(), 1, "{context}");
-    });
+    // 21 and 18 can have been 17 and 18, or 21 and 22. The note of the last write decides.
+    for_each_flip(&[2], &[(7, 1), (7, 2), (5, 4)], write, Stopped::check_repaired);
     let write = || Stopped::after(id("t", 0), |_, log| fetch(log, &[15, 16, 17, 18]));
     for_each_flip(&[1], &OFFSET_BITS, write, Stopped::check_repaired);
 }
