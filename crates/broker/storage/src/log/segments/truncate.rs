@@ -37,6 +37,7 @@ impl LogSegments {
             // A truncated segment forgets its corrupt ranges, so a scan must find the remaining ones again.
             self.suspect(offset);
         }
+        locked.flush_unless_in_memory()?;
         let has_removed_snapshots = locked.truncate_snapshots(offset)?;
         locked.destage.dir_unsynced |= has_removed_snapshots;
         locked.truncate_segments(offset)?;
@@ -86,6 +87,18 @@ impl LockedSegments<'_> {
     fn note_journaled_truncation(&mut self, lsn: Lsn) {
         self.destage.finished = false;
         self.state.status.use_journal_until(lsn);
+    }
+
+    /// Flushes the records that a rewind could not write again, such as recovered ones. A truncation that meets a full
+    /// disk needs a rewind, and would otherwise take the directory offline. Needs no disk space.
+    fn flush_unless_in_memory(&mut self) -> Result<(), StorageError> {
+        let is_in_memory = self.state.check_in_memory(self.state.offsets.flushed_end()).is_ok();
+        // After a failed flush, another one proves nothing.
+        if !is_in_memory && !self.destage.must_rewind {
+            self.flush_records()?;
+            self.state.offsets.note_flushed(&self.destage, self.state.offsets.destaged_end());
+        }
+        Ok(())
     }
 
     /// Truncates the segments. This is on disk when it returns.
