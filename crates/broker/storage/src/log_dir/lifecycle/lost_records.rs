@@ -82,7 +82,11 @@ impl JournalSearch<'_> {
             EntryKind::Append => entry.end_offset(),
             EntryKind::Truncate => entry.offset,
             EntryKind::Flushed => {
-                self.logs.insert(entry.log.clone(), LastEntry { end: entry.offset, gaps: self.gaps });
+                // A note can follow the appends of later records.
+                let is_behind = |last: &LastEntry| last.gaps == self.gaps && entry.offset < last.end;
+                if !self.logs.get(&entry.log).is_some_and(is_behind) {
+                    self.logs.insert(entry.log.clone(), LastEntry { end: entry.offset, gaps: self.gaps });
+                }
                 return kept.push(entry);
             }
             EntryKind::Delete | EntryKind::Create | EntryKind::Start => {
