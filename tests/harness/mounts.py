@@ -78,10 +78,14 @@ def small_ext4(path, image):
 
 
 def repaired_ext4(path, image):
-    """A working disk with the content of a failed one.
+    """A working disk with the content of a failed one."""
+    return Mounted(path, "-o", "loop", str(copy_of_failed(image)))
 
-    It is a copy, because the mount namespace of another suite can keep the failed file system alive. A second mount of the same
-    image would then return that file system."""
+
+def copy_of_failed(image):
+    """Copies the image of a failed file system, which the mount namespace of another suite can keep alive.
+
+    A second mount of the same image would return that file system. The kernel also still writes its old blocks to the image."""
     copy = image.with_suffix(".repaired")
     subprocess.run(["cp", "--sparse=always", image, copy], check=True)
-    return Mounted(path, "-o", "loop", str(copy))
+    return copy

@@ -3,7 +3,7 @@
 import subprocess
 
 from tests.harness.checks import check
-from tests.harness.mounts import Mounted, make_ext4
+from tests.harness.mounts import Mounted, copy_of_failed, make_ext4
 
 # The exit code of e2fsck.
 ERRORS_CORRECTED = 1
@@ -13,22 +13,14 @@ class Disk(Mounted):
     """Mounts the file system for the duration of the block."""
 
     def __init__(self, node, megabytes):
-        super().__init__(node.data)
         self.image = node.home / "image"
+        super().__init__(node.data, "-o", "loop", str(self.image))
         make_ext4(self.image, megabytes)
-
-    def __enter__(self):
-        # `mount -o loop` would reuse the failed file system if the mount namespace of any container still refers to it.
-        device = subprocess.run(["losetup", "--find", "--show", self.image], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-        try:
-            self.arguments = [device]
-            return super().__enter__()
-        finally:
-            subprocess.run(["losetup", "--detach", device], check=True)  # It takes effect with the unmount.
 
     def remount(self):
         """Recovers the file system after `fail`, as a boot does. A failure during an unlink can leave an entry without an inode."""
         self.__exit__()
+        copy_of_failed(self.image).replace(self.image)
         checked = subprocess.run(["e2fsck", "-f", "-y", self.image], capture_output=True, text=True)
         check(checked.returncode <= ERRORS_CORRECTED, f"e2fsck failed: {checked.stdout} {checked.stderr}")
         self.__enter__()

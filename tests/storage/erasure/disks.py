@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.harness.checks import check, same
 from tests.harness.erasures import CODECS, segment_files
-from tests.harness.mounts import small_ext4
+from tests.harness.mounts import repaired_ext4, small_ext4
 from tests.harness.replica_logs import directory_of
 from tests.replication.cluster.topics import expect
 from tests.replication.cluster.voters import expect_exit, yeoul
@@ -131,8 +131,8 @@ def offline_directory(cluster):
     check(os.geteuid() == 0, "mounting a disk that can fail needs root")
     node = cluster.add()
     add_directory(node)
-    disk = small_ext4(node.home / "other", Path(cluster.home, "image"))
-    with disk:
+    image = Path(cluster.home, "image")
+    with small_ext4(node.home / "other", image) as disk:
         cluster.start()
         topic = Leak(cluster, "offline", [1, node.id]).add(".x.")
         if directory_of(node, topic.name, 0).parent == node.data:
@@ -142,7 +142,7 @@ def offline_directory(cluster):
         topic.add(".").erase().check_pending(node.id)
         topic.wait_for_receipt(lambda found: "offline" in str(found["places"]), "the receipt gives the reason")
         node.kill()
-    with disk:
+    with repaired_ext4(disk.path, image):
         topic.check_stored(node, place="/other/")
         cluster.start()
         topic.check_erased()
