@@ -40,6 +40,7 @@ impl LogSegments {
         locked.flush_unless_in_memory()?;
         let has_removed_snapshots = locked.truncate_snapshots(offset)?;
         locked.destage.dir_unsynced |= has_removed_snapshots;
+        locked.keep_missing_start(offset)?;
         locked.truncate_segments(offset)?;
         // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones.
         locked.rewind_if_necessary()?;
@@ -97,6 +98,19 @@ impl LockedSegments<'_> {
         if !is_in_memory && !self.destage.must_rewind {
             self.flush_records()?;
             self.state.offsets.note_flushed(&self.destage, self.state.offsets.destaged_end());
+        }
+        Ok(())
+    }
+
+    /// Adds an empty segment at the new end, if the log starts below it and the first segment above it. Only a segment
+    /// shows that the records before it are [missing](LogSegments::missing_start). Otherwise readers skip them.
+    fn keep_missing_start(&self, offset: i64) -> Result<(), StorageError> {
+        let end = offset.min(self.state.offsets.destaged_end());
+        if self.segments.first_expected_offset() < end && end < self.segments.first_base_offset() {
+            let now_ms = self.state.context.host.clock.now_ms();
+            let segment = Segment::create(self.segments.partition_dir.clone(), end, now_ms)?;
+            self.segments.list.write().insert(0, Arc::new(segment));
+            self.segments.sync_partition_dir()?;
         }
         Ok(())
     }

@@ -281,6 +281,16 @@ fn missing_first_segments_raise_the_log_start_only_as_far_as_no_replica_has_them
 }
 
 #[sim::test]
+fn missing_first_records_stay_unreadable_after_a_truncation_below_the_first_segment() {
+    let replica = Replica::with(&batches()).restart(|it| it.remove(0..2));
+    replica.log.truncate(10, EPOCH).unwrap();
+    assert_eq!(replica.log.corrupt_ranges().first(), Some(&(0..10)));
+    let replica = replica.crash(1);
+    assert_eq!(replica.log.corrupt_ranges().first(), Some(&(0..10)));
+    assert!(replica.log.read(from(0)).is_err());
+}
+
+#[sim::test]
 fn a_transaction_stays_open_if_a_crash_follows_deletions_above_the_stored_recovery_point() {
     let batches = with_abort_at(159);
     let replica = Replica::with(&batches[..158]);
