@@ -184,8 +184,8 @@ impl Replay {
         recovery: &mut LogRecovery,
     ) -> Result<(), StorageError> {
         let mut writer = log.writer.lock();
-        if self.truncated_to.is_some() {
-            log.state.status.use_journal_until(log.state.context.journal.durable());
+        if let Some(offset) = self.truncated_to {
+            log.state.note_truncation(offset, log.state.context.journal.durable());
             log.segments.flush_truncation()?;
         }
         let (is_known, replaced) = self.compare(log)?;

@@ -27,7 +27,7 @@ pub(crate) struct RetentionPlan {
     /// The end of the log, if all its records have expired.
     /// A new segment starts there, so that the last one can be deleted or tiered.
     pub(crate) rolls_at: Option<i64>,
-    /// Some expired records are not flushed to a segment yet.
+    /// Some expired records are not flushed to a segment yet, or the replay of a truncation still needs them.
     pub(crate) needs_flush: bool,
 }
 
@@ -64,7 +64,7 @@ impl Log {
             expired,
             start,
             rolls_at,
-            needs_flush: rolls_at.unwrap_or(start) > self.recovery_point() || unwritten.is_followed,
+            needs_flush: rolls_at.unwrap_or(start) > self.state.deletable_end() || unwritten.is_followed,
         }))
     }
 
@@ -89,7 +89,7 @@ impl Log {
     /// repair raises the start.
     pub(crate) fn drop_expired_segments(&self, now_ms: i64) -> Result<usize, StorageError> {
         let Some(plan) = self.plan_retention(now_ms)? else { return Ok(0) };
-        let start = plan.start.min(self.recovery_point());
+        let start = plan.start.min(self.state.deletable_end());
         let bases = self.segments.base_offsets();
         if let Some(base) = bases.into_iter().rev().find(|base| *base <= start && self.reserve_snapshot(*base)) {
             self.state.raise_start(base);

@@ -40,7 +40,8 @@ impl Log {
     }
 
     /// Advances the log start offset and removes segments below it. Blocks on disk I/O. First flushes the directory,
-    /// because it contains the snapshot that replaces the deleted records.
+    /// because it contains the snapshot that replaces the deleted records. Segments that the replay of a truncation
+    /// needs stay until the next run of retention.
     ///
     /// # Errors
     /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its

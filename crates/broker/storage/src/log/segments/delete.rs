@@ -118,9 +118,9 @@ impl LogSegments {
         Ok(removed.len())
     }
 
-    /// Returns the segments without remaining records whose successors are on disk.
+    /// Returns the segments without remaining records whose successors are on disk, unless a replay needs them.
     fn below_start(&self) -> Vec<Arc<Segment>> {
-        let start = self.state.offsets.log_start().min(self.state.offsets.recovery_point());
+        let start = self.state.offsets.log_start().min(self.state.deletable_end());
         let segments = self.list.read();
         let count = segments.windows(2).take_while(|pair| pair[1].base_offset() <= start).count();
         segments[..count].to_vec()

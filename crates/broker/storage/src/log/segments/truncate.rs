@@ -27,7 +27,7 @@ impl LogSegments {
     /// tail under the same lock, so that no thread writes these batches again. `lsn` is the truncation's journal entry.
     pub(in crate::log) fn truncate(&self, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
         let mut locked = self.lock();
-        locked.note_journaled_truncation(lsn);
+        locked.note_journaled_truncation(offset, lsn);
         // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
         self.state.offsets.truncate(&locked.destage, offset);
         self.state.truncate_tail(offset);
@@ -53,7 +53,7 @@ impl LogSegments {
     /// Removes all segments, producer snapshots and leader epochs. The tail and all offsets then start at `offset`.
     pub(in crate::log) fn truncate_fully_and_start_at(&self, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
         let mut locked = self.lock();
-        locked.note_journaled_truncation(lsn);
+        locked.note_journaled_truncation(0, lsn);
         self.version.count_segment_truncation(&locked.destage);
         self.version.count_replacement(&locked.destage);
         locked.truncate_snapshots(-1)?;
@@ -85,9 +85,9 @@ impl LogSegments {
 impl LockedSegments<'_> {
     /// A start repeats the truncation while the journal has its entry. It would remove newer records that only the
     /// segments have, so all appends must use the journal until then.
-    fn note_journaled_truncation(&mut self, lsn: Lsn) {
+    fn note_journaled_truncation(&mut self, offset: i64, lsn: Lsn) {
         self.destage.finished = false;
-        self.state.status.use_journal_until(lsn);
+        self.state.note_truncation(offset, lsn);
     }
 
     /// Flushes the records that a rewind could not write again, such as recovered ones. A truncation that meets a full

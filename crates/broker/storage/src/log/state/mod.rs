@@ -31,6 +31,7 @@ use crate::context::Context;
 use crate::error::StorageError;
 use crate::files::TopicIdPartition;
 use crate::files::leader_epochs::LeaderEpochs;
+use crate::journal::Lsn;
 
 /// The memory that the appends, the reads and the [segments](crate::LogSegments) of a log share. A reader uses it
 /// without the lock of the writer or of the files.
@@ -118,6 +119,22 @@ impl LogState {
     /// The metadata log can use the journal's reserve on a full disk.
     pub(super) fn must_use_journal(&self) -> bool {
         self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
+    }
+
+    /// Notes that a start repeats a truncation until the journal releases `lsn`. A full truncation has the offset 0.
+    /// The caller holds `writer`.
+    pub(super) fn note_truncation(&self, offset: i64, lsn: Lsn) {
+        let earlier = self.status.journaled_truncation(self.context.journal.released());
+        self.status.set_truncated_to(offset.min(earlier.unwrap_or(i64::MAX)));
+        self.status.use_journal_until(lsn);
+    }
+
+    /// Returns the offset up to which the log may delete segments. The replay of a truncation removes the later
+    /// snapshots, and restores the producers from the segment with its offset. The metadata log has no producers.
+    pub(super) fn deletable_end(&self) -> i64 {
+        let truncated_to = self.status.journaled_truncation(self.context.journal.released());
+        let needed_from = truncated_to.filter(|_| !self.is_metadata_log());
+        self.offsets.recovery_point().min(needed_from.unwrap_or(i64::MAX))
     }
 
     pub(super) fn is_metadata_log(&self) -> bool {

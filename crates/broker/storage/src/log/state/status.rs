@@ -19,6 +19,7 @@ pub(in crate::log) struct Status {
     /// The leader epoch after the fenced one, or 0.
     first_unfenced_epoch: AtomicI64,
     journal_until: AtomicU64,
+    truncated_to: AtomicI64,
 }
 
 impl Status {
@@ -128,5 +129,17 @@ impl Status {
 
     pub(in crate::log) fn use_journal_until(&self, lsn: Lsn) {
         self.journal_until.store(lsn.0, Ordering::Release);
+    }
+
+    /// Returns the lowest offset of the truncations that the journal may still have after the entry `released`.
+    /// Omits a truncation to 0 and all before it, because its replay needs no segment.
+    pub(super) fn journaled_truncation(&self, released: Lsn) -> Option<i64> {
+        let is_journaled = self.journal_until() > released;
+        let offset = self.truncated_to.load(Ordering::Acquire);
+        (is_journaled && offset > 0).then_some(offset)
+    }
+
+    pub(super) fn set_truncated_to(&self, offset: i64) {
+        self.truncated_to.store(offset, Ordering::Release);
     }
 }

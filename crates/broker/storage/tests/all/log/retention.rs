@@ -356,6 +356,36 @@ fn with_producers(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
     (dir, log)
 }
 
+#[sim::test]
+fn a_deletion_keeps_the_producers_while_the_journal_has_a_truncation() {
+    let truncated_segment = "00000000000000000035.log";
+    for expires in [false, true] {
+        let mut machine = Machine::new();
+        let (dir, log) = with_producers(&mut machine);
+        truncate(&log, 40).unwrap();
+        for _ in 40..43 {
+            append(&log, timed(NOW_MS));
+        }
+        // A checkpoint then flushes the log and frees space, but cannot release the journal.
+        machine.disk.fail_writes(storage::files::offset_checkpoint::RECOVERY_POINT, std::io::ErrorKind::StorageFull);
+        if expires {
+            machine.clock.advance(Duration::from_secs(3600 * 2));
+        } else {
+            delete(&dir, &log, 42).unwrap();
+        }
+        assert!(dir.checkpoint().is_err());
+        let segments = machine.files(".log");
+        machine.disk.lose_power(&SeededRandom::new(1));
+        drop((dir, log));
+        machine.disk.heal();
+        let (dir, log) = machine.start(by_age(HOUR_MS));
+        assert_eq!(log.producer_count(), 40, "expires: {expires}");
+        assert_eq!(segments, [truncated_segment, "00000000000000000042.log"]);
+        dir.apply_retention().unwrap();
+        assert_ne!(machine.files(".log")[0], truncated_segment);
+    }
+}
+
 /// A crash can lose snapshots, because they are not flushed.
 fn remove_snapshots(machine: &Machine, log: &Log, kept: Option<&str>) {
     for name in machine.files(".snapshot") {
