@@ -284,7 +284,7 @@ fn change(disk: &SimDisk, dir: &LogDir, known: &mut [Known], random: &SeededRand
 
 /// Opens the directory several times, and ends each run with a crash.
 fn run_and_crash(seed: u64, first_cut: u64) {
-    Schedule::run(seed, 8, || run_and_crash_now(seed, first_cut));
+    sim::print_log_during(|| Schedule::run(seed, 8, || run_and_crash_now(seed, first_cut)));
 }
 
 fn run_and_crash_now(seed: u64, first_cut: u64) {
@@ -309,6 +309,9 @@ fn run_and_crash_now(seed: u64, first_cut: u64) {
         }
         disk.cut_power_after(cut, random.below(9_000) as usize);
         let changed = change(&disk, &dir, &mut known, &random);
+        for (partition, Known { history, .. }) in known.iter().enumerate() {
+            tracing::info!(partition, ?history, "the run ends");
+        }
         assert!(changed.is_ok() || disk.is_off(), "{context}: {changed:?}");
         crash();
         drop(dir);
