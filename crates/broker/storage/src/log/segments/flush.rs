@@ -90,8 +90,8 @@ impl LogSegments {
 
 impl LockedSegments<'_> {
     fn advance_recovery_point(&mut self, recovery_point: i64) -> Result<(), StorageError> {
-        // From now on, the journal omits these records, so it cannot restore their files.
-        if recovery_point > self.state.offsets.durable_end() {
+        // From now on, the journal can omit these records or note them as flushed, so their files must survive.
+        if recovery_point > self.state.offsets.flushed_end() {
             self.flush_dirs()?;
         }
         self.state.offsets.note_flushed(&self.destage, recovery_point);

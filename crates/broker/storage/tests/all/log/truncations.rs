@@ -331,6 +331,34 @@ fn truncated_records_stay_away_and_acknowledged_ones_remain_after_a_power_failur
 }
 
 #[sim::test]
+fn a_gap_in_a_new_log_is_no_loss_after_an_interrupted_checkpoint() {
+    for seed in 0..16 {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let log = dir.create_log(&id("t", 0), small_segments()).unwrap();
+        log.become_follower(1).unwrap();
+        let fetch = |offset| {
+            let builder = BatchBuilder::new(offset, Compression::None).leader_epoch(1);
+            log.append_fetched(builder.append(NOW_MS, None, None, &[]).build(), 1).unwrap().wait().unwrap();
+        };
+        fetch(0);
+        fetch(5);
+        let hold = disk.hold_writes("leader-epoch-checkpoint");
+        let checkpointed = dir.clone();
+        let checkpoint = spawn("checkpoint", move || _ = checkpointed.checkpoint()).unwrap();
+        // Simulated time passes only when the checkpoint waits, after its flush of the segment.
+        sleep(Duration::from_millis(1));
+        fetch(9);
+        disk.lose_power(&SeededRandom::new(seed));
+        drop(hold);
+        checkpoint.join().unwrap();
+        drop((dir, log));
+        let (dir, _) = open(&disk, 2).unwrap();
+        assert_eq!(dir.logs()[0].log_end_offset(), 10, "seed {seed}");
+    }
+}
+
+#[sim::test]
 fn after_lost_appends_even_a_truncation_without_records_to_remove_fails() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
