@@ -534,8 +534,8 @@ impl Publisher {
                 && known.leader == self.node_id
                 && let Some(pointer) = assigned.committed.image.tiers.tiered_pointer(topic.id, number)
             {
-                // Rule 12 of the witness. After a failure, it still serves the brokers that have the history.
-                let _ = log.follow_log_start(pointer.start);
+                // Rule 12 of the witness.
+                log.follow_log_start(pointer.start)?;
             }
             self.serve(assigned, log, directory, replica, None);
         }
