@@ -81,7 +81,7 @@ impl Replay {
             EntryKind::Start => self.start = self.start.max(Some(entry.offset)),
             EntryKind::Delete => *self = Replay { deleted: true, ..Replay::default() },
             EntryKind::Create => self.deleted = false,
-            // A segment writer can write this entry when a truncation has begun. It then concerns truncated records.
+            // Earlier builds also wrote this entry during a truncation. It then concerns truncated records.
             EntryKind::Flushed => {
                 let flushed_end = entry.offset.min(self.end.unwrap_or(i64::MAX));
                 self.flushed_end = self.flushed_end.max(flushed_end);

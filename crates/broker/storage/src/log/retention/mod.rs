@@ -28,7 +28,7 @@ pub(crate) struct RetentionPlan {
     /// A new segment starts there, so that the last one can be deleted or tiered.
     pub(crate) rolls_at: Option<i64>,
     /// Some expired records are not flushed to a segment yet, or the replay of a truncation still needs them.
-    pub(crate) needs_flush: bool,
+    pub(crate) needs_checkpoint: bool,
 }
 
 impl Log {
@@ -64,7 +64,7 @@ impl Log {
             expired,
             start,
             rolls_at,
-            needs_flush: rolls_at.unwrap_or(start) > self.state.deletable_end() || unwritten.is_followed,
+            needs_checkpoint: rolls_at.unwrap_or(start) > self.state.deletable_end() || unwritten.is_followed,
         }))
     }
 

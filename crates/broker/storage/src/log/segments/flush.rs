@@ -42,9 +42,7 @@ impl LogSegments {
         if is_in_journal(self.state.offsets.flushed_end()..self.state.offsets.destaged_end()) {
             return Ok(());
         }
-        locked.flush_records()?;
-        self.state.offsets.note_flushed(&locked.destage, self.state.offsets.destaged_end());
-        Ok(())
+        locked.flush_destaged()
     }
 
     pub(super) fn sync_partition_dir(&self) -> Result<(), StorageError> {
@@ -164,6 +162,13 @@ impl LockedSegments<'_> {
             self.sync_segment(&segment)?;
         }
         self.flush_dirs()
+    }
+
+    /// Does the same, and then counts all records of the segments as flushed.
+    pub(super) fn flush_destaged(&mut self) -> Result<(), StorageError> {
+        self.flush_records()?;
+        self.state.offsets.note_flushed(&self.destage, self.state.offsets.destaged_end());
+        Ok(())
     }
 
     /// Flushes the names of new files and directories.

@@ -96,8 +96,7 @@ impl LockedSegments<'_> {
         let is_in_memory = self.state.check_in_memory(self.state.offsets.flushed_end()).is_ok();
         // After a failed flush, another one proves nothing.
         if !is_in_memory && !self.destage.must_rewind {
-            self.flush_records()?;
-            self.state.offsets.note_flushed(&self.destage, self.state.offsets.destaged_end());
+            self.flush_destaged()?;
         }
         Ok(())
     }

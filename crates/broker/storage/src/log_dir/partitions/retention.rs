@@ -49,15 +49,15 @@ impl LogDir {
         let mut failures = Failures::default();
         complete_swaps(&self.logs(), &mut failures);
         let mut planned = plan(self.logs(), now_ms, &mut failures);
-        if planned.iter().any(|(_, plan)| plan.needs_flush) {
+        if planned.iter().any(|(_, plan)| plan.needs_checkpoint) {
             let flushed = self.checkpoint();
             // Records appended in the meantime can belong to an expired segment.
             planned = plan(planned.into_iter().map(|(log, _)| log).collect(), now_ms, &mut failures);
             match flushed {
                 // Logs whose expired segments are already on disk need no flush. Deleting them frees space.
                 Err(error) if error.is_disk_full() => {
-                    failures.count += planned.iter().filter(|(_, plan)| plan.needs_flush).count();
-                    planned.retain(|(_, plan)| !plan.needs_flush);
+                    failures.count += planned.iter().filter(|(_, plan)| plan.needs_checkpoint).count();
+                    planned.retain(|(_, plan)| !plan.needs_checkpoint);
                 }
                 flushed => flushed?,
             }
