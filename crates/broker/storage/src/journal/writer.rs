@@ -278,8 +278,8 @@ impl Journal {
         let refusal = StorageError::Failing(error.to_string().into());
         let lost = self.change_refusals(|queue| {
             let lost = queue.reject_nonessential(&mut group.entries, refusal.clone());
-            // The logs must know their loss before they can queue their next append. A note has no records to lose.
-            for queued in lost.iter().filter(|queued| queued.entry.kind != EntryKind::Flushed) {
+            // The logs must know their loss before they can queue their next append.
+            for queued in &lost {
                 queued.entry.owner.clone().fail();
             }
             lost

@@ -6,11 +6,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use protocol::records::BatchHeader;
 
 use crate::error::StorageError;
-use crate::journal::{Entry, EntryKind, Lsn};
+use crate::journal::{Entry, EntryKind, Lsn, Owner};
 use crate::log::{Log, Writer};
 
 /// How appended records reach the disk.
@@ -58,7 +57,7 @@ pub(in crate::log) struct Routing {
     journaled_end: i64,
     /// The journal contains all records below this offset, or notes that they are flushed.
     noted_end: i64,
-    /// The last note, until a segment writer has waited for it.
+    /// The last note, until a segment writer has waited for it. Its loss [fails](Owner::fail) the log.
     note: Option<Lsn>,
     /// Size of the records that wait for a segment writer, which the journal's backlog includes.
     queued_bytes: usize,
@@ -76,6 +75,13 @@ impl Routing {
     pub(in crate::log) fn truncate(&mut self, end_offset: i64) {
         self.journaled_end = self.journaled_end.min(end_offset);
         self.noted_end = self.noted_end.min(end_offset);
+    }
+
+    /// Forgets the entries that the journal may have lost: the appends from `durable_end` on, and any note.
+    pub(in crate::log) fn reset(&mut self, durable_end: i64) {
+        self.truncate(durable_end);
+        self.noted_end = 0;
+        self.note = None;
     }
 }
 
@@ -125,8 +131,9 @@ impl Log {
     fn submit_to_journal(self: &Arc<Self>, writer: &mut Writer, append: Entry) {
         let start = append.offset;
         let end_offset = append.end_offset;
-        if writer.routing.noted_end < start {
-            self.note_flushed_end(writer);
+        if writer.routing.noted_end < start && !self.note_flushed_end(writer) {
+            // The journal could resume now, and accept the append without its note.
+            return Arc::clone(self).fail();
         }
         self.state.context.journal.submit_admitted(append);
         writer.routing.journaled_end = end_offset;
@@ -135,32 +142,39 @@ impl Log {
 
     /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which
     /// records were flushed, so that damage to them is not mistaken for an incomplete write. It also shows that the
-    /// batches of a leader have no gaps.
-    fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
+    /// batches of a leader have no gaps. Returns whether the journal accepts the note.
+    fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) -> bool {
         let offset = self.state.offsets.flushed_end();
-        let noted = self.state.context.journal.submit(Entry {
-            kind: EntryKind::Flushed,
-            owner: self.clone(),
-            offset,
-            end_offset: offset,
-            leader_epoch: leadership.led_epoch().unwrap_or(-1),
-            records: Bytes::new(),
-        });
-        // Without the note, only a damaged disk makes a difference.
-        if let Ok(note) = noted {
-            routing.noted_end = routing.noted_end.max(offset);
-            routing.note = Some(note);
+        let leader_epoch = leadership.led_epoch().unwrap_or(-1);
+        let note = Entry { leader_epoch, ..self.entry(EntryKind::Flushed, offset) };
+        let Ok(note) = self.state.context.journal.submit(note) else { return false };
+        routing.noted_end = routing.noted_end.max(offset);
+        routing.note = Some(note);
+        true
+    }
+
+    /// Submits a note if flushed records lack one. Returns whether they all have one now, on disk or in the queue.
+    fn ensure_note(self: &Arc<Self>, writer: &mut Writer) -> bool {
+        if writer.routing.noted_end >= self.state.offsets.flushed_end() {
+            return true;
         }
+        // A checkpoint could release a truncation, and keep a later note of the truncated records.
+        !writer.routing.has_ended && !self.is_truncating() && self.note_flushed_end(writer)
     }
 
     /// Waits for the note of the previous segment write, so that only a log's last write can look interrupted.
-    /// The caller must hold no lock of the log, because the journal can wait for a checkpoint.
-    fn await_note(&self) {
-        let note = self.writer.lock().routing.note.take();
-        if let Some(note) = note {
-            // A journal that loses the note admits no new append before a checkpoint, which replaces the note.
-            let _ = self.state.context.journal.wait_durable(note);
+    /// Returns whether the next one may begin. The caller must hold no lock of the log, because the journal can wait
+    /// for a checkpoint.
+    fn await_note(self: &Arc<Self>) -> bool {
+        // No note protects records in the page cache, and the journal could not continue after them.
+        if self.config().ack_from_memory || self.acknowledged_end() > self.durable_end_offset() {
+            return true;
         }
+        let mut writer = self.writer.lock();
+        let is_submitted = self.ensure_note(&mut writer);
+        let note = writer.routing.note.take();
+        drop(writer);
+        is_submitted && note.is_none_or(|note| self.state.context.journal.wait_durable(note).is_ok())
     }
 
     /// Returns a note of the records that recovery has flushed above the recovery point, if there are any.
@@ -174,14 +188,13 @@ impl Log {
 
     /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer
     /// must write them too. Otherwise, this passes them to the journal.
-    fn end_segment_write(self: &Arc<Self>, flushed_before: i64, has_failed: bool) -> bool {
+    fn end_segment_write(self: &Arc<Self>, flushed_before: i64, is_written: bool) -> bool {
         let mut writer = self.writer.lock();
-        // Records in the journal's queue also need a note, for which the next write can wait.
-        let needs_note = self.state.offsets.flushed_end() > writer.routing.noted_end.min(flushed_before);
-        // A checkpoint could release a truncation, and keep a later note of the truncated records.
-        if needs_note && !writer.routing.has_ended && !self.is_truncating() {
-            self.note_flushed_end(&mut writer);
+        if self.state.offsets.flushed_end() > flushed_before {
+            // Records in the journal's queue also need a note, for which the next write can wait.
+            writer.routing.noted_end = writer.routing.noted_end.min(flushed_before);
         }
+        self.ensure_note(&mut writer);
         let routing = &mut writer.routing;
         let tail = self.state.tail.read();
         let rest: usize = tail.since(self.state.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
@@ -195,7 +208,7 @@ impl Log {
         let has_rest = rest_queued > 0 && !is_lost;
         let is_large = rest >= self.state.context.large_writes.threshold_bytes();
         let needs_segment = is_large || follows_cache || self.state.config.load().ack_from_memory;
-        let continues = has_rest && !has_failed && needs_segment && !self.state.must_use_journal();
+        let continues = has_rest && is_written && needs_segment && !self.state.must_use_journal();
         let still_queued = if continues { rest_queued } else { 0 };
         let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
         self.state.context.journal.subtract_segment_bytes(written);
@@ -228,10 +241,18 @@ impl Log {
     /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns
     /// whether a segment writer must call this again. Blocks on disk I/O.
     pub(crate) fn write_segment(self: &Arc<Self>) -> bool {
-        if !self.config().ack_from_memory {
-            self.await_note();
-        }
+        let may_write = self.await_note();
         let flushed_before = self.state.offsets.flushed_end();
+        let is_written = may_write && self.write_next_run();
+        let continues = self.end_segment_write(flushed_before, is_written);
+        self.state.context.announcer.announce();
+        self.evict_outside_window();
+        self.state.context.sweep_tails_if_due();
+        continues
+    }
+
+    /// Returns whether the write has succeeded.
+    fn write_next_run(self: &Arc<Self>) -> bool {
         let written = self.segments.write_next_run();
         self.announce_high_watermark();
         if let Err(error) = &written
@@ -239,11 +260,7 @@ impl Log {
         {
             self.state.context.note_failed_write(error);
         }
-        let continues = self.end_segment_write(flushed_before, written.is_err());
-        self.state.context.announcer.announce();
-        self.evict_outside_window();
-        self.state.context.sweep_tails_if_due();
-        continues
+        written.is_ok()
     }
 }
 

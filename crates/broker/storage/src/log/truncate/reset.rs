@@ -24,7 +24,7 @@ impl Log {
         self.reset_fetchable_end(&writer);
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
         // Records that were acknowledged from memory remain, but the journal may have dropped them.
-        writer.routing.truncate(self.durable_end_offset());
+        writer.routing.reset(self.durable_end_offset());
         if let Some(leader_epoch) = writer.leadership.led_epoch() {
             self.state.begin_epoch(leader_epoch);
         }

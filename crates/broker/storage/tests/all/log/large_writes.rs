@@ -13,7 +13,7 @@ use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use sim::Schedule;
 use storage::files::offset_checkpoint;
-use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions, RecoveryReport, StorageError};
+use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions, PendingAppend, RecoveryReport, StorageError};
 
 use crate::support::*;
 
@@ -88,6 +88,62 @@ fn a_large_append_waits_for_the_note_of_the_previous_one() {
         drop(stall);
         assert_eq!(acknowledged_end, 1);
         second.pending.wait().unwrap();
+    });
+}
+
+/// Appends large batches, which all wait for the write of the first one. The hold blocks that write.
+fn queue_writes(disk: &SimDisk, log: &Arc<Log>, batches: &[(u64, usize)]) -> (host::sim::Hold, Vec<PendingAppend>) {
+    let hold = disk.hold_writes(".log");
+    let appends = batches.iter().map(|(number, value_bytes)| {
+        let appended = log.append(batch(*number, 1, *value_bytes), info()).expect("the log accepts appends");
+        // Simulated time passes only when all threads wait.
+        sleep(Duration::from_millis(1));
+        appended.pending
+    });
+    (hold, appends.collect())
+}
+
+#[test]
+fn a_large_append_fails_if_a_full_journal_loses_the_note_of_the_previous_one() {
+    Schedule::run(1, 0, || {
+        let disk = SimDisk::new();
+        let options = LogDirOptions { large_write_bytes: Some(LARGE_BYTES), journal_bytes_max: 0, ..small_options() };
+        let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options).unwrap();
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        // Each batch needs its own segment, and thus its own write. The ring cannot hold so many notes.
+        let mut batches = numbered(0..40, 5_000);
+        let (hold, appends) = queue_writes(&disk, &log, &batches);
+        disk.fail_writes(offset_checkpoint::RECOVERY_POINT, io::ErrorKind::StorageFull);
+        drop(hold);
+        let acknowledged = appends.iter().filter(|append| append.wait().is_ok()).count();
+        assert!((2..batches.len()).contains(&acknowledged), "{acknowledged} appends are acknowledged");
+
+        disk.heal();
+        wait_until("the log accepts appends", || dir.checkpoint().is_ok() && append_late(&log).is_ok());
+        batches.truncate(acknowledged);
+        batches.push((10, 5_000));
+        assert_eq!(contents(&log), expected(&batches));
+    });
+}
+
+#[test]
+fn a_large_append_waits_for_the_previous_note_while_a_truncation_begins() {
+    Schedule::run(1, 0, || {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1);
+        let log = create(&dir);
+        let (hold, _appends) = queue_writes(&disk, &log, &numbered(1..3, 5_000));
+        let stall = without_journal(&disk);
+        let truncated = Arc::clone(&log);
+        let truncation = spawn("truncation", move || truncate(&truncated, 1).unwrap()).unwrap();
+        sleep(Duration::from_millis(10));
+        drop(hold);
+        sleep(Duration::from_millis(100));
+        let acknowledged_end = log.acknowledged_end();
+        drop(stall);
+        truncation.join().unwrap();
+        assert_eq!(acknowledged_end, 1);
+        assert_eq!(contents(&log), expected(&[(1, 5_000)]));
     });
 }
 
