@@ -137,7 +137,11 @@ impl LogDir {
         let journal = &self.context.journal;
         match journal.submit_all(notes.into_iter()).and_then(|last| journal.wait_durable(last)) {
             // A full disk must not prevent the start. Each log repeats its note before its next write.
-            Err(StorageError::Failing(_)) => Ok(()),
+            Err(StorageError::Failing(_)) => {
+                // Even a failed checkpoint resets the logs that have lost their notes.
+                let _ = self.checkpoint();
+                Ok(())
+            }
             written => written,
         }
     }
