@@ -21,6 +21,9 @@ const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 const BEGIN: &str = "-----BEGIN ";
 const CONVERT_KEY: &str = "convert the key with `openssl pkcs8 -topk8 -v2 aes256 -in OLD.key -out NEW.key`";
 
+/// The most iterations of PBKDF2. This is Java's limit for a key store.
+const ITERATIONS_MAX: u32 = 5_000_000;
+
 /// The content of a store.
 #[derive(Default)]
 pub(crate) struct Store {
@@ -94,6 +97,7 @@ impl StoreReader<'_> {
     }
 
     fn pkcs12(&self, content: &[u8]) -> Result<Store, ConfigError> {
+        self.check_encryption(content, "convert it to PEM with `openssl pkcs12 -in OLD.p12 -out NEW.pem`")?;
         let name = self.password_name();
         let password =
             self.settings.get(name).or_else(|| self.settings.get(SSL_KEY_PASSWORD).filter(|_| self.wants_keys));
@@ -153,13 +157,39 @@ impl StoreReader<'_> {
     fn decrypt(&self, encrypted: &[u8]) -> Result<Vec<u8>, ConfigError> {
         let hint = format!("set its password in `{SSL_KEY_PASSWORD}`");
         let password = self.settings.get(SSL_KEY_PASSWORD).ok_or_else(|| self.error("has an encrypted key", &hint))?;
+        self.check_encryption(encrypted, CONVERT_KEY)?;
         let decrypted = match EncryptedPrivateKeyInfoRef::try_from(encrypted) {
+            Ok(info) if iterations(&info) > Some(ITERATIONS_MAX) => {
+                return Err(self.error(&format!("has a key with more than {ITERATIONS_MAX} iterations"), CONVERT_KEY));
+            }
             Ok(info) => info.decrypt(password).ok().map(|document| document.as_bytes().to_vec()),
             Err(_) => decrypt_as_pkcs12(encrypted, password),
         };
         let problem = format!("has a key that `{SSL_KEY_PASSWORD}` does not decrypt");
         decrypted.ok_or_else(|| self.error(&problem, format!("check the password. If it is right, {CONVERT_KEY}")))
     }
+
+    /// The crate `pkcs5` panics on extreme parameters of scrypt, and its parser on a short IV of 3DES.
+    /// So this searches the bytes for their identifiers. Java does not support scrypt either.
+    fn check_encryption(&self, der: &[u8], conversion: &str) -> Result<(), ConfigError> {
+        const SCRYPT: &[u8] = b"\x2b\x06\x01\x04\x01\xda\x47\x04\x0b";
+        const TRIPLE_DES: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x03\x07";
+        const OCTET_STRING: u8 = 0x04;
+        for rest in (0..der.len()).map(|at| &der[at..]) {
+            if rest.starts_with(SCRYPT) {
+                return Err(self.error("uses scrypt, which is not supported", conversion));
+            }
+            // A certificate can name the cipher without an IV.
+            if matches!(rest.strip_prefix(TRIPLE_DES), Some([OCTET_STRING, length, ..]) if *length != 8) {
+                return Err(self.error("has damaged parameters of 3DES", "copy it again"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn iterations(key: &EncryptedPrivateKeyInfoRef<'_>) -> Option<u32> {
+    Some(key.encryption_algorithm.pbes2()?.kdf.pbkdf2()?.iteration_count)
 }
 
 /// Decrypts a key with PBE-SHA1-3DES, which Kafka needs on older Java versions. Only the PKCS#12 library knows this

@@ -11,6 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, I
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificate::{Certificate, Role};
+use crate::store::{OID, SEQUENCE, wrap};
 use crate::*;
 
 type Pairs = Vec<(&'static str, String)>;
@@ -324,4 +325,29 @@ fn the_directory_of_a_kubernetes_secret_is_a_key_store() {
     std::fs::write(dir.path().join("tls.crt"), &own.certificate).unwrap();
     let settings = read(&vec![("ssl.keystore.location", dir.path().display().to_string())]).unwrap();
     assert_eq!(identity::Identity::load(&settings).unwrap().unwrap().summary.hosts, ["a"]);
+}
+
+#[test]
+fn a_key_with_hostile_parameters_of_its_encryption_is_an_error() {
+    let algorithm = |id: &[u8], parameters: Vec<u8>| wrap(SEQUENCE, &[&wrap(OID, &[id]), &parameters]);
+    let octets = |count| wrap(0x04, &[&vec![7; count]]);
+    let derivation = |id: &[u8], integers: &[u8]| algorithm(id, wrap(SEQUENCE, &[&octets(8), integers]));
+    let pbkdf2 = |iterations: &[u8]| derivation(b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0c", &wrap(0x02, &[iterations]));
+    let scrypt_without_cost = derivation(b"\x2b\x06\x01\x04\x01\xda\x47\x04\x0b", &[2, 1, 0, 2, 1, 8, 2, 1, 1]);
+    let aes = algorithm(b"\x60\x86\x48\x01\x65\x03\x04\x01\x2a", octets(16));
+    let triple_des_without_iv = algorithm(b"\x2a\x86\x48\x86\xf7\x0d\x03\x07", octets(0));
+    let own = node(&authority(), &["node"]);
+    for (derivation, cipher, expected) in [
+        (pbkdf2(&[1]), &aes, "does not decrypt"),
+        (scrypt_without_cost, &aes, "scrypt"),
+        (pbkdf2(&[1]), &triple_des_without_iv, "3DES"),
+        (pbkdf2(&i32::MAX.to_be_bytes()), &aes, "iterations"),
+    ] {
+        let pbes2 = algorithm(b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d", wrap(SEQUENCE, &[&derivation, cipher]));
+        let key = data_encoding::BASE64.encode(&wrap(SEQUENCE, &[&pbes2, &octets(16)]));
+        let key = format!("-----BEGIN ENCRYPTED PRIVATE KEY-----\n{key}\n-----END ENCRYPTED PRIVATE KEY-----");
+        let settings = pairs(Some(&own), &own, &[("ssl.keystore.key", &key), ("ssl.key.password", "x")]);
+        let error = Connector::load(&read(&settings).unwrap()).err().unwrap().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }
