@@ -155,7 +155,7 @@ let is_modern = self.files.is_modern(at);
             Some(target) if is_dynamic => Ok(self.address(self.files.dynamic_target(target, address, &self.scope))),
             Some(target) => Ok(self.address(target)),
             // The library contains the schemas of the drafts.
-            None if address.contains("://json-schema.org/draft") => Ok(address.into()),
+            None if is_draft(address) => Ok(address.into()),
             None => Err(format!("the schema's reference \"{address}\" has no target")),
         }
     }
@@ -183,6 +183,12 @@ let is_modern = self.files.is_modern(at);
             _ => Value::Null,
         }
     }
+}
+
+/// Whether a reference leads to the schema of a draft.
+/// A pointer that only contains such an address would evade the limits.
+pub fn is_draft(address: &str) -> bool {
+    ["http://json-schema.org/draft", "https://json-schema.org/draft"].iter().any(|draft| address.starts_with(draft))
 }
 
 /// In Java and JavaScript, the hyphen of `[\w-.]` and the bracket of `\<` are literal.

@@ -158,7 +158,7 @@ impl Compiler<'_> {
         let Some(address) = self.value::<String>(at, "$ref", "a string")? else { return Ok(None) };
         match self.files.target(at, &address) {
             Some(target) => Ok(Some(Node::Reference(self.id(target)))),
-            None if address.contains("://json-schema.org/draft") => Ok(Some(Node::Reference(ANY))),
+            None if super::bundle::is_draft(&address) => Ok(Some(Node::Reference(ANY))),
             None => Err(format!(
                 "the `$ref` \"{address}\" has no target. Define it, or register its file and add a reference with that name"
             )),

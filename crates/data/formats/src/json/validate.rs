@@ -20,15 +20,20 @@ const EXPLAINED_BYTES_MAX: usize = 4 << 20;
 /// The limits for all regular expressions of a schema: their text, and their automata.
 const PATTERN_BYTES_MAX: usize = 64 << 10;
 const AUTOMATA_BYTES_MAX: usize = 64 << 20;
+const NAMED_BACKREFERENCES_MAX: usize = 16;
 
 pub fn build(source: &Source) -> Result<Validator, String> {
     let text = super::compile::all_files(source)?;
     let mut tokens = Vec::new();
     let (schema, patterns) = Bundle::of(Document::parse(text.as_bytes(), &mut tokens)?)?;
-    if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX {
+    if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX || patterns.iter().any(|it| expands(it)) {
         return Err(TOO_COMPLEX.to_owned());
     }
-    let share = AUTOMATA_BYTES_MAX / patterns.len().max(8);
+    // Lookarounds split a pattern into many automata, which repetitions and Unicode classes make large.
+    // Usual patterns have about four of these in a single automaton.
+    let count = |part: &str| patterns.iter().map(|pattern| pattern.matches(part).count()).sum::<usize>();
+    let large_parts = count("{") + count(r"\p") + count(r"\P");
+    let share = AUTOMATA_BYTES_MAX / patterns.len().max(large_parts / 4).max(8);
     let options = jsonschema::options()
         .offline()
         .with_draft(Draft::Draft202012)
@@ -44,6 +49,13 @@ pub fn build(source: &Source) -> Result<Validator, String> {
     within_budget(None, || options.build(&schema))
         .ok_or(TOO_COMPLEX)?
         .map_err(|error| format!("the schema cannot check values: {:.300}", error.to_string()))
+}
+
+/// The library copies groups for each subroutine call, which JSON Schema does not have, and each named backreference.
+fn expands(pattern: &str) -> bool {
+    let pattern = pattern.replace(r"\\", " ");
+    let has_call = pattern.contains(r"\g") || pattern.contains("?P>");
+    has_call || pattern.matches(r"\k").count() > NAMED_BACKREFERENCES_MAX
 }
 
 /// Whether a column of this type can hold the text.

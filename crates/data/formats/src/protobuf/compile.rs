@@ -9,7 +9,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::File;
 use registry::{LEVELS_MAX, SCHEMA_BYTES_MAX};
 
-use super::limits::{Limits, ascii};
+use super::limits::{Limits, ascii, check_linked_options, check_text};
 use super::names;
 
 /// Confluent's name for the file of a schema.
@@ -35,11 +35,13 @@ pub fn compile(text: &str, references: &[(String, String)], drops_options: bool)
         needs_suffixes,
     };
     let mut linker = new_linker(false);
-    match linker.add_text(ROOT, text) {
+    let file = match linker.add_text(ROOT, text) {
         // After an error, the library's pool has wrong extensions.
         Err(_) if linker.needs_suffixes => new_linker(true).add_text(ROOT, text),
         result => result,
-    }
+    }?;
+    check_linked_options(file.parent_pool())?;
+    Ok(file)
 }
 
 fn built_in(name: &str) -> Option<String> {
@@ -64,6 +66,7 @@ fn located(error: impl std::fmt::Debug) -> String {
 }
 
 fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
+    check_text(text)?;
     let error = match File::from_source(name, &ascii(text)) {
         Ok(file) => return Ok(file.into()),
         Err(error) => error,

@@ -1,14 +1,23 @@
 //! Rejects the files that would make the library panic, overflow its stack, or exhaust the memory.
 
+use std::collections::BTreeSet;
+
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
+use prost_reflect::{DescriptorPool, DynamicMessage, Value};
+
+use crate::tokens::{is_in_word, tokens};
 
 /// The library copies the full name of a scope for each of its members.
 const NAME_BYTES_MAX: usize = 512;
 const NAME_PARTS_MAX: usize = 48;
 const OPTION_LEVELS_MAX: usize = 16;
+/// A value can have one byte in a descriptor, and two long names in the text.
+const OPTION_VALUES_MAX: usize = 50_000;
+/// The library copies the default of a string for each value that it decodes.
+const DEFAULT_BYTES_MAX: usize = 1024;
 /// The library can create an error for each pair of a number and a reserved range.
 const RANGE_CHECKS_MAX: usize = 200_000;
 
@@ -26,19 +35,29 @@ macro_rules! check_options {
 pub struct Limits {
     drops_options: bool,
     range_checks: usize,
+    /// The extended messages and numbers of all files. Names are not resolved yet, so they lack their scopes.
+    extension_numbers: BTreeSet<(String, i32)>,
     /// Whether the last file has an option of Confluent.
     pub uses_meta: bool,
 }
 
 impl Limits {
     pub fn new(drops_options: bool) -> Limits {
-        Limits { drops_options, range_checks: 0, uses_meta: false }
+        Limits { drops_options, range_checks: 0, extension_numbers: BTreeSet::new(), uses_meta: false }
     }
 
     pub fn check(&mut self, file: &mut FileDescriptorProto) -> Checked {
         self.uses_meta = false;
+        if !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")) {
+            return Err(format!("the syntax \"{:.60}\" is unknown. Use proto2 or proto3", file.syntax()));
+        }
+        let locations = file.source_code_info.iter().flat_map(|info| &info.location);
+        if locations.flat_map(|location| &location.span).any(|position| !(0..i32::MAX).contains(position)) {
+            return Err("the descriptor has an invalid position. Omit its source_code_info".to_owned());
+        }
         let package = full_name("", file.package())?;
         check_options!(self, [&mut *file], file.extension, file.service);
+        self.extensions(&package, &file.extension)?;
         for service in &mut file.service {
             full_name(&package, service.name())?;
             check_options!(self, service.method);
@@ -50,6 +69,9 @@ impl Limits {
         check_options!(self, messages, enums);
         for item in enums {
             self.ranges(&full_name(scope, item.name())?, item.value.len(), item.reserved_range.len())?;
+            for value in &item.value {
+                full_name("", value.name())?;
+            }
             check_options!(self, item.value);
         }
         for item in messages {
@@ -60,9 +82,27 @@ impl Limits {
             if is_broken_map_entry(item) {
                 return Err(format!("{name} is no valid entry of a map. Declare the field as map<KEY, VALUE>"));
             }
+            if item.field.iter().any(|field| field.extendee.is_some()) {
+                return Err(format!("{name} has an extension among its fields. Declare it with `extend`"));
+            }
+            item.field.iter().try_for_each(check_field)?;
+            self.extensions(&name, &item.extension)?;
             self.ranges(&name, item.field.len(), item.reserved_range.len() + item.extension_range.len())?;
             check_options!(self, item.field, item.extension, item.oneof_decl, item.extension_range);
             self.types(&name, &mut item.nested_type, &mut item.enum_type)?;
+        }
+        Ok(())
+    }
+
+    fn extensions(&mut self, scope: &str, extensions: &[FieldDescriptorProto]) -> Checked {
+        for extension in extensions {
+            let name = full_name(scope, extension.name())?;
+            check_field(extension)?;
+            let message = extension.extendee().rsplit('.').next().filter(|message| !message.is_empty());
+            let message = message.ok_or_else(|| format!("the extension {name} extends no message"))?;
+            if !self.extension_numbers.insert((message.to_owned(), extension.number())) {
+                return Err(format!("{name} has the number of another extension of {message:.60}. Change one of them"));
+            }
         }
         Ok(())
     }
@@ -86,6 +126,66 @@ impl Limits {
     }
 }
 
+/// The library encodes the options when it links a file, and later panics if it cannot decode them again.
+pub fn check_linked_options(pool: &DescriptorPool) -> Checked {
+    // A pool without this message has no custom options.
+    let Some(descriptor) = pool.get_message_by_name("google.protobuf.FileDescriptorProto") else { return Ok(()) };
+    for file in pool.files().filter(|file| *file != descriptor.parent_file()) {
+        let decoded = DynamicMessage::decode(descriptor.clone(), &*file.encode_to_vec())
+            .map_err(|error| format!("an option has an invalid value: {:.200}", error.to_string()))?;
+        if option_values(&Value::Message(decoded), false) > OPTION_VALUES_MAX {
+            return Err(format!("the custom options have more than {OPTION_VALUES_MAX} values"));
+        }
+    }
+    Ok(())
+}
+
+/// Counts the values of custom options in a part of a descriptor. `is_custom` says that it lies within such an option.
+fn option_values(value: &Value, is_custom: bool) -> usize {
+    let below = match value {
+        Value::Message(message) => {
+            let fields = message.fields().map(|(_, value)| option_values(value, is_custom));
+            fields.chain(message.extensions().map(|(_, value)| option_values(value, true))).sum()
+        }
+        Value::List(items) => items.iter().map(|item| option_values(item, is_custom)).sum(),
+        Value::Map(entries) => entries.values().map(|entry| option_values(entry, is_custom)).sum(),
+        _ => 0,
+    };
+    below + usize::from(is_custom)
+}
+
+/// The parser copies the name after `extend` for each field, and the options of `extensions` for each range.
+pub fn check_text(text: &str) -> Checked {
+    let starts_with = |token: &str, keyword| token.split(['.', '-', '+']).next() == Some(keyword);
+    let mut code = code(text).peekable();
+    while let Some(first) = code.next() {
+        let is_extend = starts_with(first, "extend");
+        if !is_extend && !starts_with(first, "extensions") {
+            continue;
+        }
+        let rest = std::iter::from_fn(|| code.next_if(|token| *token == "," || token.starts_with(is_in_word)));
+        let head = String::from_iter([first].into_iter().chain(rest));
+        if is_extend && head.len() > "extend.".len() + NAME_BYTES_MAX {
+            return Err(format!("the name after `extend` has more than {NAME_BYTES_MAX} bytes"));
+        }
+        if head.contains(',') && code.peek() == Some(&"[") {
+            return Err("`extensions` has options for several ranges. Give each range its own statement".to_owned());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the tokens that the parser sees. Its comments can also start with `#`, and end only at a line feed.
+fn code(mut rest: &str) -> impl Iterator<Item = &str> {
+    let all = std::iter::from_fn(move || {
+        let is_line_comment = rest.starts_with('#') || rest.starts_with("//");
+        let token = if is_line_comment { rest.split('\n').next()? } else { tokens(rest).next()? };
+        rest = &rest[token.len()..];
+        Some(token)
+    });
+    all.filter(|token| !token.starts_with(['#', '/']) && !token.trim().is_empty())
+}
+
 /// Escapes all other characters, because the lexer uses stack for each. They are valid only in strings and comments.
 pub fn ascii(text: &str) -> String {
     let mut escaped = String::new();
@@ -103,7 +203,36 @@ fn full_name(scope: &str, name: &str) -> Result<String, String> {
     if full.len() > NAME_BYTES_MAX || full.split('.').count() > NAME_PARTS_MAX {
         return Err(format!("the name {full:.60}… has more than {NAME_BYTES_MAX} bytes or {NAME_PARTS_MAX} levels"));
     }
+    if full.starts_with('.') {
+        return Err(format!("the name {full:.60} starts with a dot. Remove that dot"));
+    }
     Ok(full)
+}
+
+fn check_field(field: &FieldDescriptorProto) -> Checked {
+    let name = full_name("", field.name())?;
+    let default = field.default_value();
+    match field.r#type() {
+        Type::String if default.len() > DEFAULT_BYTES_MAX => {
+            Err(format!("the default of {name} has more than {DEFAULT_BYTES_MAX} bytes"))
+        }
+        Type::Bytes if has_invalid_escape(default.as_bytes()) => {
+            Err(format!("the default of {name} has an invalid escape. Use \\000 to \\377"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A descriptor has the default of `bytes` with C's escapes. The library expects that each number fits into a byte.
+fn has_invalid_escape(mut rest: &[u8]) -> bool {
+    loop {
+        rest = match rest {
+            [] => return false,
+            [b'\\', b'4'..=b'7', b'0'..=b'7', b'0'..=b'7', ..] => return true,
+            [b'\\', b'x' | b'X', _, 0x80..=0xff, ..] => return true,
+            [b'\\', _, rest @ ..] | [_, rest @ ..] => rest,
+        };
+    }
 }
 
 fn is_broken_map_entry(message: &DescriptorProto) -> bool {

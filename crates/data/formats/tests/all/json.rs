@@ -190,3 +190,23 @@ fn each_keyword_accepts_and_rejects_as_its_draft_says() {
         assert!(schema.encode(invalid).is_err(), "{text}");
     }
 }
+
+#[test]
+fn patterns_that_would_exhaust_the_memory_check_no_value() {
+    for pattern in [
+        format!("(?=)(a{})", r"\g<1>?".repeat(9)),
+        format!("(?=)(?P<n>a{})", "(?P>n)?".repeat(9)),
+        format!("(?:{}){}", ["(?<a>)"; 1000].join("|"), r"\k<a>".repeat(6000)),
+        String::from_iter((100_000..102_000).map(|count| format!("(?=a{{{count}}})"))),
+        "(?=)((a{4294967295}){4294967295}){4294967295}".to_owned(),
+    ] {
+        assert!(schema(json!({"pattern": pattern})).encode("1").is_err(), "{pattern:.40}");
+    }
+    schema(json!({"pattern": r"^(?<a>.)\k<a>\\g$"})).encode(r#""aa\\g""#).unwrap();
+}
+
+#[test]
+fn a_pointer_that_contains_the_address_of_a_draft_needs_a_target() {
+    let why = parse(json!({"$ref": "#/all/0/const/://json-schema.org/draft"}), &[]).err().unwrap();
+    assert!(why.contains("has no target"), "{why}");
+}

@@ -1,7 +1,10 @@
 //! Protobuf schemas.
 
 use columns::{Layout, Profile, Reader};
+use data_encoding::BASE64;
 use formats::Schema;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
 use registry::{Format, Role, Source};
 
 fn parse(text: &str, references: &[(String, String)]) -> Result<Schema, String> {
@@ -293,7 +296,7 @@ fn long_tokens_do_not_overflow_the_stack() {
         proto3(&text);
     }
     let [name, digits, blanks] = ["a_1", "1", " \t"].map(|part| part.repeat(100_000));
-    proto3(&format!("message A {{{blanks} bool {name} = 1 [(x) = {digits}.{digits}]; }}"));
+    proto3(&format!("message A {{{blanks} bool b = 1 [({name}) = {digits}.{digits}]; }}"));
     proto3(&format!("option (confluent.file_meta) = {{ doc: '{long}{name}' }};"));
 }
 
@@ -307,4 +310,91 @@ fn long_chains_and_deep_values_end() {
     assert!(chain.to_json(&nested(100)).is_ok());
     assert!(chain.to_json(&nested(128)).is_err());
     assert!(chain.to_json(&[vec![0], vec![0x7b; 100_000]].concat()).is_err());
+}
+
+/// Parses the descriptor of a small schema, after an edit that no compiler would make.
+fn forged(edit: impl FnOnce(&mut FileDescriptorProto)) -> Result<Schema, String> {
+    let text = "message M { optional bytes a = 1; extensions 2; } extend M { optional bytes b = 2; } enum E { A = 0; }";
+    let mut file = protox::file::File::from_source("forged", text).expect("the text is valid").into();
+    edit(&mut file);
+    parse(&BASE64.encode(&file.encode_to_vec()), &[])
+}
+
+fn assert_rejected(parsed: Result<Schema, String>, expected: &str) {
+    let why = parsed.err().expect("the schema is rejected");
+    assert!(why.contains(expected), "{why}");
+}
+
+#[test]
+fn a_default_with_an_invalid_escape_is_an_error() {
+    for value in [r"\x0é", r"\x€", r"\401"] {
+        assert_rejected(forged(|file| file.message_type[0].field[0].default_value = Some(value.into())), "escape");
+        assert_rejected(forged(|file| file.extension[0].default_value = Some(value.into())), "escape");
+    }
+    forged(|file| file.extension[0].default_value = Some(r"\\401\377\xff\40".into())).unwrap();
+}
+
+#[test]
+fn a_descriptor_with_an_unknown_syntax_is_an_error() {
+    for syntax in ["", "proto4"] {
+        assert_rejected(forged(|file| file.syntax = Some(syntax.into())), "Use proto2 or proto3");
+    }
+}
+
+#[test]
+fn a_name_that_starts_with_a_dot_is_an_error() {
+    assert_rejected(forged(|file| file.enum_type[0].name = Some(".E".into())), "dot");
+    assert_rejected(forged(|file| file.extension[0].name = Some(".b".into())), "dot");
+    assert_rejected(forged(|file| file.package = Some(".shop".into())), "dot");
+}
+
+#[test]
+fn a_descriptor_with_a_negative_position_is_an_error() {
+    let parsed = forged(|file| {
+        // The library prints the position of this error.
+        file.enum_type[0].value.clear();
+        for location in &mut file.source_code_info.as_mut().unwrap().location {
+            location.span[0] = -1;
+        }
+    });
+    assert_rejected(parsed, "position");
+}
+
+const EXTEND_OPTIONS: &str = "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FileOptions";
+
+#[test]
+fn an_extension_cannot_share_its_number() {
+    let text = format!("{EXTEND_OPTIONS} {{ optional int32 a = 5000; optional string b = 5000; }} option (b) = 'x';");
+    assert_rejected(parse(&text, &[]), "another extension of FileOptions");
+    // The library lets such a field have the number of an extension.
+    assert_rejected(forged(|file| file.message_type[0].field[0].extendee = Some(".M".into())), "among its fields");
+}
+
+#[test]
+fn an_option_that_cannot_be_decoded_again_is_an_error() {
+    let group =
+        "repeated group G = 5000 { option map_entry = true; optional int32 key = 1; optional int32 value = 2; }";
+    let text = format!("{EXTEND_OPTIONS} {{ {group} }} option (g) = {{ key: 1 }};");
+    let file = FileDescriptorProto::from(protox::file::File::from_source("group", &text).unwrap());
+    assert_rejected(parse(&BASE64.encode(&file.encode_to_vec()), &[]), "an option has an invalid value");
+}
+
+#[test]
+fn parts_that_the_library_copies_many_times_are_limited() {
+    let long = "a".repeat(2_000);
+    for (text, expected) in [
+        (format!("message M {{ optional string s = 1 [default = '{long}']; }}"), "1024 bytes"),
+        (format!("message M {{ optional bool {long} = 1; }}"), "512 bytes"),
+        (format!("enum E {{ {long} = 0; }}"), "512 bytes"),
+        (format!("// \r'\n extend{} {{ optional bool b = 1; }}", ".a /**/".repeat(400)), "after `extend`"),
+        ("option (a) = { # '\n }; message M { extensions 1, 2 [a = 1]; }".into(), "its own statement"),
+    ] {
+        assert_rejected(parse(&text, &[]), expected);
+    }
+    schema("message M { extensions 2, 4 to 9; optional bool extensions = 1 [deprecated = true, json_name = 'e']; }");
+
+    let zeros = "0,".repeat(50_000);
+    let text = format!("{EXTEND_OPTIONS} {{ optional M m = 5000; }} message M {{ repeated int32 n = 1; }}");
+    let text = format!("{text} option (m) = {{ n: [{zeros}0] }};");
+    assert!(schema(&text).parsed(true).unwrap().text == text, "the options are printed");
 }
