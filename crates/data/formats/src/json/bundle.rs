@@ -10,7 +10,7 @@ use columns::json::{Document, Kind};
 use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
-use super::references::Files;
+use super::references::{Files, is_draft};
 
 /// Its value is the size of the subschema in bytes.
 pub const BUDGET: &str = "yeoul.budget";
@@ -183,12 +183,6 @@ let is_modern = self.files.is_modern(at);
             _ => Value::Null,
         }
     }
-}
-
-/// Whether a reference leads to the schema of a draft.
-/// A pointer that only contains such an address would evade the limits.
-pub fn is_draft(address: &str) -> bool {
-    ["http://json-schema.org/draft", "https://json-schema.org/draft"].iter().any(|draft| address.starts_with(draft))
 }
 
 /// In Java and JavaScript, the hyphen of `[\w-.]` and the bracket of `\<` are literal.

@@ -8,7 +8,7 @@ use columns::json::{Document, Kind, quote};
 use registry::{LEVELS_MAX, SCHEMA_BYTES_MAX, Source};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::references::Files;
+use super::references::{Files, is_draft};
 use super::{ANY, Id, NEVER, Node, Pattern, Typed, comparable};
 
 const NODES_MAX: usize = 200_000;
@@ -158,7 +158,7 @@ impl Compiler<'_> {
         let Some(address) = self.value::<String>(at, "$ref", "a string")? else { return Ok(None) };
         match self.files.target(at, &address) {
             Some(target) => Ok(Some(Node::Reference(self.id(target)))),
-            None if super::bundle::is_draft(&address) => Ok(Some(Node::Reference(ANY))),
+            None if is_draft(&address) => Ok(Some(Node::Reference(ANY))),
             None => Err(format!(
                 "the `$ref` \"{address}\" has no target. Define it, or register its file and add a reference with that name"
             )),

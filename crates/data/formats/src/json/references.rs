@@ -160,3 +160,9 @@ fn join(base: &str, address: &str) -> String {
     }
     parts.join("/")
 }
+
+/// Whether a reference leads to the schema of a draft.
+/// A pointer that only contains such an address would evade the limits.
+pub fn is_draft(address: &str) -> bool {
+    ["http://json-schema.org/draft", "https://json-schema.org/draft"].iter().any(|draft| address.starts_with(draft))
+}
