@@ -9,12 +9,11 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::File;
 use registry::{LEVELS_MAX, SCHEMA_BYTES_MAX};
 
-use super::limits::{Limits, ascii, check_linked_options, check_text};
+use super::limits::{self, Limits, NO_EDITIONS, ascii, check_extension_numbers, check_linked_options, check_text};
 use super::names;
 
 /// Confluent's name for the file of a schema.
 const ROOT: &str = "default";
-const NO_EDITIONS: &str = "Protobuf editions are not supported. Use proto2 or proto3";
 const META: &str = "confluent/meta.proto";
 /// The library follows each path through the public imports, and their number can double with each file.
 const PUBLIC_PATHS_MAX: usize = 100_000;
@@ -26,22 +25,45 @@ pub fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
 
 /// With `drops_options`, custom options need no definition, as in Confluent's registry.
 pub fn compile(text: &str, references: &[(String, String)], drops_options: bool) -> Result<FileDescriptor, String> {
+    let mut texts = references.iter().map(|(_, text)| text.as_str()).chain([text]);
+    // Other texts declare no extension, and those of the built-in files have distinct numbers.
+    if texts.any(|text| text.contains("extend") || descriptor_bytes(text).is_some()) {
+        check_extension_numbers(link(text, references, drops_options, Pass::Names)?.parent_pool())?;
+    }
+    let file = link(text, references, drops_options, Pass::Complete)?;
+    check_linked_options(file.parent_pool())?;
+    Ok(file)
+}
+
+/// How much of each file the library gets.
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    /// No options to interpret, because that is safe only after a check of the resolved extensions.
+    Names,
+    Complete,
+}
+
+fn link(
+    text: &str,
+    references: &[(String, String)],
+    drops_options: bool,
+    pass: Pass,
+) -> Result<FileDescriptor, String> {
     let new_linker = |needs_suffixes| Linker {
         references: references.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect(),
         pool: DescriptorPool::new(),
         limits: Limits::new(drops_options),
+        pass,
         open: Vec::new(),
         public_paths: 0,
         needs_suffixes,
     };
     let mut linker = new_linker(false);
-    let file = match linker.add_text(ROOT, text) {
+    match linker.add_text(ROOT, text) {
         // After an error, the library's pool has wrong extensions.
         Err(_) if linker.needs_suffixes => new_linker(true).add_text(ROOT, text),
         result => result,
-    }?;
-    check_linked_options(file.parent_pool())?;
-    Ok(file)
+    }
 }
 
 fn built_in(name: &str) -> Option<String> {
@@ -89,6 +111,7 @@ struct Linker<'a> {
     references: BTreeMap<&'a str, &'a str>,
     pool: DescriptorPool,
     limits: Limits,
+    pass: Pass,
     /// The files that wait for their imports.
     open: Vec<String>,
     public_paths: usize,
@@ -126,9 +149,6 @@ impl Linker<'_> {
             && let Some(own) = standard("google/protobuf/descriptor.proto")
         {
             return self.add(name, own, None);
-        }
-        if file.syntax() == "editions" {
-            return Err(NO_EDITIONS.to_owned());
         }
         self.limits.check(&mut file)?;
         // Confluent's converter for Connect omits this import.
@@ -179,7 +199,13 @@ impl Linker<'_> {
         let named = |file| FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..file };
         // An appended field replaces the earlier one.
         let renamed = |bytes| [bytes, named(FileDescriptorProto::default()).encode_to_vec()].concat();
-        let mut bytes = bytes.map_or_else(|| named(file).encode_to_vec(), renamed);
+        let mut bytes = match bytes {
+            Some(bytes) => names::edited(&renamed(bytes), limits::drop_positions)?,
+            None => named(file).encode_to_vec(),
+        };
+        if self.pass == Pass::Names {
+            bytes = names::edited(&bytes, limits::drop_uninterpreted_options)?;
+        }
         if self.needs_suffixes {
             bytes = names::edited(&bytes, names::add_suffixes)?;
         }

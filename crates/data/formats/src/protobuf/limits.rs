@@ -21,6 +21,8 @@ const DEFAULT_BYTES_MAX: usize = 1024;
 /// The library can create an error for each pair of a number and a reserved range.
 const RANGE_CHECKS_MAX: usize = 200_000;
 
+pub const NO_EDITIONS: &str = "Protobuf editions are not supported. Use proto2 or proto3";
+
 type Checked = Result<(), String>;
 
 /// Checks the options of some elements. Their types share no trait.
@@ -35,25 +37,24 @@ macro_rules! check_options {
 pub struct Limits {
     drops_options: bool,
     range_checks: usize,
-    /// The extended messages and numbers of all files. Names are not resolved yet, so they lack their scopes.
-    extension_numbers: BTreeSet<(String, i32)>,
+    /// Of all files. Names are not resolved yet, so each extension can belong to the message with the most ranges.
+    extension_count: usize,
+    message_ranges_max: usize,
     /// Whether the last file has an option of Confluent.
     pub uses_meta: bool,
 }
 
 impl Limits {
     pub fn new(drops_options: bool) -> Limits {
-        Limits { drops_options, range_checks: 0, extension_numbers: BTreeSet::new(), uses_meta: false }
+        Limits { drops_options, range_checks: 0, extension_count: 0, message_ranges_max: 0, uses_meta: false }
     }
 
     pub fn check(&mut self, file: &mut FileDescriptorProto) -> Checked {
         self.uses_meta = false;
-        if !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")) {
-            return Err(format!("the syntax \"{:.60}\" is unknown. Use proto2 or proto3", file.syntax()));
-        }
-        let locations = file.source_code_info.iter().flat_map(|info| &info.location);
-        if locations.flat_map(|location| &location.span).any(|position| !(0..i32::MAX).contains(position)) {
-            return Err("the descriptor has an invalid position. Omit its source_code_info".to_owned());
+        match file.syntax.as_deref() {
+            None | Some("proto2" | "proto3") => {}
+            Some("editions") => return Err(NO_EDITIONS.to_owned()),
+            Some(syntax) => return Err(format!("the syntax \"{syntax:.60}\" is unknown. Use proto2 or proto3")),
         }
         let package = full_name("", file.package())?;
         check_options!(self, [&mut *file], file.extension, file.service);
@@ -62,7 +63,11 @@ impl Limits {
             full_name(&package, service.name())?;
             check_options!(self, service.method);
         }
-        self.types(&package, &mut file.message_type, &mut file.enum_type)
+        self.types(&package, &mut file.message_type, &mut file.enum_type)?;
+        if self.extension_count * self.message_ranges_max > RANGE_CHECKS_MAX {
+            return Err("a message has too many ranges for so many extensions. Join the ranges with `to`".to_owned());
+        }
+        Ok(())
     }
 
     fn types(&mut self, scope: &str, messages: &mut [DescriptorProto], enums: &mut [EnumDescriptorProto]) -> Checked {
@@ -87,7 +92,9 @@ impl Limits {
             }
             item.field.iter().try_for_each(check_field)?;
             self.extensions(&name, &item.extension)?;
-            self.ranges(&name, item.field.len(), item.reserved_range.len() + item.extension_range.len())?;
+            let ranges = item.reserved_range.len() + item.extension_range.len();
+            self.message_ranges_max = self.message_ranges_max.max(ranges);
+            self.ranges(&name, item.field.len(), ranges)?;
             check_options!(self, item.field, item.extension, item.oneof_decl, item.extension_range);
             self.types(&name, &mut item.nested_type, &mut item.enum_type)?;
         }
@@ -98,12 +105,11 @@ impl Limits {
         for extension in extensions {
             let name = full_name(scope, extension.name())?;
             check_field(extension)?;
-            let message = extension.extendee().rsplit('.').next().filter(|message| !message.is_empty());
-            let message = message.ok_or_else(|| format!("the extension {name} extends no message"))?;
-            if !self.extension_numbers.insert((message.to_owned(), extension.number())) {
-                return Err(format!("{name} has the number of another extension of {message:.60}. Change one of them"));
+            if extension.extendee().is_empty() || extension.extendee().ends_with('.') {
+                return Err(format!("the extension {name} extends no message"));
             }
         }
+        self.extension_count += extensions.len();
         Ok(())
     }
 
@@ -124,6 +130,42 @@ impl Limits {
         self.uses_meta |= names.any(|name| name.name_part.trim_start_matches('.').starts_with("confluent."));
         Ok(())
     }
+}
+
+/// The library accepts two extensions of a message with one number, and panics if an option uses the second.
+pub fn check_extension_numbers(pool: &DescriptorPool) -> Checked {
+    let mut taken = BTreeSet::new();
+    for extension in pool.all_extensions() {
+        let message = extension.containing_message();
+        if !taken.insert((message.full_name().to_owned(), extension.number())) {
+            let name = extension.full_name();
+            return Err(format!(
+                "{name} has the number of another extension of {}. Change one of them",
+                message.name()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// An edit that keeps only `allow_alias`, without which a valid enum can fail.
+/// The encoded options of a descriptor can stay, because the library always reads them with the first extension.
+pub fn drop_uninterpreted_options(element: &mut DynamicMessage) {
+    if let Some(Value::List(options)) = element.get_field_by_name_mut("uninterpreted_option") {
+        options.retain(is_allow_alias);
+    }
+}
+
+fn is_allow_alias(option: &Value) -> bool {
+    let Some(Ok(option)) = option.as_message().map(DynamicMessage::transcode_to::<UninterpretedOption>) else {
+        return false;
+    };
+    matches!(&option.name[..], [name] if !name.is_extension && name.name_part == "allow_alias")
+}
+
+/// An edit for descriptors. The library searches all positions for each error, and panics on a negative one.
+pub fn drop_positions(element: &mut DynamicMessage) {
+    element.clear_field_by_name("source_code_info");
 }
 
 /// The library encodes the options when it links a file, and later panics if it cannot decode them again.

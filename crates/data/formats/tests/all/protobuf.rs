@@ -279,12 +279,11 @@ fn hostile_schemas_are_errors() {
         ("import 'default';".into(), "cycle"),
         ("edition = '2023';".into(), "Use proto2 or proto3"),
     ] {
-        let why = parse(&text, &[]).err().unwrap();
-        assert!(why.contains(expected), "{why}");
+        assert_rejected(parse(&text, &[]), expected);
     }
     let imports = |count| String::from_iter((0..count).map(|n| format!("import public '{n}';"))) + ";";
     let references = Vec::from_iter((0..60).map(|n| (n.to_string(), imports(n))));
-    assert!(parse(&imports(60), &references).err().unwrap().contains("too many ways"));
+    assert_rejected(parse(&imports(60), &references), "too many ways");
 }
 
 #[test]
@@ -349,15 +348,19 @@ fn a_name_that_starts_with_a_dot_is_an_error() {
 }
 
 #[test]
-fn a_descriptor_with_a_negative_position_is_an_error() {
-    let parsed = forged(|file| {
-        // The library prints the position of this error.
-        file.enum_type[0].value.clear();
+fn the_library_never_sees_the_positions_of_a_descriptor() {
+    let misplace = |file: &mut FileDescriptorProto| {
         for location in &mut file.source_code_info.as_mut().unwrap().location {
             location.span[0] = -1;
         }
+    };
+    forged(misplace).unwrap();
+    let parsed = forged(|file| {
+        // The library would print the position of this error.
+        file.enum_type[0].value.clear();
+        misplace(file);
     });
-    assert_rejected(parsed, "position");
+    assert_rejected(parsed, "at least one value");
 }
 
 const EXTEND_OPTIONS: &str = "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FileOptions";
@@ -366,8 +369,35 @@ const EXTEND_OPTIONS: &str = "import 'google/protobuf/descriptor.proto'; extend 
 fn an_extension_cannot_share_its_number() {
     let text = format!("{EXTEND_OPTIONS} {{ optional int32 a = 5000; optional string b = 5000; }} option (b) = 'x';");
     assert_rejected(parse(&text, &[]), "another extension of FileOptions");
+    let file = FileDescriptorProto::from(protox::file::File::from_source("shared", &text).unwrap());
+    assert_rejected(parse(&BASE64.encode(&file.encode_to_vec()), &[]), "another extension of FileOptions");
+    let imported = [("shared".to_owned(), text)];
+    assert_rejected(parse("import 'shared';", &imported), "another extension of FileOptions");
+    let text = "message M { extensions 1; } extend M { optional bool a = 1; } extend .M { optional bool b = 1; }";
+    assert_rejected(parse(text, &[]), "another extension of M");
     // The library lets such a field have the number of an extension.
     assert_rejected(forged(|file| file.message_type[0].field[0].extendee = Some(".M".into())), "among its fields");
+}
+
+#[test]
+fn messages_with_one_name_in_two_packages_have_their_own_extension_numbers() {
+    let extended = "message M { extensions 1; } extend M { optional bool flag = 1; }";
+    let imported = [("stock".to_owned(), format!("package stock; {extended}"))];
+    let text = format!(
+        "package shop; import 'stock'; {extended} {EXTEND_OPTIONS} {{ optional string team = 5000; }}
+        option (team) = 'inventory'; enum State {{ option allow_alias = true; NEW = 0; OPEN = 0; }}"
+    );
+    let normalized = parse(&text, &imported).unwrap().parsed(true).unwrap().text;
+    assert!(normalized.contains("\"inventory\""), "the option is missing in {normalized}");
+}
+
+#[test]
+fn the_ranges_of_an_extended_message_are_limited() {
+    let reserved = format!("message M {{ {} }}", "reserved 1 to 999;".repeat(500));
+    let extensions =
+        format!("extend M {{ {} }}", String::from_iter((1..500).map(|n| format!("optional bool e{n} = {n};"))));
+    assert_rejected(parse(&format!("{reserved} {extensions}"), &[]), "too many ranges");
+    assert_rejected(parse(&format!("import 'm'; {extensions}"), &[("m".to_owned(), reserved)]), "too many ranges");
 }
 
 #[test]
