@@ -243,7 +243,7 @@ impl Log {
     pub(crate) fn write_segment(self: &Arc<Self>) -> bool {
         let may_write = self.await_note();
         let flushed_before = self.state.offsets.flushed_end();
-        let is_written = may_write && self.write_next_run();
+        let is_written = may_write && self.write_and_announce();
         let continues = self.end_segment_write(flushed_before, is_written);
         self.state.context.announcer.announce();
         self.evict_outside_window();
@@ -252,7 +252,7 @@ impl Log {
     }
 
     /// Returns whether the write has succeeded.
-    fn write_next_run(self: &Arc<Self>) -> bool {
+    fn write_and_announce(self: &Arc<Self>) -> bool {
         let written = self.segments.write_next_run();
         self.announce_high_watermark();
         if let Err(error) = &written
