@@ -181,7 +181,8 @@ pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), Compr
     reason.map_or(Ok(()), |reason| Err(CompressionError::NotForJava { compression, reason }))
 }
 
-/// Returns a streaming decoder, which needs only a fixed amount of memory.
+/// Returns a streaming decoder. It keeps only a block or a window, which a hostile producer can make as large as
+/// `max_bytes`.
 ///
 /// # Errors
 /// [`CompressionError::Corrupt`] if an LZ4 frame has no end mark, or the Zstandard library cannot start. Other damage
@@ -195,7 +196,7 @@ pub fn decoder<'a>(
     let inner: Box<dyn Read + 'a> = match compression {
         Compression::None => Box::new(data),
         Compression::Gzip => Box::new(gzip::decoder(data)),
-        Compression::Snappy => Box::new(snappy::decoder(data)),
+        Compression::Snappy => Box::new(snappy::decoder(data, max_bytes)),
         Compression::Lz4 => Box::new(lz4::decoder(data).map_err(failed)?),
         Compression::Zstd => Box::new(zstandard::decoder(data).map_err(failed)?),
     };
@@ -212,12 +213,14 @@ struct Capped<'a> {
 
 impl Read for Capped<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let max_bytes = self.max_bytes;
+        let too_large = || io::Error::other(CompressionError::TooLarge { max_bytes });
         let read = self.inner.read(buf).map_err(|error| match error.kind() {
             io::ErrorKind::Interrupted => error,
+            io::ErrorKind::FileTooLarge => too_large(),
             _ => io::Error::other(corrupt(self.compression, &error)),
         })?;
-        let too_large = CompressionError::TooLarge { max_bytes: self.max_bytes };
-        self.left = self.left.checked_sub(read).ok_or(io::Error::other(too_large))?;
+        self.left = self.left.checked_sub(read).ok_or_else(too_large)?;
         Ok(read)
     }
 }

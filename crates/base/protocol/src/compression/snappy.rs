@@ -43,8 +43,9 @@ pub(super) fn decompress(data: &[u8], max_bytes: usize) -> Result<Vec<u8>, Failu
     Ok(output)
 }
 
-pub(super) fn decoder(data: &[u8]) -> impl Read + '_ {
-    Decoder { blocks: Blocks::new(data), block: Vec::new(), taken: 0 }
+/// A read fails with `FileTooLarge` at a block of more than `block_bytes_max` bytes.
+pub(super) fn decoder(data: &[u8], block_bytes_max: usize) -> impl Read + '_ {
+    Decoder { blocks: Blocks::new(data), block: Vec::new(), taken: 0, block_bytes_max }
 }
 
 /// Returns why Kafka's Java clients cannot read the frames, from their headers.
@@ -60,6 +61,7 @@ struct Decoder<'a> {
     blocks: Blocks<'a>,
     block: Vec<u8>,
     taken: usize,
+    block_bytes_max: usize,
 }
 
 impl Read for Decoder<'_> {
@@ -68,9 +70,9 @@ impl Read for Decoder<'_> {
             let Some(block) = self.blocks.next() else { return Ok(0) };
             self.block.clear();
             self.taken = 0;
-            append_block(&mut self.block, block?, usize::MAX).map_err(|failure| match failure {
+            append_block(&mut self.block, block?, self.block_bytes_max).map_err(|failure| match failure {
                 Failure::Io(error) => error,
-                Failure::TooLarge => io::ErrorKind::OutOfMemory.into(),
+                Failure::TooLarge => io::ErrorKind::FileTooLarge.into(),
             })?;
         }
         let read = (&self.block[self.taken..]).read(buf)?;

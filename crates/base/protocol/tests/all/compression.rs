@@ -1,8 +1,10 @@
 //! Tests all compression types: round trips, streams from other encoders, and decompression bombs.
 #![allow(clippy::unwrap_used)]
 
+use std::io::Read;
+
 use protocol::ErrorCode;
-use protocol::compression::{Compression, CompressionError, Compressor, check_for_java, compress, decompress};
+use protocol::compression::{Compression, CompressionError, Compressor, check_for_java, compress, decoder, decompress};
 use protocol::records::{BatchBuilder, ClientRules, TimestampType, records, validate_records};
 
 use crate::wire::Source;
@@ -130,6 +132,13 @@ fn a_snappy_block_with_an_impossible_size_is_corrupt() {
     let claims_512_mib = b"\x80\x80\x80\x80\x02abc";
     let refused = decompress(Compression::Snappy, claims_512_mib, usize::MAX);
     assert!(matches!(refused, Err(CompressionError::Corrupt { .. })), "{refused:?}");
+}
+
+#[test]
+fn a_stream_rejects_a_large_snappy_block_before_it_allocates_its_size() {
+    let claims_2_mib = [&b"\x80\x80\x80\x01"[..], &vec![0xff; 100_000]].concat();
+    let refused = decoder(Compression::Snappy, &claims_2_mib, 1 << 20).unwrap().read(&mut [0]).unwrap_err();
+    assert!(matches!(refused.downcast::<CompressionError>(), Ok(CompressionError::TooLarge { .. })));
 }
 
 #[test]
