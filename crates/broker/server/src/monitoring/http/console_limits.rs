@@ -1,5 +1,7 @@
 //! The limits of the console's requests. They leave connections and cores for metrics, health checks and Kafka clients.
+//! The metrics have only the limit for unsent responses.
 
+use std::future::ready;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
@@ -9,6 +11,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -34,7 +37,8 @@ const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
 /// The largest body of a request to the console, in bytes. A form triples a message of 1 MiB at worst.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The limit for the responses that clients have not received yet, in bytes. Lookups have the same limit again.
+/// The limit for the responses that clients have not received yet, in bytes. Lookups have the same limit again,
+/// and so have the metrics.
 const UNSENT_BYTES_MAX: usize = 128 << 20;
 /// A smaller response does not count. Lookups are many more, so theirs count from [`CHUNK_BYTES`] on.
 const COUNTED_BYTES_MIN: usize = 1 << 20;
@@ -120,6 +124,12 @@ async fn look_up(console: &Console, request: Request) -> Response {
     };
     let Ok(response) = console.routes.call(request).await;
     holding(counted(response, &console.unsent_values, CHUNK_BYTES, true), place)
+}
+
+/// Gives the responses of these routes their own limit, so that no page of the console can block them.
+pub(super) fn with_counted_responses<S: Clone + Send + Sync + 'static>(routes: Router<S>) -> Router<S> {
+    let unsent = Arc::new(Semaphore::new(UNSENT_BYTES_MAX));
+    routes.route_layer(map_response(move |response: Response| ready(counted(response, &unsent, CHUNK_BYTES, true))))
 }
 
 /// Counts a large response until the client has received it, so that slow clients cannot fill the memory.

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde::Serialize;
 
+use super::console_limits::with_counted_responses;
 use super::exposure::{Guard, admit};
 use crate::monitoring::caches;
 use crate::monitoring::metrics::{self, Names};
@@ -20,9 +21,8 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 
 /// Returns the routes of a broker.
 pub(super) fn router(status: Arc<BrokerStatus>, guard: Guard) -> Router {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/cache", get(cache))
+    let reports = Router::new().route("/metrics", get(metrics)).route("/cache", get(cache));
+    with_counted_responses(reports)
         .route_layer(from_fn_with_state(Arc::new(guard), admit))
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
