@@ -230,6 +230,23 @@ def long_patterns(broker):
     check_alive(broker)
 
 
+def wide_windows(broker):
+    """Each batch has 600 bytes, and fills a zstd window until it exceeds the limit of 16 MiB."""
+    value_bytes = 1 << 29
+    head = varint(2 * value_bytes) + bytes(3) + varint(-1) + varint(value_bytes)
+    window_of_128_mib, run_of_128_kib = bytes.fromhex("28b52ffd0088"), bytes.fromhex("02001000")
+    records = batch(window_of_128_mib + (len(head) << 3).to_bytes(3, "little") + head + run_of_128_kib * 130, attributes=4)
+    topic = {"name": TOPIC, "partition_data": [{"index": 0, "records": records}] * 10}
+    connections = [Connection(broker.port, seconds=60) for _ in range(40)]
+    for connection in connections:
+        connection.send("Produce", 9, {"acks": -1, "timeout_ms": 60_000, "topic_data": [topic]})
+    for connection in connections:
+        with closing(connection):
+            (answer,) = connection.receive()["responses"]
+            same([error_of(partition) for partition in answer["partition_responses"]], ["MESSAGE_TOO_LARGE"] * 10)
+    return within(broker)
+
+
 def old_client(broker):
     """The client id has a line break, a terminal's escape sequence, and almost the maximum length."""
     client_id = b"meter\nforged\x1b[2J" + b"x" * 30_000
@@ -300,6 +317,7 @@ def small(suite, home):
         suite.step("256 MB: write and read records", load, broker)
         suite.step("256 MB: 4100 connections that announce 30 MB each", unfinished, broker, resident, GROWTH_BYTES_MAX, 30_000_000)
         suite.step("256 MB: 12 regular expressions of 32 kB", long_patterns, broker)
+        suite.step("256 MB: 40 connections that send wide zstd windows", wide_windows, broker)
         suite.step("256 MB: the broker's peak memory", within, broker)
         suite.last_words_of(broker)
 

@@ -1,5 +1,5 @@
-//! The memory that this process may use: that of the machine, or less if a control group limits it (systemd,
-//! containers).
+//! The memory and the cores that this process may use: those of the machine, or less if a control group limits them
+//! (systemd, containers).
 
 use std::path::{Path, PathBuf};
 
@@ -14,6 +14,15 @@ const HIERARCHICAL: &str = "hierarchical_memory_limit ";
 
 /// The memory of a simulated machine.
 const SIMULATED_BYTES: u64 = 4 << 30;
+const SIMULATED_CORES: usize = 2;
+
+/// Returns the number of cores that share the memory of this process, within the limits of its control group.
+pub fn cores() -> usize {
+    if threads::is_simulated() {
+        return SIMULATED_CORES;
+    }
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
 
 /// Returns the memory that this process may use in bytes: the minimum of the machine's memory and the limits of its
 /// control group and all parent groups.

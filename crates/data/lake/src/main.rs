@@ -66,7 +66,7 @@ fn main() -> ExitCode {
     umask(umask(Mode::RWXO) | Mode::RWXO);
     // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion
     // permit.
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = host::cores();
     if arguments.flags.action.is_none() {
         priority::yield_to_broker(&arguments.flags.bootstrap_server);
     }

@@ -97,7 +97,7 @@ fn close_inherited_descriptors() -> io::Result<()> {
 /// The process also yields the CPU.
 fn limit_resources() -> io::Result<()> {
     let _ = rustix::process::nice(NICENESS);
-    let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    let cores = host::cores() as u64;
     limit_process(2 * MEMORY_BYTES_MAX + cores * THREAD_BYTES, CPU_SECONDS_MAX)?;
     limit(Resource::Fsize, RESULT_BYTES_MAX)
 }

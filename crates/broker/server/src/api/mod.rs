@@ -117,6 +117,8 @@ use crate::security::access::Access;
 pub(crate) struct ApiState {
     /// The permits of requests that search records by their timestamp.
     timestamp_lookups: Arc<Semaphore>,
+    /// The permits for decompressing a new batch.
+    decompressions: Arc<Semaphore>,
     /// The permits for writing a report.
     reports: Semaphore,
     creation_failures: CreationFailures,
@@ -127,6 +129,7 @@ impl Default for ApiState {
     fn default() -> ApiState {
         ApiState {
             timestamp_lookups: Arc::new(Semaphore::new(MemoryShares::of(host::memory_bytes()).timestamp_lookups)),
+            decompressions: Arc::new(Semaphore::new(host::cores())),
             reports: Semaphore::new(report::REPORTS_MAX),
             creation_failures: CreationFailures::default(),
             client_metrics: ClientMetrics::default(),

@@ -190,9 +190,8 @@ fn publisher(
     published: watch::Sender<Arc<CommittedImage>>,
     assigned: UnboundedSender<Assignment>,
 ) -> Publisher {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Publisher {
-        decompressed_bytes: decompressed_bytes(&broker.node.config(), host::memory_bytes(), cores),
+        decompressed_bytes: decompressed_bytes(&broker.node.config(), host::memory_bytes(), host::cores()),
         node_id: broker.node.id,
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,

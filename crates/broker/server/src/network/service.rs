@@ -31,7 +31,7 @@ pub enum Done {
     NoResponse,
     /// The connection must be closed.
     Close(CloseReason),
-    /// This broker has done its work, and the response waits for the followers.
+    /// This broker has done its work, and the response waits for the flush or the followers.
     Replicating(Replicating),
 }
 

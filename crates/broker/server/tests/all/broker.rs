@@ -134,6 +134,31 @@ async fn other_clients_are_served_while_a_request_is_decompressed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_that_wait_for_their_decompression_keep_their_order() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    assert_eq!(Client::connect(&server).await.create_topic("t", 1).await, 0);
+    let large = BatchBuilder::new(0, Compression::Zstd).append(1_000, None, Some(&vec![0; 7 << 20]), &[]).build();
+    let mut request = ProduceRequest { timeout_ms: 600_000, ..produce("t", 0, large.clone()) };
+    let mixed = [large, batch("v", None)].map(|it| PartitionProduceData { index: 0, records: Records::Bytes(it) });
+    request.topic_data[0].partition_data = mixed.into_iter().cycle().take(32).collect();
+    let mut clients = Vec::new();
+    for _ in 0..host::cores() + 2 {
+        clients.push(Client::connect(&server).await);
+    }
+    for client in &mut clients {
+        client.send(&request, 9).await;
+    }
+    for client in &mut clients {
+        let response = client.receive::<ProduceRequest>(9).await.unwrap();
+        let batches = &response.responses[0].partition_responses;
+        assert!(batches.iter().all(|batch| batch.error_code == 0), "{batches:?}");
+        assert!(batches.is_sorted_by_key(|batch| batch.base_offset), "{batches:?}");
+    }
+    server.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_fetch_does_not_delay_shutdown() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;

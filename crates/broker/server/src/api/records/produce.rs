@@ -7,10 +7,11 @@
 //!    its coordinator (`transaction`).
 //! 3. `storage::Log::append` checks each batch, writes its offset and leader epoch into it, and passes it to the disk.
 //!    While the journal is busy or the log moves to another directory, the batch waits. It also waits once for an
-//!    unknown schema id (`validation`).
+//!    unknown schema id (`validation`). A compressed batch waits while all cores decompress (`decompression`).
 //! 4. `log_dirs::acknowledgements` wakes the request after the flush.
 //!    With acks=all, it then waits for the high watermark.
 
+mod decompression;
 mod late_retry;
 mod order;
 mod records;
@@ -31,6 +32,7 @@ use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use self::decompression::Decompression;
 use self::rules::{ACKS_ALL, Rules};
 use self::validation::CatchUp;
 use crate::Broker;
@@ -83,8 +85,8 @@ impl PartitionBatch {
         let is_ready =
             |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
         self.state = match self.take_state() {
-            BatchState::Waiting(pending) if !pass.catch_up.is_due() && is_ready(&pending.partition.log_dir) => {
-                append(pending, self.index, pass)
+            BatchState::Waiting(pending) if !pass.is_paused() && is_ready(&pending.partition.log_dir) => {
+                append_if_permitted(pending, self.index, pass)
             }
             unchanged => unchanged,
         };
@@ -141,8 +143,8 @@ impl Pending {
 enum BatchState {
     /// The batch waits for the transaction coordinator.
     Unverified(Pending),
-    /// The batch waits: the journal is busy, the log is moving to another log directory, or the request must catch up
-    /// with the registry.
+    /// The batch waits: the journal is busy, the log is moving to another log directory, the request must catch up
+    /// with the registry, or all cores decompress.
     Waiting(Pending),
     Appended(Arc<Partition>, Appended),
     Refused(PartitionProduceResponse),
@@ -158,6 +160,9 @@ struct Work {
     batches: Vec<PartitionBatch>,
     verification: Option<Verification>,
     catch_up: CatchUp,
+    decompression: Decompression,
+    /// Whether the request has used up its time on a worker thread, so that it continues on its own thread.
+    is_long: bool,
 }
 
 /// One pass over the waiting batches of a request.
@@ -165,7 +170,15 @@ struct Pass<'a> {
     broker: &'a Broker,
     verification: Option<&'a Verification>,
     catch_up: &'a mut CatchUp,
+    decompression: &'a mut Decompression,
     now_ms: i64,
+}
+
+impl Pass<'_> {
+    /// Whether all remaining batches must wait, which keeps their order.
+    fn is_paused(&self) -> bool {
+        self.catch_up.is_due() || self.decompression.is_due()
+    }
 }
 
 impl Work {
@@ -191,6 +204,8 @@ impl Work {
             batches,
             verification,
             catch_up: CatchUp::Unneeded,
+            decompression: Decompression::Unneeded,
+            is_long: false,
         }
     }
 
@@ -202,31 +217,44 @@ impl Work {
         self.batches.iter().any(|batch| matches!(batch.state, BatchState::Waiting(..)))
     }
 
-    /// Appends all waiting batches. Some may have to wait longer, because the journal is busy or the log is moving.
+    /// Appends all waiting batches. Some may have to wait longer: see [`BatchState::Waiting`].
     /// `turn` is the turn in one of the log directories.
-    fn append(&mut self, turn: Option<Turn>) {
+    fn append(&mut self, turn: Option<&Turn>) {
         let clock = &self.broker.node.host.clock;
         let now_ms = clock.now_ms();
         let begun = clock.monotonic();
-        let mut batches = self.batches.iter_mut();
+        let mut batches = self.batches.iter_mut().filter(|batch| batch.waiting().is_some()).peekable();
         let verification = self.verification.as_ref();
-        let mut pass = Pass { broker: &self.broker, verification, catch_up: &mut self.catch_up, now_ms };
+        let mut pass = Pass {
+            broker: &self.broker,
+            verification,
+            catch_up: &mut self.catch_up,
+            decompression: &mut self.decompression,
+            now_ms,
+        };
         while let Some(batch) = batches.next() {
-            batch.append_if_ready(turn.as_ref(), &mut pass);
+            batch.append_if_ready(turn, &mut pass);
             // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
-            if batches.len() > 0 && clock.monotonic() - begun > TURN_MAX {
-                return long_work::run_blocking(|| {
+            if batches.peek().is_some() && !pass.is_paused() && clock.monotonic() - begun > TURN_MAX {
+                self.is_long = true;
+                long_work::run_blocking(|| {
                     for batch in batches {
-                        batch.append_if_ready(turn.as_ref(), &mut pass);
+                        // Other requests get the permit between two batches.
+                        pass.decompression.release();
+                        batch.append_if_ready(turn, &mut pass);
                     }
                 });
+                break;
             }
         }
+        self.decompression.release();
     }
 
     async fn finish_when_ready(self, call: Call) -> Done {
+        // A wait for a permit is no reason to delay the connection's next request until the flush.
+        let is_pipelined = self.decompression.is_due();
         let outcome = self.append_when_ready().await;
-        if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
+        if is_pipelined || outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
     /// Appends the remaining batches as soon as possible, until the request times out.
@@ -237,16 +265,34 @@ impl Work {
                 self.verify().await;
             } else if self.catch_up.is_due() {
                 self.catch_up = Box::pin(CatchUp::run(&self.broker)).await;
+            } else if self.decompression.is_due() {
+                Box::pin(self.append_with_permit(None)).await;
+                continue;
             } else if let Some(partition) = self.first_waiting() {
                 turn = self.await_turn(&partition).await;
             } else {
                 return self.into_outcome();
             }
-            for batch in &mut self.batches {
-                batch.refresh(&self.broker, self.verification.as_ref());
+            self.refresh();
+            self.append(turn.as_ref());
+            // The request keeps its turn. Otherwise it could alternate between both queues, and never have both.
+            if turn.is_some() && self.decompression.is_due() {
+                Box::pin(self.append_with_permit(turn.as_ref())).await;
             }
-            self.append(turn);
         }
+    }
+
+    fn refresh(&mut self) {
+        for batch in &mut self.batches {
+            batch.refresh(&self.broker, self.verification.as_ref());
+        }
+    }
+
+    /// The wait has no deadline. As in Kafka, `timeout_ms` does not limit the time on the CPU.
+    async fn append_with_permit(&mut self, turn: Option<&Turn>) {
+        self.decompression = Decompression::wait(&self.broker).await;
+        self.refresh();
+        if self.is_long { long_work::run_blocking(|| self.append(turn)) } else { self.append(turn) }
     }
 
     async fn await_turn(&mut self, partition: &Partition) -> Option<Turn> {
@@ -326,6 +372,11 @@ fn split(
     batches.collect()
 }
 
+fn append_if_permitted(pending: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
+    let is_permitted = pass.decompression.admit(pass.broker, &pending);
+    if is_permitted { append(pending, index, pass) } else { BatchState::Waiting(pending) }
+}
+
 fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
     let Pass { broker, verification, now_ms, .. } = *pass;
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
@@ -335,6 +386,14 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
             return pass.catch_up.judge(Pending { partition, records, origin }, index, &faults);
+        }
+        (Err(error), _)
+            if error.code() == ErrorCode::OutOfOrderSequenceNumber
+                && let Some(header) = &header =>
+        {
+            // The search reads the disk, which can hang.
+            pass.decompression.release();
+            late_retry::find(&partition, header, error)
         }
         (done, _) => done,
     };

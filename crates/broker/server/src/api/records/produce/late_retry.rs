@@ -1,25 +1,12 @@
 //! Recognizes the retry of a batch that is not among the last five of its producer.
 
-use std::sync::Arc;
-
-use bytes::BytesMut;
-use protocol::ErrorCode;
-use protocol::records::{BatchHeader, SchemaCheck};
-use storage::{AppendError, AppendInfo, Appended, Log};
+use protocol::records::BatchHeader;
+use storage::{AppendError, Appended};
 
 use crate::node::long_work::run_blocking;
+use crate::partitions::Partition;
 
-/// Like [`Log::append`], but searches the log for the batch before it rejects the batch as out of order.
-pub(super) fn append_or_find(
-    log: &Arc<Log>,
-    records: BytesMut,
-    info: AppendInfo,
-    schemas: Option<&mut SchemaCheck<'_>>,
-) -> Result<Appended, AppendError> {
-    match (BatchHeader::parse(&records), log.append_with_schemas(records, info, schemas)) {
-        (Ok(header), Err(error)) if error.code() == ErrorCode::OutOfOrderSequenceNumber => {
-            run_blocking(|| log.find_late_retry(&header, info.leader_epoch))?.ok_or(error)
-        }
-        (_, appended) => appended,
-    }
+/// Searches the log for a batch that it has rejected as out of order. Returns that `error` if the batch is new.
+pub(super) fn find(partition: &Partition, header: &BatchHeader, error: AppendError) -> Result<Appended, AppendError> {
+    run_blocking(|| partition.log.find_late_retry(header, partition.leader_epoch))?.ok_or(error)
 }

@@ -14,7 +14,6 @@ use registry::subject::source_topics;
 use registry::wire::SchemaId;
 use storage::{AppendError, AppendInfo, Appended};
 
-use super::late_retry::append_or_find;
 use super::{BatchState, Pending, refused};
 use crate::Broker;
 use crate::partitions::Partition;
@@ -70,7 +69,7 @@ pub(super) fn append(
 ) -> (Result<Appended, AppendError>, Vec<SchemaFault>) {
     let Partition { log, key_validation, value_validation, .. } = partition;
     if key_validation.or(*value_validation).is_none() {
-        return (append_or_find(log, records, info, None), Vec::new());
+        return (log.append(records, info), Vec::new());
     }
     let state = &broker.schemas.snapshot().state;
     let topic = &*log.id().topic;
@@ -85,7 +84,7 @@ pub(super) fn append(
     let key = rule(*key_validation, "key");
     let value = rule(*value_validation, "value");
     let mut check = SchemaCheck::new(key.as_ref().map(|it| it as AcceptsId), value.as_ref().map(|it| it as AcceptsId));
-    (append_or_find(log, records, info, Some(&mut check)), check.faults)
+    (log.append_with_schemas(records, info, Some(&mut check)), check.faults)
 }
 
 /// The broker parses no schema, so it does not know the name of a record's type.
