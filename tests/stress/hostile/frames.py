@@ -317,7 +317,7 @@ def small(suite, home):
         suite.step("256 MB: write and read records", load, broker)
         suite.step("256 MB: 4100 connections that announce 30 MB each", unfinished, broker, resident, GROWTH_BYTES_MAX, 30_000_000)
         suite.step("256 MB: 12 regular expressions of 32 kB", long_patterns, broker)
-        suite.step("256 MB: 40 connections that send wide zstd windows", wide_windows, broker)
+        suite.nightly_step("256 MB: 40 connections that send wide zstd windows", wide_windows, broker)
         suite.step("256 MB: the broker's peak memory", within, broker)
         suite.last_words_of(broker)
 
