@@ -16,9 +16,8 @@ pub struct DiskSpeed {
 }
 
 impl DiskSpeed {
-    fn duration(&self, bytes: u64, flushes: u64) -> Duration {
-        let transfer = self.write_bytes_per_second.map_or(0.0, |speed| bytes as f64 / speed.max(1) as f64);
-        Duration::from_secs_f64(transfer) + self.flush * flushes as u32
+    fn transfer(&self, bytes: u64) -> Duration {
+        Duration::from_secs_f64(self.write_bytes_per_second.map_or(0.0, |speed| bytes as f64 / speed.max(1) as f64))
     }
 }
 
@@ -38,7 +37,9 @@ pub struct WriteCounts {
 pub(super) struct Device {
     pub(super) speed: DiskSpeed,
     pub(super) counts: WriteCounts,
-    /// The end of the last operation.
+    /// Whether the next operation begins while a flush is still under way.
+    pub(super) overlaps_flushes: bool,
+    /// When the next operation can begin.
     busy_until: Option<Duration>,
 }
 
@@ -47,13 +48,17 @@ impl Device {
     pub(super) fn enqueue(&mut self, bytes: u64, flushes: u64, now: Duration) -> Option<Duration> {
         self.counts.flushed_bytes += bytes;
         self.counts.flushes += flushes;
-        let duration = self.speed.duration(bytes, flushes);
+
+        let transfer = self.speed.transfer(bytes);
+        let duration = transfer + self.speed.flush * flushes as u32;
         if duration.is_zero() {
             return None;
         }
-        let end = self.busy_until.map_or(now, |until| until.max(now)) + duration;
-        self.busy_until = Some(end);
-        Some(end)
+
+        let begin = self.busy_until.map_or(now, |until| until.max(now));
+        let occupied = if self.overlaps_flushes { transfer } else { duration };
+        self.busy_until = Some(begin + occupied);
+        Some(begin + duration)
     }
 
     /// Forgets all operations that have not ended.

@@ -70,6 +70,11 @@ impl SimDisk {
         self.machine.state.lock().device.speed = speed;
     }
 
+    /// Lets flushes run at the same time, as on a cloud disk. Their bytes still wait for each other.
+    pub fn overlap_flushes(&self) {
+        self.machine.state.lock().device.overlaps_flushes = true;
+    }
+
     /// Cuts the power after this number of changes. If the next change is a write, its first `torn_bytes` bytes remain.
     /// After that, all operations fail until [`lose_power`](SimDisk::lose_power) restores the power.
     pub fn cut_power_after(&self, changes: u64, torn_bytes: usize) {

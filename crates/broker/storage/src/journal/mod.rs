@@ -122,6 +122,8 @@ struct RingState {
     session: u64,
     /// Bytes that the writer is waiting for; 0 if it is not waiting.
     waiting_bytes: u64,
+    /// Whether the writer has waited for space since the last checkpoint began.
+    writer_has_waited: bool,
     /// Ring size needed for the largest entries so far, in bytes.
     needed_bytes: u64,
     /// The error of the last attempt to grow the ring, if it failed.
@@ -250,6 +252,7 @@ impl Journal {
             superblock,
             session,
             waiting_bytes: 0,
+            writer_has_waited: false,
             needed_bytes: 0,
             cannot_grow: None,
             release_failure: None,
@@ -505,6 +508,11 @@ impl Journal {
     /// Returns whether an entry needs a larger ring.
     pub(crate) fn is_too_small(&self) -> bool {
         self.ring.lock().is_too_small()
+    }
+
+    /// Returns whether the writer has waited for space since the last call.
+    pub(crate) fn take_writer_has_waited(&self) -> bool {
+        std::mem::take(&mut self.ring.lock().writer_has_waited)
     }
 
     /// Grows the ring by one zeroed step, or as much as the largest entries need, within the limit. If this fails,

@@ -219,6 +219,7 @@ impl Journal {
                 break Err(full_or_failed(error));
             }
             state.waiting_bytes = layout.frames().sum();
+            state.writer_has_waited = true;
             (self.callbacks.needs_space)();
             self.space_changed.wait(&mut state);
         };

@@ -10,8 +10,11 @@ use crate::journal::Lsn;
 use crate::log::Log;
 use crate::pacing::WriteThrottle;
 
-/// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
-const PARALLEL_LOGS_MIN: usize = 512;
+/// Below this number, a checkpoint flushes one log after another, which delays the writes of the journal less.
+/// With more logs, the journal would fill meanwhile: a cloud disk needs 1 to 3 ms for each flush.
+const PARALLEL_LOGS_MIN: usize = 16;
+/// From this number of logs on, the quiet ones keep no flushed batches in memory.
+const MANY_LOGS_MIN: usize = 512;
 
 /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all
 /// logs stay dirty and the journal is not freed.
@@ -59,10 +62,16 @@ fn finish_checkpoint(context: &Context<Log>, up_to: Lsn) -> Result<(), StorageEr
 
 /// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
 fn flush_logs(logs: &[Arc<Log>], throttle: &mut WriteThrottle) -> Result<(), StorageError> {
+    // The threads take turns to write, so that they keep one pace. Only the final flushes of the logs overlap.
     let throttle = Mutex::new(throttle);
-    let are_many = logs.len() >= PARALLEL_LOGS_MIN;
+    let are_many = logs.len() >= MANY_LOGS_MIN;
     let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &throttle, are_many) };
-    if are_many { in_parallel(logs, || &flush) } else { logs.iter().map(flush).fold(Ok(()), Result::and) }
+
+    if logs.len() >= PARALLEL_LOGS_MIN {
+        in_parallel(logs, || &flush)
+    } else {
+        logs.iter().map(flush).fold(Ok(()), Result::and)
+    }
 }
 
 fn flush_log(log: &Arc<Log>, throttle: &Mutex<&mut WriteThrottle>, is_one_of_many: bool) -> Result<(), StorageError> {

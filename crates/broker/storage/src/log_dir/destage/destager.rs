@@ -169,9 +169,12 @@ impl Destager {
     }
 
     fn checkpoint(&mut self, waiters: Vec<CheckpointWaiter>) {
-        if self.is_ring_crowded() && self.may_grow() {
+        // The ring can be half empty now, although the writer had to wait during the last checkpoint.
+        let writer_has_waited = self.context.journal.take_writer_has_waited();
+        if self.needs_larger_ring(writer_has_waited) && self.may_grow() {
             self.grow();
         }
+
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint
         // does not include.
         let has_failed = self.context.journal.failure().is_some();
@@ -199,12 +202,12 @@ impl Destager {
         }
     }
 
-    /// Returns whether the journal should grow, because it is more than half full.
-    fn is_ring_crowded(&self) -> bool {
+    /// Returns whether the journal should grow, because it was full or is more than half full.
+    fn needs_larger_ring(&self, writer_has_waited: bool) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
         let wanted = self.options.checkpoint_bytes.saturating_mul(2);
         let is_crowded = used > capacity / 2 && (capacity < wanted || used >= capacity / 4 * 3);
-        is_crowded && capacity < self.options.journal_backlog_bytes_max
+        (writer_has_waited || is_crowded) && capacity < self.options.journal_backlog_bytes_max
     }
 
     /// Returns whether the disk has enough space for a larger journal.

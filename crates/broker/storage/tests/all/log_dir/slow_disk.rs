@@ -4,6 +4,7 @@
 //! The threads and the time are simulated, so the results do not depend on the load of the machine.
 #![allow(clippy::unwrap_used, reason = "a test may stop here")]
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -219,4 +220,72 @@ fn appends_do_not_wait_for_the_checkpoint_of_many_logs() {
         dir.checkpoint().unwrap();
         assert!(logs.iter().all(|log| log.recovery_point() == 2));
     });
+}
+
+/// A new directory with the default settings on a cloud disk, and a topic whose keys reach all its partitions.
+struct SpreadKeys {
+    dir: Arc<LogDir>,
+    logs: Vec<Arc<Log>>,
+}
+
+impl SpreadKeys {
+    const FLUSH: Duration = Duration::from_micros(2_600);
+
+    fn over(partitions: i32) -> SpreadKeys {
+        let disk = SimDisk::new();
+        let (dir, _) = LogDir::open(scheduled_host(&disk, 1), Path::new(DIR), LogDirOptions::default()).unwrap();
+        let logs = (0..partitions).map(|index| dir.lead_log(&id("t", index), LogConfig::default()).unwrap()).collect();
+        let topic = SpreadKeys { dir, logs };
+
+        // The first checkpoint also creates the files.
+        topic.produce(1);
+        topic.dir.checkpoint().unwrap();
+
+        disk.set_speed(DiskSpeed { write_bytes_per_second: None, flush: SpreadKeys::FLUSH });
+        disk.overlap_flushes();
+        topic
+    }
+
+    /// Sends requests with 2 KiB for each partition, and then waits for their acknowledgements.
+    fn produce(&self, requests: usize) {
+        let records = batch(1, 1, 2 * KIB);
+        let logs = (0..requests).flat_map(|_| &self.logs);
+        let appends: Vec<_> = logs.map(|log| log.append(records.clone(), info()).unwrap()).collect();
+        for appended in appends {
+            appended.pending.wait().unwrap();
+        }
+    }
+}
+
+#[sim::test]
+fn a_journal_that_makes_producers_wait_grows_and_then_needs_few_checkpoints() {
+    let topic = SpreadKeys::over(300);
+
+    // With four requests in flight, a ring of 8 MiB is just under half full when each checkpoint begins.
+    // All requests have 60 MB. Each checkpoint gives the logs another recovery point.
+    let mut recovery_points = BTreeSet::new();
+    for _ in 0..25 {
+        topic.produce(4);
+        recovery_points.insert(topic.logs[0].recovery_point());
+    }
+
+    let checkpoints = recovery_points.len() - 1;
+    let journal_bytes = topic.dir.usage().journal_capacity;
+    assert!((1..=10).contains(&checkpoints), "{checkpoints} checkpoints with a journal of {journal_bytes} bytes");
+}
+
+#[sim::test]
+fn a_checkpoint_flushes_eight_logs_at_a_time() {
+    for partitions in [16, 300] {
+        let topic = SpreadKeys::over(partitions);
+        topic.produce(1);
+
+        let begun = threads::uptime();
+        topic.dir.checkpoint().unwrap();
+        let in_a_row = (threads::uptime() - begun).div_duration_f64(SpreadKeys::FLUSH) as i32;
+
+        // The recovery points and the journal need some flushes too.
+        assert!(in_a_row <= partitions / 8 + 8, "{in_a_row} flushes in a row for {partitions} logs");
+        assert!(topic.logs.iter().all(|log| log.recovery_point() == 2));
+    }
 }
