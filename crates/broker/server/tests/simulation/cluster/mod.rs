@@ -29,6 +29,7 @@ mod quiet;
 mod reassignments;
 mod regressions;
 mod schemas;
+mod script;
 mod sectors;
 mod share_group;
 mod silence;

@@ -1,72 +1,25 @@
 //! Chosen faults, after which a broker has an old value, and nothing in its own metadata says so.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
-use host::sim::SeededRandom;
 use host::threads::uptime;
-use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, EraseRecordsRequest, ErasureEntry, GetValueRequest, GetValueResponse,
-    UnregisterBrokerRequest,
+    DeleteTopicsRequest, EraseRecordsRequest, ErasureEntry, GetValueRequest, GetValueResponse, UnregisterBrokerRequest,
 };
 use protocol::{ErrorCode, Uuid};
-use sim::{Process, Schedule};
 
-use super::super::clients::Clients;
-use super::super::connections::Connections;
 use super::super::features::Features;
 use super::super::layout::Layout;
-use super::super::node::{Node, ip};
 use super::super::reassignments::reassign;
-use super::super::{CLIENTS, Cluster};
+use super::super::script::{SETTLING, Script, script};
 use super::ENABLE;
 use super::growth::{KEY, STOCK_TOPIC, grow, write};
-
-/// In this time, the controller fences a silent broker, and a returning replica joins the ISR.
-const SETTLING: Duration = Duration::from_secs(4);
-
-/// Runs a cluster without the usual clients. Prints the log if `RUST_LOG` is set.
-fn script(layout: Layout, steps: impl FnOnce(&mut Script<'_>)) {
-    let run = || {
-        Schedule::run(1, 16, || {
-            let clients = Clients::new(layout, 1);
-            let mut cluster = Cluster::new(SeededRandom::new(1), &clients, &[]);
-            cluster.client_process = Process::start("clients", std::future::pending());
-            cluster.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(Node::serves_or_is_retired));
-            steps(&mut Script { cluster });
-        });
-    };
-    if std::env::var_os("RUST_LOG").is_some() { crate::log::print_during(run) } else { run() }
-}
 
 fn lookup() -> GetValueRequest {
     GetValueRequest { topic: STOCK_TOPIC.to_owned(), key: KEY.into(), ..Default::default() }
 }
 
-/// Its methods take node ids.
-struct Script<'a> {
-    cluster: Cluster<'a>,
-}
-
-impl<'a> Script<'a> {
-    /// Runs a client until an attempt succeeds.
-    fn retry<T: 'a>(&mut self, attempt: impl AsyncFnMut(&mut Connections<'_>) -> Option<T> + 'a) -> T {
-        let clients = self.cluster.clients;
-        let network = self.cluster.network.clone();
-        let result = Rc::new(Cell::new(None));
-        let output = Rc::clone(&result);
-        self.cluster.client_process = Process::start("clients", async move {
-            let sockets = network.host(ip(CLIENTS), uptime());
-            let mut connections = Connections::new(clients, &sockets);
-            connections.timeout = Some(Duration::from_secs(7));
-            output.set(Some(connections.retry(attempt).await));
-        });
-        self.cluster.run_until("the request succeeds", |cluster| cluster.client_process.has_ended());
-        result.take().expect("the client has ended")
-    }
-
+impl Script<'_> {
     /// Creates the topic, and writes the key.
     fn create(&mut self, replicas: &[i32], settings: &[(&str, &str)], value: &'static str) {
         self.create_partition(STOCK_TOPIC, replicas, settings);
@@ -74,13 +27,7 @@ impl<'a> Script<'a> {
     }
 
     fn create_partition(&mut self, name: &str, replicas: &[i32], settings: &[(&str, &str)]) {
-        let leader = replicas[0];
-        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }];
-        let topic = Features::compaction().topic(name, -1, &[&[ENABLE], settings].concat());
-        let request =
-            CreateTopicsRequest { topics: vec![CreatableTopic { assignments, ..topic }], ..Default::default() };
-        let response = self.retry(async move |connections| connections.request(leader, &request, 7).await);
-        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        self.create_topic(Features::compaction().topic(name, -1, &[&[ENABLE], settings].concat()), replicas);
     }
 
     fn write(&mut self, broker: i32, partition: i32, value: &'static str) {
@@ -108,34 +55,6 @@ impl<'a> Script<'a> {
         }
         self.heal();
         self.expect_value(broker, "new");
-    }
-
-    /// The nodes of the group reach only each other and the clients.
-    fn cut_off(&mut self, group: &[i32]) {
-        for other in self.cluster.layout.ids().filter(|id| !group.contains(id)) {
-            for id in group {
-                self.cluster.disconnect(*id, other, Duration::MAX);
-            }
-        }
-        self.cluster.run_for(SETTLING);
-    }
-
-    fn heal(&mut self) {
-        for until in self.cluster.cuts.values_mut() {
-            *until = uptime();
-        }
-        self.cluster.run_for(SETTLING);
-    }
-
-    fn kill(&mut self, id: i32) {
-        self.cluster.kill(id as usize - 1, Duration::MAX);
-        self.cluster.run_for(SETTLING);
-    }
-
-    fn start(&mut self, id: i32) {
-        let index = id as usize - 1;
-        self.cluster.nodes[index].down_until = uptime();
-        self.cluster.run_until("the node serves", |cluster| cluster.nodes[index].serves_or_is_retired());
     }
 
     /// Brokers 2 and 3 agree that they are the only unfenced brokers, while only 4 and 5 are.
