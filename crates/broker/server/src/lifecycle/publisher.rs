@@ -370,25 +370,29 @@ impl Publisher {
         deleted
     }
 
-    /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the log to delete.
-    fn remove_replica(&mut self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
+    /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the logs to delete:
+    /// a crash at the end of a move leaves one in each of two directories.
+    fn remove_replica(&mut self, topic: &Topic, number: i32) -> Vec<Arc<Log>> {
         self.unusable.remove(&(topic.id, number));
         self.starts.forget((topic.id, number));
         let name = TopicPartition::new(Arc::clone(&topic.name), number);
+
         // The role ends first, because the disk of a copy can be slow.
-        let ended = self.end_role(topic, number);
+        self.end_role(topic, number);
         self.delete_copies(&name, topic.id);
-        if let Some(opened) = self.directories.online().find(|opened| opened.dir.is_unopened(&name))
-            && let Err(error) = opened.dir.rename_strays(std::slice::from_ref(&name))
-        {
-            tracing::error!(%error, "cannot set the damaged log of a removed replica aside; retrying every second");
-            self.removed_unopened.insert((topic.id, number), name.clone());
-            self.has_strays = true;
+
+        for opened in self.directories.online().filter(|opened| opened.dir.is_unopened(&name)) {
+            if let Err(error) = opened.dir.rename_strays(std::slice::from_ref(&name)) {
+                tracing::error!(%error, "cannot set the damaged log of a removed replica aside; retrying every second");
+                self.removed_unopened.insert((topic.id, number), name.clone());
+                self.has_strays = true;
+            }
         }
-        let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
+
+        let stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
         // A power failure can take the topic id of a new log.
         let is_unused = |log: &Log| log.id().topic_id.is_zero() && log.size_bytes() == 0;
-        ended.or_else(|| stored.find(|log| log.id().topic_id == topic.id || is_unused(log)))
+        stored.filter(|log| log.id().topic_id == topic.id || is_unused(log)).collect()
     }
 
     /// The logs of a directory share a flush.
@@ -481,7 +485,10 @@ impl Publisher {
                 has_begun: is_registered && log.is_some_and(|log| log.role_epoch() == Some(known.leader_epoch)),
             };
             if !witnessed.keeps_log() {
-                discarded.extend(self.remove_replica(topic, number).inspect(|log| save_abandoned(&dir, log, known)));
+                for log in self.remove_replica(topic, number) {
+                    save_abandoned(&dir, &log, known);
+                    discarded.push(log);
+                }
             }
             match is_registered && witnessed.replicates() {
                 true => replicated.push(assigned),
