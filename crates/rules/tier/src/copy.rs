@@ -37,13 +37,19 @@ pub struct Offsets {
     pub high_watermark: i64,
     /// The offset after the last flushed record.
     pub durable_end: i64,
-    /// The log's end when the leadership began.
+    /// The log's end when the leadership began. A later move or truncation of the log counts as a new beginning.
     pub inherited_end: i64,
 }
 
 impl Offsets {
-    /// Returns the end for a full copy, once the leader knows one that no cleaner of any replica has passed.
-    /// With an earlier end, a record beyond the copy could have displaced one inside, and its key would vanish.
+    /// Returns the end for uploads. It includes only flushed records, so no power failure takes one from the log.
+    ///
+    /// The end is unknown until all inherited records are committed, for two reasons:
+    ///
+    /// - A log that was opened, moved or truncated has forgotten which markers are not committed. The next leader could lack
+    ///   the marker of an uploaded transaction.
+    /// - The cleaner of another replica can have passed the end. A record beyond a full copy could then have displaced
+    ///   one inside, and its key would vanish.
     pub fn stable_end(&self) -> Option<i64> {
         let is_known = self.high_watermark.min(self.durable_end) >= self.inherited_end;
         is_known.then_some(self.last_stable.min(self.durable_end))

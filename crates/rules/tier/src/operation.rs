@@ -2,7 +2,7 @@
 
 use protocol::messages::TierPointer;
 
-use crate::copy::Step;
+use crate::copy::{Offsets, Step};
 use crate::retention::Extent;
 
 /// The operations, the most urgent first. `L` is the [`LeaderLog`], for those that need it.
@@ -38,14 +38,8 @@ pub struct Due {
 
 /// Facts about the leader's log. Some take a lock or resolve all settings, so [`next`] reads only those that it needs.
 pub trait LeaderLog {
-    /// The first offset on the leader's disk.
-    fn local_log_start_offset(&self) -> i64;
-    /// The offset after the last committed record.
-    fn high_watermark(&self) -> i64;
-    /// All earlier records are committed, and their transactions have ended.
-    fn last_stable_offset(&self) -> i64;
-    /// The offset after the last flushed record.
-    fn durable_end_offset(&self) -> i64;
+    /// The offsets of the log. [`Offsets::start`] is the first one on the leader's disk.
+    fn offsets(&self) -> Offsets;
     /// The first segment that is [due](crate::retention::Untiered::due_for_upload) and ends above an offset.
     fn due_segment_above(&self, offset: i64) -> Option<Extent>;
     /// The topic's `remote.log.copy.disable`.
@@ -63,15 +57,16 @@ pub fn next<L: LeaderLog>(pointer: &TierPointer, due: Due, log: Option<L>) -> Op
 }
 
 fn next_extension<L: LeaderLog>(pointer: &TierPointer, log: L) -> Option<Operation<L>> {
-    if log.local_log_start_offset() > pointer.end {
+    let offsets = log.offsets();
+    if offsets.start > pointer.end {
         return Some(Operation::ResolveGap(log));
     }
     if pointer.manifest.is_empty() {
-        let has_records = log.high_watermark() > pointer.end;
+        let has_records = offsets.high_watermark > pointer.end;
         return (has_records && !log.is_copy_disabled()).then_some(Operation::Begin);
     }
+
     let segment = log.due_segment_above(pointer.end)?;
-    // A power failure must not take tiered records from a log that acknowledges before the flush.
-    let is_stable = segment.end_offset <= log.last_stable_offset().min(log.durable_end_offset());
+    let is_stable = segment.end_offset <= offsets.stable_end()?;
     (is_stable && !log.is_copy_disabled()).then_some(Operation::Upload(log, segment))
 }

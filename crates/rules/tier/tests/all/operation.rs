@@ -1,6 +1,7 @@
 //! The next operation of a leader whose tier ends at offset 10.
 
 use protocol::messages::TierPointer;
+use tier::copy::Offsets;
 use tier::operation::Operation::{Begin, Erase, ResolveGap, Sweep, Trim, Upload};
 use tier::operation::{Due, LeaderLog, next};
 use tier::retention::Extent;
@@ -11,25 +12,15 @@ struct Log {
     high_watermark: i64,
     last_stable: i64,
     durable_end: i64,
+    inherited_end: i64,
     due_segment: Option<Extent>,
     is_copy_disabled: bool,
 }
 
 impl LeaderLog for Log {
-    fn local_log_start_offset(&self) -> i64 {
-        self.start
-    }
-
-    fn high_watermark(&self) -> i64 {
-        self.high_watermark
-    }
-
-    fn last_stable_offset(&self) -> i64 {
-        self.last_stable
-    }
-
-    fn durable_end_offset(&self) -> i64 {
-        self.durable_end
+    fn offsets(&self) -> Offsets {
+        let Log { start, high_watermark, last_stable, durable_end, inherited_end, .. } = *self;
+        Offsets { start, last_stable, high_watermark, durable_end, inherited_end }
     }
 
     fn due_segment_above(&self, offset: i64) -> Option<Extent> {
@@ -48,6 +39,7 @@ const READY: Log = Log {
     high_watermark: 20,
     last_stable: 20,
     durable_end: 20,
+    inherited_end: 20,
     due_segment: Some(SEGMENT),
     is_copy_disabled: false,
 };
@@ -81,6 +73,7 @@ fn a_leader_uploads_only_a_stable_and_flushed_segment_that_continues_the_tier() 
         ("already tiered", Some(Log { due_segment: Some(Extent { end_offset: 10, ..SEGMENT }), ..READY }), None),
         ("an open transaction", Some(Log { last_stable: 19, ..READY }), None),
         ("an unflushed record", Some(Log { durable_end: 19, ..READY }), None),
+        ("an inherited marker that is not committed", Some(Log { inherited_end: 21, ..READY }), None),
         ("a read-only tier", Some(Log { is_copy_disabled: true, ..READY }), None),
     ];
     for (case, log, expected) in cases {

@@ -23,23 +23,27 @@ const CLEANER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct CopyState {
     pub(super) found: Findings,
-    inherited_end: Option<i64>,
+    /// The log's end when this leader first asked for it.
+    first_end: Option<i64>,
     /// The size of the log below the last full copy's end. A further copy of the same batches would change nothing.
     copied_bytes: Option<u64>,
 }
 
 impl Leader {
-    /// Returns the log's end at the first call. Former leaders can have committed the records below it.
+    /// Returns the end of the records whose commit this leader may not have seen: see [`Offsets::inherited_end`].
     pub(super) fn inherited_end(&self, log: &Log) -> i64 {
         let log_end = log.log_end_offset();
-        *self.copy.lock().inherited_end.get_or_insert(log_end)
+        let first_end = *self.copy.lock().first_end.get_or_insert(log_end);
+        // A full disk can have removed appends since then.
+        first_end.min(log_end).max(log.producers_loaded_at())
     }
 
-    fn offsets(&self, log: &Log) -> Offsets {
-        let inherited_end = self.inherited_end(log);
-        // The last stable offset must not be older than the high watermark that vouches for it.
+    pub(super) fn offsets(&self, log: &Log) -> Offsets {
+        // Keep this order. The last stable offset must not be older than the high watermark that vouches for it, nor
+        // newer than the inherited end.
         let high_watermark = log.high_watermark();
         let last_stable = log.last_stable_offset();
+        let inherited_end = self.inherited_end(log);
         Offsets {
             start: log.local_log_start_offset(),
             last_stable,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ::tier::adoption::{self, Overlap};
+use ::tier::copy::Offsets;
 use ::tier::gap::{self, Answer, Resolution};
 use ::tier::manifests::{self, Listing};
 use ::tier::operation::{self, Due, LeaderLog, Operation};
@@ -41,20 +42,8 @@ struct LedPartition<'a> {
 }
 
 impl LeaderLog for LedPartition<'_> {
-    fn local_log_start_offset(&self) -> i64 {
-        self.partition.log.local_log_start_offset()
-    }
-
-    fn high_watermark(&self) -> i64 {
-        self.partition.log.high_watermark()
-    }
-
-    fn last_stable_offset(&self) -> i64 {
-        self.partition.log.last_stable_offset()
-    }
-
-    fn durable_end_offset(&self) -> i64 {
-        self.partition.log.durable_end_offset()
+    fn offsets(&self) -> Offsets {
+        self.leader.offsets(&self.partition.log)
     }
 
     fn due_segment_above(&self, offset: i64) -> Option<Extent> {

@@ -140,7 +140,17 @@ impl Log {
     /// Replaces the producer state.
     pub(super) fn set_producers(&self, writer: &mut Writer, producers: Producers) {
         writer.producers = producers;
+        // A thread that sees the new last stable offset must also see this.
+        self.state.offsets.set_producers_loaded_at(self.log_end_offset());
         self.update_last_stable_offset(writer);
+    }
+
+    /// Returns the log end offset when the log last loaded its producer state: at a start, a truncation or a move.
+    ///
+    /// That state does not say which markers are committed. Until the high watermark reaches this offset, the last stable
+    /// offset can therefore pass a transaction whose marker only this replica has.
+    pub fn producers_loaded_at(&self) -> i64 {
+        self.state.offsets.producers_loaded_at()
     }
 
     /// Returns the state of the producers that have written to the log, sorted by producer id.

@@ -57,6 +57,8 @@ pub(in crate::log) struct LogOffsets {
     /// The last high watermark that the watchers know or will soon know.
     announced_end: AtomicI64,
     first_unstable: AtomicI64,
+    /// The log end offset when the log last loaded or replaced its producer state.
+    producers_loaded_at: AtomicI64,
     truncating_to: AtomicI64,
     truncations: Mutex<PastTruncations>,
 }
@@ -77,6 +79,7 @@ impl LogOffsets {
             replicated_end: NO_REPLICAS.into(),
             announced_end: end.into(),
             first_unstable: NO_TRANSACTION.into(),
+            producers_loaded_at: end.into(),
             truncating_to: NO_TRUNCATION.into(),
             truncations: Mutex::default(),
         }
@@ -240,6 +243,15 @@ impl LogOffsets {
     /// Sets the first offset of the first transaction that is not stable. The caller holds `writer`.
     pub(in crate::log) fn set_first_unstable(&self, offset: Option<i64>) {
         self.first_unstable.store(offset.unwrap_or(NO_TRANSACTION), Ordering::Release);
+    }
+
+    pub(in crate::log) fn producers_loaded_at(&self) -> i64 {
+        self.producers_loaded_at.load(Ordering::Acquire)
+    }
+
+    /// The caller holds `writer`.
+    pub(in crate::log) fn set_producers_loaded_at(&self, end: i64) {
+        self.producers_loaded_at.store(end, Ordering::Release);
     }
 }
 
