@@ -1,7 +1,7 @@
 //! Compression of record batches.
 //!
-//! Decompression never uses more memory than its limit plus a buffer of fixed size. The output buffer grows with the
-//! output, not with the size that the input claims.
+//! The output of a decompression grows up to its limit, whatever size the input claims. The decoder needs memory too:
+//! the window of zstd can become as large as the output.
 
 mod gzip;
 mod lz4;

@@ -42,6 +42,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::threads::Mutex;
+use protocol::compression::Compression;
 
 pub use append::PendingAppend;
 pub use counts::{LogCounts, TailBytes};
@@ -219,6 +220,11 @@ impl Log {
     /// Returns the settings.
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.config.load_full()
+    }
+
+    /// Returns the codec of `compression.type`. `None` if the log keeps the codec of the producer.
+    pub fn compression(&self) -> Option<Compression> {
+        self.state.config.load().compression.map(|compressor| compressor.compression)
     }
 
     /// Changes the settings, starting with the next append.

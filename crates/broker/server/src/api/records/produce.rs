@@ -32,7 +32,7 @@ use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use self::decompression::Decompression;
+use self::decompression::{Decompression, needs_codec};
 use self::rules::{ACKS_ALL, Rules};
 use self::validation::CatchUp;
 use crate::Broker;
@@ -86,7 +86,7 @@ impl PartitionBatch {
             |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
         self.state = match self.take_state() {
             BatchState::Waiting(pending) if !pass.is_paused() && is_ready(&pending.partition.log_dir) => {
-                append_if_permitted(pending, self.index, pass)
+                append(pending, self.index, pass)
             }
             unchanged => unchanged,
         };
@@ -257,28 +257,30 @@ impl Work {
         if is_pipelined || outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
-    /// Appends the remaining batches as soon as possible, until the request times out.
+    /// Appends the remaining batches as soon as possible.
     async fn append_when_ready(mut self) -> Outcome {
+        let mut turn = None;
         loop {
-            let mut turn = None;
+            // The request keeps its turn while it waits for a permit. It could otherwise alternate between both queues.
+            if self.decompression.is_due() {
+                Box::pin(self.append_with_permit(turn.take())).await;
+                continue;
+            }
+
+            // No other wait may keep the turn.
+            turn = None;
             if self.needs_coordinator() {
                 self.verify().await;
             } else if self.catch_up.is_due() {
                 self.catch_up = Box::pin(CatchUp::run(&self.broker)).await;
-            } else if self.decompression.is_due() {
-                Box::pin(self.append_with_permit(None)).await;
-                continue;
             } else if let Some(partition) = self.first_waiting() {
                 turn = self.await_turn(&partition).await;
             } else {
                 return self.into_outcome();
             }
+
             self.refresh();
             self.append(turn.as_ref());
-            // The request keeps its turn. Otherwise it could alternate between both queues, and never have both.
-            if turn.is_some() && self.decompression.is_due() {
-                Box::pin(self.append_with_permit(turn.as_ref())).await;
-            }
         }
     }
 
@@ -289,10 +291,10 @@ impl Work {
     }
 
     /// The wait has no deadline. As in Kafka, `timeout_ms` does not limit the time on the CPU.
-    async fn append_with_permit(&mut self, turn: Option<&Turn>) {
+    async fn append_with_permit(&mut self, turn: Option<Turn>) {
         self.decompression = Decompression::wait(&self.broker).await;
         self.refresh();
-        if self.is_long { long_work::run_blocking(|| self.append(turn)) } else { self.append(turn) }
+        if self.is_long { long_work::run_blocking(|| self.append(turn.as_ref())) } else { self.append(turn.as_ref()) }
     }
 
     async fn await_turn(&mut self, partition: &Partition) -> Option<Turn> {
@@ -372,16 +374,15 @@ fn split(
     batches.collect()
 }
 
-fn append_if_permitted(pending: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
-    let is_permitted = pass.decompression.admit(pass.broker, &pending);
-    if is_permitted { append(pending, index, pass) } else { BatchState::Waiting(pending) }
-}
-
 fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
     let Pass { broker, verification, now_ms, .. } = *pass;
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
     let size = records.len();
     let header = BatchHeader::parse(&records).ok();
+    if needs_codec(header.as_ref(), &partition.log) && !pass.decompression.try_acquire(broker) {
+        return BatchState::Waiting(Pending { partition, records, origin });
+    }
+
     let appended = match validation::append(broker, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use protocol::compression::Compression;
 use protocol::records::BatchHeader;
+use storage::Log;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::Pending;
 use crate::Broker;
 
 /// Whether a request may decompress its next batch.
@@ -30,16 +30,16 @@ impl Decompression {
     /// Waits behind all earlier requests.
     pub(super) async fn wait(broker: &Broker) -> Decompression {
         let permit = Arc::clone(&broker.api.decompressions).acquire_owned().await;
-        Decompression::Permitted { _permit: permit.expect("nobody closes the semaphore") }
+        Decompression::Permitted { _permit: permit.expect("the broker never closes this semaphore") }
     }
 
-    /// Returns whether a batch can be appended now. A permit stays until [`release`](Decompression::release).
-    pub(super) fn admit(&mut self, broker: &Broker, batch: &Pending) -> bool {
-        if matches!(self, Decompression::Unneeded) && needs_codec(batch) {
+    /// Returns whether the request has a permit now. It keeps the permit until [`release`](Decompression::release).
+    pub(super) fn try_acquire(&mut self, broker: &Broker) -> bool {
+        if matches!(self, Decompression::Unneeded) {
             let permit = Arc::clone(&broker.api.decompressions).try_acquire_owned();
             *self = permit.map_or(Decompression::Due, |permit| Decompression::Permitted { _permit: permit });
         }
-        !self.is_due()
+        matches!(self, Decompression::Permitted { .. })
     }
 
     /// Gives up the permit, if the request has one.
@@ -50,9 +50,8 @@ impl Decompression {
     }
 }
 
-/// The encoder for a topic's `compression.type` needs megabytes too.
-fn needs_codec(batch: &Pending) -> bool {
-    let sent = BatchHeader::parse(&batch.records).and_then(|header| header.compression()).ok();
-    let stored = batch.partition.log.config().compression.map(|compressor| compressor.compression);
-    sent.into_iter().chain(stored).any(|compression| compression != Compression::None)
+/// Whether the append of a batch needs a permit. The encoder for a topic's `compression.type` needs megabytes too.
+pub(super) fn needs_codec(header: Option<&BatchHeader>, log: &Log) -> bool {
+    let sent = header.and_then(|header| header.compression().ok());
+    sent.into_iter().chain(log.compression()).any(|compression| compression != Compression::None)
 }
