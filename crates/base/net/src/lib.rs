@@ -6,6 +6,7 @@
 #![warn(clippy::missing_errors_doc)]
 
 mod budget;
+mod chunks;
 mod frame;
 mod names;
 mod simulated;
@@ -13,6 +14,7 @@ mod sockets;
 mod stream;
 
 pub use budget::{Budget, Charge, Need, WaitRound};
+pub use chunks::join_chunks;
 pub use frame::{Frame, FrameReader, InvalidLength, ReadError};
 pub use simulated::{Link, SimulatedHost, SimulatedNetwork};
 pub use sockets::{Acceptor, SocketOptions, Sockets, TcpSockets, listen};

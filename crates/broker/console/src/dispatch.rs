@@ -6,7 +6,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
 use bytes::Bytes;
-use futures::TryStreamExt;
+use http_body_util::Limited;
 use server::monitoring::http::BODY_BYTES_MAX;
 use server::monitoring::inspection::{BASIC_CHALLENGE, HttpPeer, LoginMode, NoLogin, State};
 use subtle::ConstantTimeEq;
@@ -175,7 +175,8 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
         return Err(Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
     }
     let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
-    let body = receive(body, limit).await.ok_or_else(|| {
+    let chunks = Body::new(Limited::new(body, limit)).into_data_stream();
+    let body = net::join_chunks(chunks).await.map_err(|_| {
         let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })?;
@@ -185,19 +186,6 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
         return Ok(body);
     }
     Err(Error::forbidden(t!(cx, "The form has expired, so nothing was changed. Load its page again.")))
-}
-
-/// Copies each chunk, because even one of a single byte can keep a whole buffer of the connection.
-async fn receive(body: Body, bytes_max: usize) -> Option<Bytes> {
-    let mut chunks = body.into_data_stream();
-    let mut bytes = Vec::new();
-    while let Some(chunk) = chunks.try_next().await.ok()? {
-        if bytes.len() + chunk.len() > bytes_max {
-            return None;
-        }
-        bytes.extend_from_slice(&chunk);
-    }
-    Some(bytes.into())
 }
 
 /// Decodes the names in the path. Only the id of a group can be so long that the path contains its digest.
@@ -236,22 +224,4 @@ fn failure(cx: &Context, error: &Error) -> Response {
     };
     let body = html! { h1 { (title) } div { (ui::error_text(cx, error)) } };
     Page::new(Section::Other, title, body).status(error.status).respond(cx)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Body, Bytes, receive};
-
-    #[tokio::test]
-    async fn a_body_keeps_no_buffer_of_its_connection() {
-        let body = || {
-            let buffer = Bytes::from(vec![7; 8192]);
-            Body::from_stream(futures::stream::iter((0..3).map(move |at| {
-                assert!(buffer.is_unique(), "an earlier chunk is alive");
-                Ok::<_, std::io::Error>(buffer.slice(at..=at))
-            })))
-        };
-        assert_eq!(receive(body(), 3).await, Some(Bytes::from(vec![7; 3])));
-        assert_eq!(receive(body(), 2).await, None);
-    }
 }

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use config::{ConfigError, Properties};
-use futures::TryStreamExt;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -145,8 +144,9 @@ impl Connection {
 
     async fn respond(&self, request: Request<Incoming>) -> Result<Reply, Infallible> {
         let (head, body) = request.into_parts();
+        let chunks = Limited::new(body, PART_BYTES_MAX).into_data_stream();
         // The connection still counts as idle, so slow bodies keep nobody out.
-        let Ok(Ok(body)) = timeout(IDLE_MAX, receive(Limited::new(body, PART_BYTES_MAX))).await else {
+        let Ok(Ok(body)) = timeout(IDLE_MAX, net::join_chunks(chunks)).await else {
             return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow"));
         };
         let call = Call { head, body, address: self.address };
@@ -162,38 +162,10 @@ impl Connection {
     }
 }
 
-/// Copies each chunk, because even one of a single byte can keep a whole buffer of the connection.
-async fn receive<B: Body<Data = Bytes> + Unpin>(body: B) -> Result<Bytes, B::Error> {
-    let mut chunks = body.into_data_stream();
-    let mut bytes = Vec::new();
-    while let Some(chunk) = chunks.try_next().await? {
-        bytes.extend_from_slice(&chunk);
-    }
-    Ok(bytes.into())
-}
-
 pub fn reply(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use http_body_util::StreamBody;
-    use hyper::body::Frame;
-
-    use super::{Bytes, Infallible, receive};
-
-    #[tokio::test]
-    async fn a_body_keeps_no_buffer_of_its_connection() {
-        let buffer = Bytes::from(vec![7; 8192]);
-        let frames = (0..3).map(|at| {
-            assert!(buffer.is_unique(), "an earlier chunk is alive");
-            Ok::<_, Infallible>(Frame::data(buffer.slice(at..=at)))
-        });
-        assert_eq!(receive(StreamBody::new(futures::stream::iter(frames))).await, Ok(Bytes::from(vec![7; 3])));
-    }
 }

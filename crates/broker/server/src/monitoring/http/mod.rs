@@ -12,15 +12,15 @@
 //! `registry` is a second listener, for the schema registry.
 
 mod connections;
-mod console_limits;
 mod exposure;
+mod limits;
 pub(crate) mod registry;
 mod registry_limits;
 mod routes;
 mod serve;
 mod start;
 
-pub use console_limits::BODY_BYTES_MAX;
+pub use limits::BODY_BYTES_MAX;
 pub(crate) use serve::HttpListener;
 pub(crate) use start::start;
 pub use start::{Console, DEFAULT_PORT, configured_address, url};

@@ -14,12 +14,12 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use config::keys::broker::{YEOUL_REGISTRY_ANONYMOUS_ENABLE, YEOUL_REGISTRY_LISTENER, YEOUL_REGISTRY_SSL_ENABLE};
 use config::{BrokerConfig, ConfigError};
-use futures::TryStreamExt;
+use futures::StreamExt;
 use host::Host;
 use protocol::messages::CallRegistryRequest;
 
-use super::console_limits::{in_chunks, limited};
 use super::exposure::{Guard, Refusal, with_host_check};
+use super::limits::{in_chunks, limited};
 use super::registry_limits::{CONNECTIONS_MAX, Lease, Shares};
 use super::serve::{HttpListener, holding};
 use super::start::bind_address;
@@ -125,16 +125,14 @@ fn share_is_full() -> Response {
 }
 
 async fn receive(body: Body, lease: &mut Lease) -> Result<Bytes, Response> {
-    let mut chunks = limited(body).into_data_stream();
-    let mut bytes = Vec::new();
     let refusal = |_| Response::error(413, "The body of the request exceeds 4 MiB, or takes more than 10 s");
-    while let Some(chunk) = chunks.try_next().await.map_err(refusal)? {
-        if !lease.grow_to(bytes.len() + chunk.len()) {
-            return Err(share_is_full());
-        }
-        bytes.extend_from_slice(&chunk);
-    }
-    Ok(bytes.into())
+    let mut received_bytes = 0;
+    let leased = limited(body).into_data_stream().map(|chunk| {
+        let chunk = chunk.map_err(refusal)?;
+        received_bytes += chunk.len();
+        if lease.grow_to(received_bytes) { Ok(chunk) } else { Err(share_is_full()) }
+    });
+    net::join_chunks(leased).await
 }
 
 impl RegistrySite {

@@ -10,8 +10,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde::Serialize;
 
-use super::console_limits::with_counted_responses;
 use super::exposure::{Guard, admit};
+use super::limits::with_counted_responses;
 use crate::monitoring::caches;
 use crate::monitoring::metrics::{self, Names};
 use crate::monitoring::status::{BrokerStatus, Stage};

@@ -11,8 +11,8 @@ use host::Host;
 use tokio::net::TcpListener;
 
 use super::connections::connections_max;
-use super::console_limits::with_console;
 use super::exposure::{Guard, with_host_check};
+use super::limits::with_console;
 use super::routes::router;
 use super::serve::HttpListener;
 use crate::monitoring::inspection::{Inspector, tls_listener};
