@@ -1,6 +1,7 @@
 //! Fuzzes all decoders. See `fuzz/README.md`.
 
 mod batches;
+mod descriptors;
 #[path = "../../crates/base/protocol/tests/all/dispatch/mod.rs"]
 mod dispatch;
 mod login;

@@ -7,7 +7,8 @@ use data_encoding::BASE64;
 use formats::{Payload, Schema, Typed};
 use registry::{Format, Role, Source};
 
-use crate::wire::Encoded;
+use crate::descriptors;
+use crate::wire::{self, Encoded};
 
 /// A decoded value can have 2 million tokens.
 pub const MEMORY_MAX: usize = 256 << 20;
@@ -44,14 +45,16 @@ fn parse(format: Format, text: &str) -> Result<Schema, String> {
     Schema::parse(&Source { format, text: text.to_owned(), references: Vec::new() })
 }
 
-pub fn seed(version: usize) -> Encoded {
+pub fn seed(version: usize, source: &mut wire::Source) -> Encoded {
     let (_, text, value) = SAMPLES[version % 3];
     let schema = &SCHEMAS[version % 3];
     let bytes = match version / 3 {
         0 => Some(text.into()),
         1 => Some(value.into()),
         2 => schema.encode(value).ok(),
-        _ => schema.serialized().ok().and_then(|text| BASE64.decode(text.as_bytes()).ok()),
+        _ => {
+            schema.serialized().ok().and_then(|text| descriptors::varied(&BASE64.decode(text.as_bytes()).ok()?, source))
+        }
     };
     Encoded { bytes: bytes.expect("the samples are valid"), lengths: Vec::new() }
 }

@@ -58,10 +58,10 @@ impl Target {
         }
     }
 
-    /// Returns a valid input.
+    /// Returns an input with a valid encoding.
     pub fn seed(&self, version: i16, source: &mut Source) -> Encoded {
         match self {
-            Target::Schemas => schemas::seed(version as usize),
+            Target::Schemas => schemas::seed(version as usize, source),
             Target::Login => login::seed(source),
             Target::Batches => batches::seed(source),
             Target::Message(_, message) => wire::random(message, version, source),

@@ -1,4 +1,4 @@
-//! Splits the text of a schema. Avro and Protobuf have the same strings and comments.
+//! Splits the text of a schema. Avro and Protobuf have the same strings, and almost the same comments.
 
 /// Returns each string, comment, word and other character. Together, they are the text.
 pub(crate) fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
@@ -12,6 +12,17 @@ pub(crate) fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
         };
         let token;
         (token, rest) = rest.split_at(length.unwrap_or(rest.len()));
+        Some(token)
+    })
+}
+
+/// Like [`tokens`], as the parser of Protobuf sees them. Its line comments can also start with `#`, and end only at a
+/// line feed.
+pub(crate) fn proto_tokens(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let is_line_comment = rest.starts_with('#') || rest.starts_with("//");
+        let token = if is_line_comment { rest.split('\n').next()? } else { tokens(rest).next()? };
+        rest = &rest[token.len()..];
         Some(token)
     })
 }

@@ -8,7 +8,7 @@ use prost_reflect::prost_types::{
 };
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 
-use crate::tokens::{is_in_word, tokens};
+use crate::tokens::{is_in_word, proto_tokens};
 
 /// The library copies the full name of a scope for each of its members.
 const NAME_BYTES_MAX: usize = 512;
@@ -217,15 +217,9 @@ pub fn check_text(text: &str) -> Checked {
     Ok(())
 }
 
-/// Returns the tokens that the parser sees. Its comments can also start with `#`, and end only at a line feed.
-fn code(mut rest: &str) -> impl Iterator<Item = &str> {
-    let all = std::iter::from_fn(move || {
-        let is_line_comment = rest.starts_with('#') || rest.starts_with("//");
-        let token = if is_line_comment { rest.split('\n').next()? } else { tokens(rest).next()? };
-        rest = &rest[token.len()..];
-        Some(token)
-    });
-    all.filter(|token| !token.starts_with(['#', '/']) && !token.trim().is_empty())
+/// Returns the tokens without comments and spaces.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    proto_tokens(text).filter(|token| !token.starts_with(['#', '/']) && !token.trim().is_empty())
 }
 
 /// Escapes all other characters, because the lexer uses stack for each. They are valid only in strings and comments.

@@ -11,7 +11,7 @@ use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};
 
-use crate::tokens::{is_in_word, tokens};
+use crate::tokens::{is_in_word, proto_tokens};
 
 /// Precedes the six hex digits of a character. It survives the change of case in the name of a map's entry.
 const ESCAPE: &str = "YEOULX";
@@ -26,7 +26,7 @@ pub fn declared(name: &str) -> &str {
 pub fn escaped(text: &str) -> String {
     let mut out = String::new();
     let mut last_word = "";
-    for token in tokens(text) {
+    for token in proto_tokens(text) {
         let is_word = token.starts_with(is_in_word);
         let is_reserved = last_word == "reserved" && token.starts_with(['"', '\'']);
         let is_name = is_reserved || (is_word && !is_number(token));
