@@ -400,14 +400,20 @@ impl Connection {
     ) -> Result<R::Response, ClientError> {
         self.wait_while_throttled().await;
         match self.call_version(request, self.version::<R>(max)?, after).await {
-            Err(lost @ ClientError::Disconnected(_)) if self.may_lack_login() => {
-                let explanation = diagnosis::needs_login(&self.shared.address, &self.shared.options).await;
-                Err(explanation.map_or(lost, ClientError::from))
-            }
-            response => response.inspect(|_| {
+            Ok(response) => {
                 self.shared.is_admitted.fetch_or(R::API_KEY != ApiKey::API_VERSIONS, Ordering::Relaxed);
-            }),
+                Ok(response)
+            }
+            Err(error) => Err(self.explain_disconnect(error).await),
         }
+    }
+
+    /// A listener that needs a login closes the connection at the first other request.
+    async fn explain_disconnect(&self, error: ClientError) -> ClientError {
+        if !matches!(error, ClientError::Disconnected(_)) || !self.may_lack_login() {
+            return error;
+        }
+        diagnosis::needs_login(&self.shared.address, &self.shared.options).await.map_or(error, ClientError::from)
     }
 
     fn may_lack_login(&self) -> bool {
@@ -433,22 +439,29 @@ impl Connection {
         version: i16,
         after: Duration,
     ) -> Result<R::Response, ClientError> {
+        let id = self.shared.next_id();
+        let parts = self.shared.frame(request, version, id)?;
+        read_answer::<R>(self.exchange(R::API_KEY, id, parts, after).await?, version)
+    }
+
+    /// Sends an encoded request, and returns the frame of its response. It is not generic, so that it compiles once.
+    async fn exchange(&self, api: ApiKey, id: i32, parts: Vec<Part>, after: Duration) -> Result<Bytes, ClientError> {
         let shared = &self.shared;
-        let id = shared.next_id();
         let needs_login = !locked(&shared.versions).is_empty();
-        let frame = Frame { parts: shared.frame(request, version, id)?, written: None, needs_login };
+        let frame = Frame { parts, written: None, needs_login };
         let answer = shared.expect_answer(id)?;
+
         let exchange = async {
             self.frames.send(frame).await.map_err(|_| shared.lost())?;
             answer.await.map_err(|_| shared.lost())
         };
         match self.within(after, exchange).await {
-            Ok(body) => read_answer::<R>(body?, version),
+            Ok(body) => body,
             Err(after) => {
                 // A response may still arrive after its request timed out.
                 // Close the connection, so that the next request uses a new one.
                 self.shared.close(Closed::Lost);
-                Err(ClientError::TimedOut { api: R::API_KEY.name(), after })
+                Err(ClientError::TimedOut { api: api.name(), after })
             }
         }
     }

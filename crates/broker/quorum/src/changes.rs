@@ -183,18 +183,31 @@ impl PendingChanges {
     ) -> Result<Decided<R>, QuorumError> {
         self.check_active()?;
         let (records, reply) = decide(self.metadata.image(), self.next_offset);
-        if !records.is_empty() {
-            if let Some(DiskFull { error, has_reserve }) = disk_full
-                && !(has_reserve && records.iter().all(may_use_reserve))
-            {
-                return Err(QuorumError::DiskFull(error));
-            }
-            let encoded = Encoded::new(&records, self.metadata.image())?;
-            self.apply(&records)?;
-            self.add(encoded, now_ms);
-        }
+        self.accept(&records, now_ms, disk_full)?;
         let outcome = self.wait_for_last();
         Ok(Decided { reply, end_offset: self.next_offset, outcome })
+    }
+
+    /// Applies the records of a change, and queues them for the log.
+    fn accept(
+        &mut self,
+        records: &[MetadataRecord],
+        now_ms: i64,
+        disk_full: Option<DiskFull>,
+    ) -> Result<(), QuorumError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        if let Some(DiskFull { error, has_reserve }) = disk_full
+            && !(has_reserve && records.iter().all(may_use_reserve))
+        {
+            return Err(QuorumError::DiskFull(error));
+        }
+
+        let encoded = Encoded::new(records, self.metadata.image())?;
+        self.apply(records)?;
+        self.add(encoded, now_ms);
+        Ok(())
     }
 
     /// Moves the voters from the settings to the log, unless this was done before. `voter` describes this node. Returns

@@ -82,8 +82,8 @@ use protocol::messages::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use protocol::{
-    ApiKey, Listener, Message, Principal, Reader, Request, Uuid, VersionRange, Weights, Writer, decode_request_header,
-    encode_response_header,
+    ApiKey, EncodeError, Listener, Message, Principal, Reader, Request, Uuid, VersionRange, Weights, Writer,
+    decode_request_header, encode_response_header,
 };
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -535,13 +535,17 @@ impl Call {
         let mut writer = Writer::new();
         let encoded = encode_response_header(self.correlation_id, &mut writer, self.key, version)
             .and_then(|()| response.encode(&mut writer, version));
-        let own_bytes = writer.copied_len();
-        match encoded.and_then(|()| writer.finish_frame()) {
-            Ok(parts) => Done::Response(Response { own_bytes, ..Response::new(parts, files) })
-                .noting(|notes| note_outcome(response, notes)),
-            Err(error) => Done::Close(error.into()),
-        }
+        finish_response(encoded.map(|()| writer), files).noting(|notes| note_outcome(response, notes))
     }
+}
+
+/// The part of [`Call::respond`] that is not generic, so that it compiles once for all APIs.
+fn finish_response(encoded: Result<Writer, EncodeError>, files: &[FileSlice]) -> Done {
+    let response = encoded.and_then(|writer| {
+        let own_bytes = writer.copied_len();
+        Ok(Response { own_bytes, ..Response::new(writer.finish_frame()?, files) })
+    });
+    response.map_or_else(|error| Done::Close(error.into()), Done::Response)
 }
 
 fn note_outcome<R: Message>(response: &R, notes: &mut Notes) {

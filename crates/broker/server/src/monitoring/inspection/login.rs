@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use host::Random;
 use host::threads::Mutex;
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
@@ -188,15 +189,23 @@ impl Inspector {
     /// # Errors
     /// Only [`LoginError::Rejected`] counts as a wrong guess of this address.
     /// The other errors say nothing about the password.
-    pub async fn log_in(&self, name: &str, password: Secret, address: SocketAddr) -> Result<Credential, LoginError> {
-        let wait_ms = self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
-        if let Some(wait_ms) = wait_ms {
-            return Err(LoginError::TooManyFailures { wait_ms });
-        }
-        let mut guess = Guess { inspector: self, address: address.ip(), name, is_wrong: true };
-        let result = self.check_password(name, password, address).await;
-        guess.is_wrong = matches!(result, Err(LoginError::Rejected));
-        result
+    pub fn log_in<'a>(
+        &'a self,
+        name: &'a str,
+        password: Secret,
+        address: SocketAddr,
+    ) -> BoxFuture<'a, Result<Credential, LoginError>> {
+        Box::pin(async move {
+            let wait_ms =
+                self.0.password_checks.failures.lock().wait_ms(address.ip(), name, self.0.host.clock.uptime_ms());
+            if let Some(wait_ms) = wait_ms {
+                return Err(LoginError::TooManyFailures { wait_ms });
+            }
+            let mut guess = Guess { inspector: self, address: address.ip(), name, is_wrong: true };
+            let result = self.check_password(name, password, address).await;
+            guess.is_wrong = matches!(result, Err(LoginError::Rejected));
+            result
+        })
     }
 
     async fn check_password(

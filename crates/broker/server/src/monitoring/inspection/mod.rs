@@ -8,6 +8,9 @@
 //! 2. For another broker, the request travels in the private request Inspect.
 //!    That broker accepts it only from a registered broker.
 //! 3. `monitoring::changes` notes the author of each successful change.
+//!
+//! The futures that reach deep into the broker are boxed. Otherwise, the console would compile their code again, and
+//! prove for each of its routes that they are `Send`.
 
 mod login;
 mod login_mode;
@@ -18,6 +21,7 @@ use std::sync::Arc;
 
 use authorizer::{Check, Operation, ResourceType};
 use config::{BrokerConfig, ConfigError};
+use futures::future::BoxFuture;
 use host::Host;
 use metadata::Image;
 use protocol::{ApiKey, Principal};
@@ -233,12 +237,14 @@ impl Inspector {
     /// Returns the last 1,000 changes in the cluster, without those of resources that the viewer may not describe.
     ///
     /// Waits up to 50 ms for the other brokers and the metadata log, or up to 1 s if no recent call has loaded them.
-    pub async fn changes(&self, viewer: &Viewer) -> Changes {
-        let Some(broker) = self.broker() else { return Changes::default() };
-        let mut changes = crate::monitoring::changes::of_cluster(&broker).await;
-        let permissions = self.permissions(viewer);
-        changes.list.retain(|change| change.event.is_visible(&permissions));
-        changes
+    pub fn changes<'a>(&'a self, viewer: &'a Viewer) -> BoxFuture<'a, Changes> {
+        Box::pin(async move {
+            let Some(broker) = self.broker() else { return Changes::default() };
+            let mut changes = crate::monitoring::changes::of_cluster(&broker).await;
+            let permissions = self.permissions(viewer);
+            changes.list.retain(|change| change.event.is_visible(&permissions));
+            changes
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use protocol::messages::{
     CallRegistryRequest, FindCoordinatorRequest, GetValueRequest, GetValueResponse, ProduceRequest, ProduceResponse,
 };
@@ -145,11 +146,13 @@ impl Inspector {
 
     /// Returns the current value of a key, with the viewer's permissions and fetch quota.
     /// `LEADER_NOT_AVAILABLE` means that no answer was proven within 5 s. Each error has an English message.
-    pub async fn get_value(&self, viewer: &Viewer, request: GetValueRequest) -> GetValueResponse {
-        match self.broker() {
-            Some(broker) => get_value::of_viewer(&broker, viewer.peer(&broker), &request).await,
-            None => crate::lookups::refusal(ErrorCode::LeaderNotAvailable, SendError::NotServing.to_string()),
-        }
+    pub fn get_value<'a>(&'a self, viewer: &'a Viewer, request: GetValueRequest) -> BoxFuture<'a, GetValueResponse> {
+        Box::pin(async move {
+            match self.broker() {
+                Some(broker) => get_value::of_viewer(&broker, viewer.peer(&broker), &request).await,
+                None => crate::lookups::refusal(ErrorCode::LeaderNotAvailable, SendError::NotServing.to_string()),
+            }
+        })
     }
 
     /// Whether this broker has `yeoul.registry.listener`, or the cluster has the topic `_schemas`.
@@ -159,9 +162,9 @@ impl Inspector {
 
     /// Sends a request to the cluster's schema registry as the viewer.
     /// A status from 500 on means that the state is unknown.
-    pub async fn registry(&self, viewer: &Viewer, request: registry::Request) -> registry::Response {
+    pub fn registry<'a>(&'a self, viewer: &'a Viewer, request: registry::Request) -> BoxFuture<'a, registry::Response> {
         let registry::Request { method, path, query, body } = request;
-        self.call_registry(viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body: body.into() }).await
+        Box::pin(self.call_registry(viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body: body.into() }))
     }
 
     pub(crate) async fn call_registry(
@@ -223,21 +226,23 @@ impl Broker {
     }
 }
 
-async fn exchange(
-    broker: &Arc<Broker>,
+fn exchange<'a>(
+    broker: &'a Arc<Broker>,
     viewer: &Viewer,
     node_id: i32,
     frame: Bytes,
     time_limit: Duration,
-) -> Result<Bytes, SendError> {
+) -> BoxFuture<'a, Result<Bytes, SendError>> {
     let peer = viewer.peer(broker);
-    let rejected = |reason| SendError::Rejected { node_id, reason };
-    if node_id != broker.node.id {
-        let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
-        return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
-    }
-    let response = tokio::time::timeout(time_limit, inspect::run(broker, peer, frame, None)).await;
-    response.map_err(|_| SendError::Unanswered { node_id })?.map_err(|reason| rejected(reason.0))
+    let rejected = move |reason| SendError::Rejected { node_id, reason };
+    Box::pin(async move {
+        if node_id != broker.node.id {
+            let envelope = inspect::seal(frame, &peer).map_err(|error| rejected(error.to_string()))?;
+            return broker.inspect(node_id, Kind::Request, envelope, time_limit).await;
+        }
+        let response = tokio::time::timeout(time_limit, inspect::run(broker, peer, frame, None)).await;
+        response.map_err(|_| SendError::Unanswered { node_id })?.map_err(|reason| rejected(reason.0))
+    })
 }
 
 fn version_of<R: Request>() -> i16 {

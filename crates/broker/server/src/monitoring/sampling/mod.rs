@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use authorizer::{Operation, ResourceType};
 use diagnostics::{Detail, Sample};
+use futures::future::BoxFuture;
 use host::threads::Mutex;
 use protocol::ApiKey;
 use tasks::watch;
@@ -165,9 +166,11 @@ impl Inspector {
     /// Waits for a new sample after a change through [`send`](Inspector::send), after a change of the number of topics,
     /// and if a sample is cheap. Call it once for each page.
     /// For the next 30 seconds, the broker takes a sample every 5 seconds.
-    pub async fn sample(&self, permissions: &Permissions) -> Option<Arc<Sample>> {
-        let sample = newest(&self.serving()?.broker).await?;
-        Some(restricted(&sample, permissions.0.as_ref()?))
+    pub fn sample<'a>(&'a self, permissions: &'a Permissions) -> BoxFuture<'a, Option<Arc<Sample>>> {
+        Box::pin(async move {
+            let sample = newest(&self.serving()?.broker).await?;
+            Some(restricted(&sample, permissions.0.as_ref()?))
+        })
     }
 }
 
