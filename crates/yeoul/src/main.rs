@@ -14,6 +14,7 @@ mod stop_signals;
 mod target_cluster;
 mod temporary_directory;
 mod tips;
+mod version;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -34,7 +35,7 @@ use target_cluster::{Defaults, Target, Typed};
 #[derive(Debug, Parser)]
 #[command(
     name = "yeoul",
-    version,
+    version = version::VERSION,
     propagate_version = true,
     help_template = HELP,
     before_help = EXAMPLES,

@@ -34,6 +34,7 @@ use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
 use crate::stop_signals::StopSignals;
 use crate::temporary_directory::Directory;
+use crate::version::{IS_OPTIMIZED, NOT_OPTIMIZED};
 use config::shell_word;
 use login::Login;
 use shop::BEST_SELLER;
@@ -244,6 +245,7 @@ fn greeting(
     let registry = registry.map(|url| format!("Schema registry: {url}\n")).unwrap_or_default();
     let program = shell_word(program);
     let data = data.display();
+    let build = if IS_OPTIMIZED { String::new() } else { format!("{NOT_OPTIMIZED}.\n") };
     format!(
         "The demo is ready: any Kafka client can connect to {address}\n\
          Console: {console}\n\
@@ -263,6 +265,7 @@ fn greeting(
          \x20 {program} lag{broker}\n\
          \x20 {program} {last}\n\
          \n\
+         {build}\
          Stop with Ctrl-C. This deletes {data}\n"
     )
 }

@@ -38,6 +38,7 @@ use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
 use crate::stop_signals::StopSignals;
 use crate::temporary_directory::Directory;
+use crate::version::{IS_OPTIMIZED, NOT_OPTIMIZED};
 
 const EXAMPLES: &str = "\
   yeoul server
@@ -161,8 +162,8 @@ pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
 
 fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     host::forbid_core_dumps();
-    if cfg!(debug_assertions) {
-        tracing::info!("this build is not optimized. For real loads and measurements, run `packaging/install`");
+    if !IS_OPTIMIZED {
+        tracing::info!("{NOT_OPTIMIZED}");
     }
     let config = checked_config(args)?;
     log_open_files_limit(host::raise_open_files());
