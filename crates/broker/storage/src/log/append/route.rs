@@ -67,7 +67,8 @@ pub(in crate::log) struct Routing {
 
 impl Routing {
     /// A start flushes the records above the recovery point.
-    /// Until a checkpoint, only a note can tell the next start so.
+    /// Until a checkpoint, only a note can tell the next start so. The first write repeats the
+    /// [note of the recovery](Log::recovery_note), because a full disk can have rejected it.
     pub(in crate::log) fn starting_at(end_offset: i64, recovery_point: i64) -> Routing {
         Routing { journaled_end: end_offset, noted_end: recovery_point, note: None, queued_bytes: 0, has_ended: false }
     }
