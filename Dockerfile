@@ -4,8 +4,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /yeoul
 COPY . .
-RUN cargo build --profile archive --locked -p yeoul && cargo build --profile archive --locked -p yeoul-lake
-RUN install -D --strip -t /programs target/archive/yeoul target/archive/yeoul-lake
+RUN cargo build --release --locked
+RUN install -D --strip -t /programs target/release/yeoul target/release/yeoul-lake
 
 # `--build-context programs=DIR` takes programs that are built already.
 FROM scratch AS programs

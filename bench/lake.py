@@ -1,6 +1,6 @@
 """The lake against DuckDB: conversion of JSON, queries, the time until a query sees a record, and producers during a backfill.
 
-    cargo build --release -p yeoul && cargo build --release -p yeoul-lake
+    cargo build --release
     YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.lake [--megabytes 1000] [--queries 300] [--catalogs]
 
 `--megabytes 10000` is the check of a 10 GB backfill. $TMPDIR needs a disk with 2.5 times that space. The exit code is 1 if a goal is missed.

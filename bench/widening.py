@@ -1,6 +1,6 @@
 """The CPU time of the lake's conversion against DuckDB's, and how long a column is unavailable while it widens.
 
-    cargo build --release -p yeoul && cargo build --release -p yeoul-lake
+    cargo build --release
     YEOUL=target/release/yeoul ~/.cache/yeoul/venv/bin/python -m bench.widening [--megabytes 1000]
 
 `--megabytes` is the size as JSON. $TMPDIR needs a disk with 2.5 times that space. The exit code is 1 if the conversion misses its goal.

@@ -50,7 +50,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo build --locked -p yeoul -p yeoul-lake
+      - run: cargo build --locked
       - run: cargo test --locked -p yeoul-host -p yeoul-store
       - name: A record survives kill -9
         timeout-minutes: 5

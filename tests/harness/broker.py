@@ -2,7 +2,7 @@
 
 Every suite starts its brokers here. `BROKER=apache-kafka` runs a suite against Apache Kafka, which must pass the same checks.
 A kind such as `apache-kafka-4.3.1` runs another release. The `kind` of a broker may change between a stop and a start.
-`YEOUL` is the path of the binary (default: the debug build in the cargo target directory).
+`YEOUL` is the path of the binary (default: the build of the profile `checked` in Cargo's target directory).
 """
 
 import contextlib
@@ -32,19 +32,19 @@ TEST_JVM = ["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:
 
 def yeoul_binary():
     """The path of the tested program."""
-    return os.path.abspath(os.environ.get("YEOUL", debug_folder() / "yeoul"))
+    return os.path.abspath(os.environ.get("YEOUL", checked_folder() / "yeoul"))
 
 
-def debug_folder():
-    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "debug"
+def checked_folder():
+    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "checked"
 
 
 @functools.cache
 def built_example(name):
     """The path of an example program of a crate. With `--workspace`, it shares the compiled crates with the other tests."""
     if not os.environ.get("COMPILED"):
-        subprocess.run(["cargo", "build", "--quiet", "--locked", "--profile", "test", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
-    return debug_folder() / "examples" / name
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--profile", "checked", "--workspace", "--example", name], cwd=REPOSITORY, check=True)
+    return checked_folder() / "examples" / name
 
 
 @functools.cache

@@ -104,9 +104,13 @@ class BuildFolder:
             for generated in list(self.target.glob("**/build/yeoul*")):
                 shutil.rmtree(generated)
         # Cargo links the programs that still exist again, from their files with a hash in the name.
-        for program in [*self.target.glob("debug/*"), *self.target.glob("debug/examples/*")]:
+        for program in [*self.target.glob("checked/*"), *self.target.glob("checked/examples/*")]:
             if program.is_file() and os.access(program, os.X_OK) and not re.search(r"-[0-9a-f]{16}$", program.name):
                 program.unlink()
+
+
+# `.ci/run` leaves the profile `checked` here. The gate and the search for seeds reuse that build.
+CI_FOLDER = BuildFolder("ci")
 
 
 def main(name, *command):

@@ -22,7 +22,7 @@ import time
 from collections import namedtuple
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 
-from tests.runner.build_folder import BuildFolder, committed_tree
+from tests.runner.build_folder import CI_FOLDER, BuildFolder, committed_tree
 from tests.runner.tables import Table
 
 Range = namedtuple("Range", "date commit variables first last seconds failures")
@@ -43,8 +43,8 @@ PROGRAMS_MAX = 10
 # Each of these variables changes the run of a seed.
 VARIABLES = ("BACKUP", "ERASURES", "LOOKUPS", "PINGS", "SECTORS", "TIERING", "WITNESS")
 FOLDER = BuildFolder("seeds")
-# Not in Cargo.toml, so that older commits can be built too. `dev` keeps the assertions and the checks for overflows.
-PROFILE = ["inherits='dev'", "opt-level=2", "incremental=false", "package.'*'.debug-assertions=false"]
+# Older commits lack the profile `checked`.
+PROFILE = ["inherits='dev'", "opt-level=1"]
 
 
 class Refusal(Exception):
@@ -60,16 +60,18 @@ class Simulator(namedtuple("Simulator", "commit variables")):
 
     def build(self):
         if not self.program.exists():
-            print(f"Building the simulation of {self.commit} in {FOLDER.path}. The first build takes several minutes.", file=sys.stderr)
-            with FOLDER.holding(committed_tree(resolve(self.commit))):
-                self.keep(compile_simulation())
+            # An older commit would replace the build that the next `.ci/run` needs.
+            folder = CI_FOLDER if resolve(self.commit) == resolve("HEAD") else FOLDER
+            print(f"Building the simulation of {self.commit} in {folder.path}. The first build takes several minutes.", file=sys.stderr)
+            with folder.holding(committed_tree(resolve(self.commit))):
+                self.keep(compile_simulation(folder))
         os.utime(self.program)
 
     def keep(self, built):
-        self.program.parent.mkdir(exist_ok=True)
+        self.program.parent.mkdir(parents=True, exist_ok=True)
         for old in sorted(self.program.parent.iterdir(), key=os.path.getmtime)[:-PROGRAMS_MAX]:
             old.unlink()
-        os.rename(shutil.copy(built, FOLDER.path / "copy"), self.program)
+        os.rename(shutil.copy(built, FOLDER.path / self.commit), self.program)
 
     def run(self, seed, log_level):
         """Returns the output and the symptom. Each seed has its own process, so a crash ends no other seed."""
@@ -90,11 +92,11 @@ class Simulator(namedtuple("Simulator", "commit variables")):
         return self.run(seed, "off")[1]
 
 
-def compile_simulation():
+def compile_simulation(folder):
     """Returns the path of the test program."""
-    settings = [f"--config=profile.seeds.{setting}" for setting in PROFILE]
-    command = ["cargo", "build", *settings, "--profile=seeds", "--locked", "--package=yeoul-server", "--test=simulation"]
-    done = subprocess.run([*command, "--message-format=json-render-diagnostics"], cwd=FOLDER.source, env=FOLDER.environment(), stdout=subprocess.PIPE)
+    settings = [f"--config=profile.checked.{setting}" for setting in PROFILE]
+    command = ["cargo", "build", *settings, "--profile=checked", "--locked", "--workspace", "--test=simulation"]
+    done = subprocess.run([*command, "--message-format=json-render-diagnostics"], cwd=folder.source, env=folder.environment(), stdout=subprocess.PIPE)
     if done.returncode != 0:
         raise Refusal("the simulation does not compile. Commit a correction, or choose another commit with --commit")
     return next(message["executable"] for message in map(json.loads, done.stdout.splitlines()) if message.get("executable"))

@@ -34,7 +34,7 @@ def find_yeoul(with_lake):
         if not with_lake or program.with_name("yeoul-lake").exists():
             return program
     problem = f"there is no yeoul-lake beside {found[0]}" if found else f"found no program {', '.join(names)}"
-    raise Failure(f"{problem}.\nBuild it in {root}: cargo build --release -p yeoul{' -p yeoul-lake' if with_lake else ''}\n"
+    raise Failure(f"{problem}.\nBuild it in {root}: cargo build --release\n"
                   "Alternatively, set YEOUL to the path of the program.")
 
 

@@ -1,4 +1,4 @@
-"""The real `pip install .`, which shares its build with `cargo build --release`."""
+"""The real `pip install .`, which compiles an optimized broker."""
 
 import shlex
 

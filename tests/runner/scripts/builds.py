@@ -31,9 +31,9 @@ def leftovers(clone):
     clone.write("src/bin/old.rs", "fn main() {}")
     clone.write("run/ignored", "")
     clone.commit()
-    in_copy(clone, "cargo build && $CARGO_TARGET_DIR/debug/old && touch left && echo >src/lib.rs")
+    in_copy(clone, "cargo build --profile checked && $CARGO_TARGET_DIR/checked/old && touch left && echo >src/lib.rs")
     clone.run("rm", "src/deleted.rs", "src/bin/old.rs")
-    in_copy(clone, "test ! -e left -a ! -e run -a ! -e $CARGO_TARGET_DIR/debug/old")
+    in_copy(clone, "test ! -e left -a ! -e run -a ! -e $CARGO_TARGET_DIR/checked/old")
     check("file not found for module" in in_copy(clone, "cargo build", 101), "the build fails for another reason")
 
 

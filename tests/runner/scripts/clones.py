@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.harness.broker import REPOSITORY
 from tests.harness.checks import check
 
-MANIFEST = '[package]\nname = "yeoul-server"\nversion = "0.1.0"\nedition = "2024"\n'
+MANIFEST = '[package]\nname = "yeoul-server"\nversion = "0.1.0"\nedition = "2024"\n[profile.checked]\ninherits = "dev"\n'
 
 
 class Clone:
@@ -39,7 +39,7 @@ class Clone:
 
     def run(self, *command, code=0, **variables):
         """Checks the exit code, and returns all output."""
-        inherited = {name: value for name, value in os.environ.items() if name not in ("SEED", "MINUTES")}
+        inherited = {name: value for name, value in os.environ.items() if name not in ("SEED", "MINUTES", "YEOUL")}
         done = subprocess.run(command, cwd=self.path, env={**inherited, "YEOUL_CACHE": str(self.cache), **variables},
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900)
         check(done.returncode == code, f"{command} exited with {done.returncode}: {done.stdout}")

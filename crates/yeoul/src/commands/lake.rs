@@ -72,7 +72,7 @@ fn remedy(own: &Path) -> String {
         Some("release") => " --release".to_owned(),
         Some(name) => format!(" --profile {name}"),
     };
-    format!("Build it with `cargo build{profile} -p {PROGRAM}`")
+    format!("Build it with `cargo build{profile}`")
 }
 
 #[cfg(test)]
@@ -87,7 +87,7 @@ mod tests {
             assert!(remedy(&own).contains("`packaging/install`"));
             std::fs::create_dir(target.path().join(directory)).unwrap();
             std::fs::write(own.with_file_name(".cargo-lock"), "").unwrap();
-            assert_eq!(remedy(&own), format!("Build it with `cargo build{flags} -p yeoul-lake`"));
+            assert_eq!(remedy(&own), format!("Build it with `cargo build{flags}`"));
         }
     }
 }

@@ -12,11 +12,11 @@ from tests.onboarding.packaging.image.pages import commands_of
 
 DOWNLOADS = CACHE / "docker-build"
 BUILD_SECONDS_MAX = 2 * 3600
-# The optimizer would need more than an hour of CPU time. `rustflags` also overrides the levels of single packages.
+# The optimizer would need almost an hour of CPU time. `rustflags` also overrides the levels of single packages.
 CARGO_SETTINGS = """
 source.crates-io.replace-with = "local"
 source.local.directory = "/crates"
-profile.archive = { opt-level = 0, lto = "off", codegen-units = 16 }
+profile.release = { opt-level = 0, codegen-units = 16 }
 build.rustflags = ["-Copt-level=0", "-Cdebug-assertions=off"]
 """
 

@@ -15,13 +15,14 @@ mod support;
 mod watchdog;
 mod world;
 
-use seeds::{Simulation, seeds};
+use host::sim::seeds;
+use seeds::Simulation;
 
 const BROKER: Simulation = Simulation { simulate: world::simulate, replay_test: "one_seed" };
 
 #[test]
 fn acknowledged_records_survive_power_failures() {
-    BROKER.run_all(seeds("SIMULATIONS", 20));
+    BROKER.run_all(seeds("SIMULATIONS", 0..20));
 }
 
 #[test]
@@ -31,7 +32,7 @@ fn an_acknowledgement_before_the_flush_is_found() {
 
 #[test]
 fn a_replay_in_another_process_gives_the_same_run() {
-    BROKER.check_replays(seeds("REPLAYS", 6));
+    BROKER.check_replays(seeds("REPLAYS", 0..6));
 }
 
 #[test]

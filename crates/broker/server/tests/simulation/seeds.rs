@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use host::sim::SimDisk;
+use host::sim::{SimDisk, variable};
 use host::threads::uptime;
 
 use crate::history::History;
@@ -33,16 +33,6 @@ impl Run {
         let disk_traces = disks.into_iter().map(SimDisk::trace).collect();
         Run { disk_traces, thread_trace: sim::thread_trace(), records: history.records(), duration: uptime(), events }
     }
-}
-
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().expect("the variable is a number"))
-}
-
-/// Returns the seeds of a test. `SEED` sets the first seed, and the variable `name` their number.
-pub fn seeds(name: &str, count: u64) -> Range<u64> {
-    let first = variable("SEED", 0);
-    first..first + variable(name, count)
 }
 
 pub struct Simulation {
@@ -112,6 +102,6 @@ impl Simulation {
 
     /// Runs the seed `SEED` with its log.
     pub fn replay(&self) {
-        println!("{:?}", log::print_during(|| self.run(variable("SEED", 0))));
+        println!("{:?}", log::print_during(|| self.run(variable("SEED").unwrap_or(0))));
     }
 }

@@ -11,6 +11,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
+use host::sim::{seeds, variable};
+
 use super::cluster::{Cluster, Weather};
 use super::disk::Disk;
 use super::node::{Node, configured_voters, voter};
@@ -284,19 +286,15 @@ impl Drop for Named {
     }
 }
 
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|value| value.parse().ok())
-}
-
 #[test]
 fn random_schedules_keep_all_committed_records_and_recover() {
     if let Some(seed) = variable("KRAFT_SEED") {
         return Schedule::new(seed, None, true).run();
     }
-    let first = variable("SEED").unwrap_or(0);
-    let count = variable("KRAFT_SCHEDULES").unwrap_or(5_000);
+    let seeds = seeds("KRAFT_SCHEDULES", 0..5_000);
+    let count = seeds.end - seeds.start;
     let begin = Instant::now();
-    for seed in first..first + count {
+    for seed in seeds {
         let _named = Named(seed);
         Schedule::new(seed, None, false).run();
     }

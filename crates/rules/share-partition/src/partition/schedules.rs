@@ -14,6 +14,8 @@
 
 use std::collections::BTreeMap;
 
+use host::sim::seeds;
+
 use super::*;
 use crate::{AcknowledgementBatch, Acknowledgements};
 
@@ -362,9 +364,7 @@ impl World {
 
 #[test]
 fn random_schedules_keep_the_invariants() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
-    let first = number("SEED", 0);
-    for seed in first..first + number("SHARE_SCHEDULES", 200) {
+    for seed in seeds("SHARE_SCHEDULES", 0..200) {
         let run = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);
             for _ in 0..STEPS {

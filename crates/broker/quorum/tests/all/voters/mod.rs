@@ -16,6 +16,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use cluster::{Cluster, pause};
+use host::sim::{seeds, variable};
 use host::threads::uptime;
 use sim::{Schedule, block_on};
 use tracing_subscriber::fmt::format::Writer;
@@ -120,21 +121,17 @@ async fn lose_power_during_write(cluster: &mut Cluster, id: usize) {
     cluster.lose_power(&[id]).await;
 }
 
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().expect("the variable is a number"))
-}
-
 #[test]
 fn acknowledged_changes_survive_power_failures_and_cut_links() {
-    let first = variable("SEED", 0);
-    let count = variable("SIMULATIONS", SIMULATIONS);
-    let acknowledged: u64 = (first..first + count).map(|seed| random_faults(seed).acknowledged as u64).sum();
+    let seeds = seeds("SIMULATIONS", 0..SIMULATIONS);
+    let count = seeds.end - seeds.start;
+    let acknowledged: u64 = seeds.map(|seed| random_faults(seed).acknowledged as u64).sum();
     assert!(acknowledged > 20 * count, "with only {acknowledged} acknowledged changes, the test proves little");
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let seed = variable("SEED", SIMULATIONS);
+    let seed = variable("SEED").unwrap_or(SIMULATIONS);
     assert_eq!(random_faults(seed), random_faults(seed));
 }
 
@@ -142,5 +139,5 @@ fn the_same_seed_gives_the_same_run() {
 fn one_seed() {
     let time: fn(&mut Writer<'_>) -> std::fmt::Result = |line| write!(line, "{:.3}", uptime().as_secs_f64());
     let log = tracing_subscriber::fmt().with_timer(time).with_ansi(false).with_test_writer();
-    tracing::subscriber::with_default(log.finish(), || println!("{:?}", random_faults(variable("SEED", 10))));
+    tracing::subscriber::with_default(log.finish(), || println!("{:?}", random_faults(variable("SEED").unwrap_or(10))));
 }

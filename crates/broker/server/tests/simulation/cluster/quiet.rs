@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 
 use super::events::Event;
 use super::faults::Fault;
@@ -10,7 +10,6 @@ use super::features::Feature;
 use super::layout::Layout;
 use super::{Cluster, simulate_faults};
 use crate::log::warnings_during;
-use crate::seeds::seeds;
 
 /// The simulation usually has such short limits that a busy broker exceeds them. None of these is above its default.
 const SETTINGS: &[(&str, &str)] = &[
@@ -65,7 +64,7 @@ fn expect_only(true_warnings: &[&str], event: impl FnOnce()) {
 
 #[test]
 fn a_rolling_restart_and_failovers_log_no_error_and_no_false_warning() {
-    for seed in seeds("QUIET_CLUSTERS", 2) {
+    for seed in seeds("QUIET_CLUSTERS", 0..2) {
         simulate_faults(seed, tiered_layout(seed), SETTINGS, |cluster| {
             cluster.run_until("the tier has records", |cluster| cluster.clients.events.contains(Event::TieredRecord));
             for fault in [Fault::Pause, Fault::Kill] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use host::sim::DiskSpeed;
+use host::sim::{DiskSpeed, seeds};
 use host::threads::uptime;
 use net::Link;
 use protocol::ErrorCode;
@@ -20,7 +20,6 @@ use super::layout::Layout;
 use super::node::ip;
 use super::{CLIENTS, Cluster, simulate_faults};
 use crate::clients::fetch_offset;
-use crate::seeds::seeds;
 use crate::support::{fetch, produce};
 use crate::world::now_ms;
 
@@ -49,7 +48,7 @@ fn scenario(mut layout: Layout, settings: &[(&str, &str)], faults: impl Fn(&mut 
             cluster.are_clients_paused = false;
         });
     };
-    let run_all = || seeds("SILENCES", 1).for_each(run);
+    let run_all = || seeds("SILENCES", 0..1).for_each(run);
     if std::env::var_os("RUST_LOG").is_some() { crate::log::print_during(run_all) } else { run_all() }
 }
 

@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use host::sim::DiskSpeed;
+use host::sim::{DiskSpeed, seeds};
 use host::threads::uptime;
 use host::{Disk, OpenMode};
 use tracing::info;
@@ -21,7 +21,7 @@ use super::events::Event;
 use super::features::Feature;
 use super::layout::Layout;
 use super::node::Node;
-use crate::seeds::{Run, Simulation, seeds};
+use crate::seeds::{Run, Simulation};
 use crate::world::DATA;
 
 /// The time in which all replicas return to the ISR after a restart, and then copy newer records.
@@ -168,7 +168,7 @@ fn simulate_restore(seed: u64, settings: &[(&str, &str)]) -> Run {
 
 #[test]
 fn no_record_is_lost_if_a_controller_returns_from_a_snapshot() {
-    RESTORE.run_all(seeds("RESTORES", 1));
+    RESTORE.run_all(seeds("RESTORES", 0..1));
 }
 
 #[test]

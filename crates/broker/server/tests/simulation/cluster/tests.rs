@@ -1,7 +1,9 @@
 //! The seeds that run with every change.
 
+use host::sim::seeds;
+
 use super::events::Event;
-use crate::seeds::{Simulation, seeds};
+use crate::seeds::Simulation;
 
 /// This number of seeds reaches even the rarest operation.
 const SEEDS_FOR_ALL_EVENTS: usize = 400;
@@ -10,7 +12,7 @@ const REGISTRY: Simulation = Simulation { simulate: super::simulate_registry, re
 
 #[test]
 fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
-    let seeds = seeds("CLUSTERS", 10);
+    let seeds = seeds("CLUSTERS", 0..10);
     let events = CLUSTER.run_all(seeds.clone());
     println!("seeds with each operation: {events:?}");
     let missing = Event::COUNT - events.len();
@@ -19,7 +21,7 @@ fn a_cluster_keeps_its_promises_and_recovers_from_random_faults() {
 
 #[test]
 fn a_replay_of_a_cluster_gives_the_same_run() {
-    CLUSTER.check_replays(seeds("REPLAYS", 4));
+    CLUSTER.check_replays(seeds("REPLAYS", 0..4));
 }
 
 #[test]
@@ -29,7 +31,7 @@ fn replicas_that_acknowledge_from_memory_are_found() {
 
 #[test]
 fn the_schema_registry_never_loses_or_reuses_an_id() {
-    REGISTRY.run_all(seeds("REGISTRIES", 4));
+    REGISTRY.run_all(seeds("REGISTRIES", 0..4));
     REGISTRY.check_replays(0..1);
 }
 

@@ -160,7 +160,7 @@ fn check(suffix: &str, damages: &[Damage]) {
         let runs = match damage {
             Damage::Missing | Damage::Outdated => 1..3,
             Damage::Shortened | Damage::ShortWrites => 1..7,
-            Damage::FlippedBit => seeds("RUNS", 20),
+            Damage::FlippedBit => seeds("RUNS", 0..20),
         };
         for seed in runs {
             Schedule::run(seed, 0, || run(suffix, *damage, seed));

@@ -165,7 +165,7 @@ fn from(offset: i64) -> ReadRequest {
 #[sim::test]
 fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
     let batches = batches();
-    for seed in seeds("REPAIRS", 30) {
+    for seed in seeds("REPAIRS", 0..30) {
         let random = SeededRandom::new(seed);
         let replicas = [(); 3].map(|()| Replica::with(&batches));
         let first = random.below(20) as usize;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Random;
-use host::sim::{SeededRandom, SimDisk};
+use host::sim::{SeededRandom, SimDisk, variable};
 use host::threads::channel;
 use sim::Schedule;
 use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions};
@@ -112,18 +112,11 @@ fn run(mix: &Mix, seed: u64) {
     }
 }
 
-/// Returns the seeds of the mixes to run.
-fn mixes(usual: u64) -> std::ops::Range<u64> {
-    let variable = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    let seed = variable("SEED").unwrap_or(1);
-    seed..seed + variable("JOURNAL_MIXES").unwrap_or(usual)
-}
-
 #[test]
 fn a_small_journal_accepts_records_of_all_sizes_and_loses_none() {
     let options = LogDirOptions { journal_bytes_max: 0, ..journal_options() };
     let mix = Mix { appends: 12, record_bytes_max: 2 * 1024 * 1024 - 200, options };
-    for seed in mixes(30) {
+    for seed in seeds("JOURNAL_MIXES", 0..30) {
         Schedule::run(seed, 8, || run(&mix, seed));
     }
 }
@@ -133,7 +126,7 @@ fn the_journal_accepts_records_that_are_much_larger_than_itself() {
     let is_nightly = std::env::var_os("JOURNAL_MIXES").is_some();
     let record_bytes_max = if is_nightly { 100_000_000 } else { 20_000_000 };
     let mix = Mix { appends: 5, record_bytes_max, options: default_options() };
-    let seed = mixes(1).start;
+    let seed = variable("SEED").unwrap_or(1);
     Schedule::run(seed, 8, || run(&mix, seed));
 }
 

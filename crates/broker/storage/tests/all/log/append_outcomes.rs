@@ -126,7 +126,7 @@ fn check_log(log: &Log, acknowledged: &[u32], context: &str) {
 
 #[test]
 fn appends_fail_without_a_loss_when_the_ring_is_full_and_segments_cannot_be_written() {
-    for seed in seeds("RUNS", 120) {
+    for seed in seeds("RUNS", 0..120) {
         Schedule::run(seed, 2, || {
             let mut appends = Appends::new(seed, LogDirOptions { journal_bytes_max: 0, ..small_options() });
             appends.disk.fail_writes(".log", ErrorKind::StorageFull);
@@ -140,7 +140,7 @@ fn appends_fail_without_a_loss_when_the_ring_is_full_and_segments_cannot_be_writ
 
 #[test]
 fn a_disk_that_becomes_full_while_the_journal_stalls_keeps_the_queued_appends() {
-    for seed in seeds("RUNS", 60) {
+    for seed in seeds("RUNS", 0..60) {
         Schedule::run(seed, 2, || {
             let options = LogDirOptions { journal_bytes_min: 512 * 1024, ..journal_options() };
             let mut appends = Appends::new(seed, options);
@@ -162,7 +162,7 @@ fn a_disk_that_becomes_full_while_the_journal_stalls_keeps_the_queued_appends() 
 
 #[test]
 fn large_and_small_appends_have_one_outcome_on_a_disk_that_is_full_now_and_then() {
-    for seed in seeds("RUNS", 60) {
+    for seed in seeds("RUNS", 0..60) {
         Schedule::run(seed, 2, || {
             let random = SeededRandom::new(seed);
             let large_write_bytes = Some(3_000 + random.below(30_000) as usize);

@@ -278,7 +278,7 @@ fn on_a_full_disk_the_journal_accepts_large_appends_with_the_same_offsets() {
 
 #[test]
 fn a_failed_flush_loses_no_record_that_was_only_in_the_page_cache() {
-    for seed in seeds("FLUSHES", 300) {
+    for seed in seeds("FLUSHES", 0..300) {
         let kind = if seed % 2 == 0 { io::ErrorKind::Other } else { io::ErrorKind::StorageFull };
         Schedule::run(seed, 8, || fail_a_flush(seed, kind));
     }
@@ -470,7 +470,7 @@ fn the_journal_does_not_continue_after_records_that_a_failed_flush_has_lost() {
 /// A checkpoint and a truncation flush the same file, and the kernel reports the lost write to only one of them.
 #[test]
 fn a_flush_does_not_count_if_a_simultaneous_one_fails() {
-    for seed in seeds("FLUSHES", 20) {
+    for seed in seeds("FLUSHES", 0..20) {
         Schedule::run(seed, 2, || {
             let disk = SimDisk::new();
             let (dir, _) = open(&disk, 1);

@@ -325,8 +325,9 @@ fn run_and_crash_now(seed: u64, first_cut: u64) {
 
 #[test]
 fn truncated_records_stay_away_and_acknowledged_ones_remain_after_a_power_failure_at_any_change() {
-    for seed in seeds("TRUNCATIONS", 200) {
-        run_and_crash(seed, seed % 250);
+    for seed in seeds("TRUNCATIONS", 0..200) {
+        // The factor spreads the first seeds over all changes.
+        run_and_crash(seed, seed * 37 % 250);
     }
 }
 

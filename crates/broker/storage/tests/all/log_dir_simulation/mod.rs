@@ -32,7 +32,7 @@ fn a_log_directory_keeps_its_promises_with_any_settings_and_faults() {
         let thread = std::thread::Builder::new().name(format!("seed {seed}")).spawn(move || run(seed));
         thread.expect("a thread").join().is_err()
     };
-    let failed: Vec<u64> = seeds("LOG_DIRS", 60).filter(fails).take(FAILURES_MAX).collect();
+    let failed: Vec<u64> = seeds("LOG_DIRS", 0..60).filter(fails).take(FAILURES_MAX).collect();
     assert!(failed.is_empty(), "these seeds fail: {failed:?}. Replay one with `SEED=<seed> LOG_DIRS=1 RUST_LOG=debug`");
 }
 

@@ -3,13 +3,13 @@
 
 pub mod aborted;
 
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::Host;
+pub use host::sim::seeds;
 use host::sim::{ManualClock, ScheduleClock, SeededRandom, SimDisk};
 use host::threads::{sleep, uptime};
 use protocol::Uuid;
@@ -46,14 +46,6 @@ pub fn host_at(disk: &SimDisk, seed: u64, clock: &Arc<ManualClock>) -> Host {
 pub fn scheduled_host(disk: &SimDisk, seed: u64) -> Host {
     let clock = Arc::new(ScheduleClock { started_ms: NOW_MS });
     Host { disk: Arc::new(disk.process()), clock, random: Arc::new(SeededRandom::new(seed)) }
-}
-
-/// Returns the random seeds of a test. The environment variable `variable` can change their number, and `SEED` the
-/// first one.
-pub fn seeds(variable: &str, count: u64) -> Range<u64> {
-    let value = |name| std::env::var(name).ok().and_then(|value| value.parse().ok());
-    let first = value("SEED").unwrap_or(1);
-    first..first + value(variable).unwrap_or(count)
 }
 
 /// Returns options for a small journal.

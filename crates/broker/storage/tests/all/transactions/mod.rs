@@ -156,8 +156,9 @@ fn run_and_crash(seed: u64, cut: u64) {
 
 #[test]
 fn aborted_transactions_are_known_after_a_power_failure_at_any_change_of_the_disk() {
-    for seed in seeds("CRASHES", 160) {
-        sim::Schedule::run(seed, 8, || run_and_crash(seed, (seed - 1) % 160));
+    for seed in seeds("CRASHES", 0..160) {
+        // The factor spreads the first seeds over all changes.
+        sim::Schedule::run(seed, 8, || run_and_crash(seed, seed * 37 % 160));
     }
 }
 

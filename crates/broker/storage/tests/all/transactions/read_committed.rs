@@ -108,7 +108,7 @@ fn race(high_watermark: i64, expected: usize, change: fn(&Host, &Arc<LogDir>, &A
         assert_eq!(consume(&log), expected, "seed {seed}");
         aborted::check_hidden_records(&log, &format!("seed {seed}"));
     };
-    for seed in seeds("RACES", 40) {
+    for seed in seeds("RACES", 0..40) {
         sim::Schedule::run(seed, 4 << (seed % 8), || run(seed));
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::{BrokerState, Lifecycle};
+use host::sim::seeds;
 use protocol::messages::{AlterPartitionRequest, MetadataRecord};
 
 use crate::brokers::invariants::*;
@@ -265,8 +266,7 @@ impl World {
 
 #[test]
 fn random_schedules_keep_the_invariants() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
-    for seed in (number("SEED", 0)..).take(number("CONTROLLER_SCHEDULES", 500) as usize) {
+    for seed in seeds("CONTROLLER_SCHEDULES", 0..500) {
         assert_eq!(World::new(seed, None).run(), Ok(()), "SEED={seed}");
     }
 }

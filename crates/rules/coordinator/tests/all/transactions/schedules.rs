@@ -3,7 +3,7 @@
 use std::panic::catch_unwind;
 
 use coordinator::transactions::{Action, Request, Settings};
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 
 use crate::transactions::client::{Attempt, Client, TIMEOUT_MS, TRANSACTIONAL_IDS};
 use crate::transactions::cluster::Cluster;
@@ -227,15 +227,15 @@ pub fn run(seed: u64, fault: Option<Fault>, prints: bool) -> usize {
 
 #[test]
 fn the_invariants_hold_in_random_schedules() {
-    let [first, count] = [("SEED", 1), ("TRANSACTION_SCHEDULES", 2_000)]
-        .map(|(name, default)| std::env::var(name).map_or(default, |value| value.parse().unwrap()));
+    let seeds = seeds("TRANSACTION_SCHEDULES", 0..2_000);
+    let count = seeds.end - seeds.start;
     let run_or_explain = |seed| {
         catch_unwind(|| run(seed, None, false)).unwrap_or_else(|_| {
             println!("SEED={seed} TRANSACTION_SCHEDULES=1 fails:");
             run(seed, None, true)
         })
     };
-    let commits: usize = (first..first + count).map(run_or_explain).sum();
+    let commits: usize = seeds.map(run_or_explain).sum();
     println!("{commits} commits in {count} schedules");
     assert!(count < 100 || commits as u64 > count, "the producers make too little progress");
 }

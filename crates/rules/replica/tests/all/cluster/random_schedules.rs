@@ -2,7 +2,7 @@
 
 use std::panic::catch_unwind;
 
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 
 use crate::cluster::faults::Fault;
 use crate::cluster::world::{Event, World};
@@ -135,10 +135,6 @@ fn disturb(random: &SeededRandom, world: &mut World, mix: &Mix, events: usize, p
     }
 }
 
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
-}
-
 #[test]
 fn acknowledged_records_survive_random_schedules() {
     run_seeds(run, 1);
@@ -150,10 +146,8 @@ fn two_brokers_and_a_witness_keep_their_invariants_in_random_schedules() {
 }
 
 /// A schedule of `run` counts as `cost` schedules.
-fn run_seeds(run: fn(u64, Option<Fault>, bool), cost: u64) {
-    let first = variable("SEED", 1);
-    let schedules = variable("REPLICA_SCHEDULES", 10_000);
-    for seed in first..first + schedules.div_ceil(cost) {
+fn run_seeds(run: fn(u64, Option<Fault>, bool), cost: usize) {
+    for seed in seeds("REPLICA_SCHEDULES", 0..10_000).step_by(cost) {
         if catch_unwind(|| run(seed, None, false)).is_err() {
             println!("SEED={seed} REPLICA_SCHEDULES=1 fails:");
             run(seed, None, true);

@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 
 use config::{ConsumerGroups, MigrationPolicy};
 use coordinator::{GroupSummary, GroupType, Settings};
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 use protocol::ErrorCode;
 use protocol::coordinator_record::{decode_key, decode_value};
 use protocol::messages::{CoordinatorRecordKey as Key, CoordinatorRecordValue as Value};
@@ -305,15 +305,15 @@ fn run(seed: u64, prints: bool) -> usize {
 
 #[test]
 fn the_invariants_hold_in_random_schedules() {
-    let [first, count] = [("SEED", 1), ("GROUP_SCHEDULES", 200)]
-        .map(|(name, default)| std::env::var(name).map_or(default, |value| value.parse().unwrap()));
+    let seeds = seeds("GROUP_SCHEDULES", 0..200);
+    let count = seeds.end - seeds.start;
     let run_or_explain = |seed| {
         catch_unwind(|| run(seed, false)).unwrap_or_else(|_| {
             println!("SEED={seed} GROUP_SCHEDULES=1 fails:");
             run(seed, true)
         })
     };
-    let conversions: usize = (first..first + count).map(run_or_explain).sum();
+    let conversions: usize = seeds.map(run_or_explain).sum();
     println!("{conversions} conversions in {count} schedules");
     assert!(count < 100 || conversions as u64 > count / 4, "the groups convert too rarely");
 }

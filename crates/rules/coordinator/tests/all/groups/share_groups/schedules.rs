@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 
 use config::ShareGroups;
 use coordinator::{GroupType, Request, Settings, ShareRequest, StateAction, StateChange};
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 use protocol::coordinator_record::decode_key;
 use protocol::messages::{
     ConsumerGroupHeartbeatRequest, CoordinatorRecordKey as Key, JoinGroupRequest, OffsetCommitRequest,
@@ -429,15 +429,15 @@ fn run(seed: u64, prints: bool) -> bool {
 
 #[test]
 fn the_invariants_hold_in_random_schedules() {
-    let [first, count] = [("SEED", 1), ("GROUP_SCHEDULES", 100)]
-        .map(|(name, default)| std::env::var(name).map_or(default, |value| value.parse().unwrap()));
+    let seeds = seeds("GROUP_SCHEDULES", 0..100);
+    let count = seeds.end - seeds.start;
     let run_or_explain = |seed: &u64| {
         catch_unwind(|| run(*seed, false)).unwrap_or_else(|_| {
             println!("SEED={seed} GROUP_SCHEDULES=1 fails:");
             run(*seed, true)
         })
     };
-    let productive = (first..first + count).filter(run_or_explain).count();
+    let productive = seeds.filter(run_or_explain).count();
     println!("members received partitions in {productive} of {count} schedules");
     assert!(count < 100 || productive as u64 > count / 2, "the members receive partitions too rarely");
 }

@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 
 use config::StreamsGroups;
 use coordinator::Settings;
-use host::sim::SeededRandom;
+use host::sim::{SeededRandom, seeds};
 use protocol::ErrorCode;
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
@@ -295,9 +295,8 @@ fn run(seed: u64, prints: bool) {
 
 #[test]
 fn the_invariants_hold_in_random_schedules() {
-    let [first, count] = [("SEED", 1), ("GROUP_SCHEDULES", 40)]
-        .map(|(name, default)| std::env::var(name).map_or(default, |value| value.parse().unwrap()));
-    for seed in (first..first + count).filter(|seed| catch_unwind(|| run(*seed, false)).is_err()) {
+    let seeds = seeds("GROUP_SCHEDULES", 0..40);
+    for seed in seeds.filter(|seed| catch_unwind(|| run(*seed, false)).is_err()) {
         println!("SEED={seed} GROUP_SCHEDULES=1 fails:");
         run(seed, true);
     }
