@@ -1,6 +1,7 @@
 """A PostgreSQL server with logical decoding, and Debezium's connector for it."""
 
 import contextlib
+import fcntl
 import os
 import re
 import shutil
@@ -30,13 +31,15 @@ def download(artifact, folder):
 
 
 def plugins():
-    """The folder with Debezium's connector. Maven downloads it once."""
+    """The folder with Debezium's connector. Maven downloads it once, also if two suites run side by side."""
     folder = CACHE / f"debezium-{DEBEZIUM}"
-    if not folder.exists():
-        with tempfile.TemporaryDirectory(dir=CACHE) as work:
-            download(f"io.debezium:debezium-connector-postgres:{DEBEZIUM}:tar.gz:plugin", work)
-            shutil.unpack_archive(next(Path(work).glob("*.tar.gz")), f"{work}/plugins")
-            Path(work, "plugins").rename(folder)
+    with open(CACHE / "debezium.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            with tempfile.TemporaryDirectory(dir=CACHE) as work:
+                download(f"io.debezium:debezium-connector-postgres:{DEBEZIUM}:tar.gz:plugin", work)
+                shutil.unpack_archive(next(Path(work).glob("*.tar.gz")), f"{work}/plugins")
+                Path(work, "plugins").rename(folder)
     return folder
 
 

@@ -13,7 +13,7 @@ def main():
     if default_kind() != "yeoul":
         print("-     the wrappers start only Yeoul", flush=True)
         return suite.end()
-    for area in selected(suite, ["page", "python", "node"], long=["java", "go", "pip"]):
+    for area in selected(suite, ["page", "python", "node"], long=["java", "go"], by_name=["pip"]):
         with new_project() as project:
             importlib.import_module(f"{__package__}.{area}").run(suite, project)
     return suite.end()

@@ -5,4 +5,4 @@ import sys
 from tests.harness.suite import run_areas
 
 if __name__ == "__main__":
-    sys.exit(run_areas(__package__, ["builds", "searches", "nights", "resources", "workflows"]))
+    sys.exit(run_areas(__package__, ["builds", "searches", "nights", "gates", "programs", "resources", "workflows"]))
