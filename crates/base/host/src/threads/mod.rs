@@ -16,7 +16,7 @@ pub use channel::{Receiver, Sender, channel};
 pub use condvar::{Condvar, WaitTimeoutResult};
 pub use locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, unlocked};
 pub use scheduler::{Scheduler, simulate};
-pub use spawn::{JoinHandle, ScopedJoinHandle, spawn, spawn_scoped};
+pub use spawn::{JoinHandle, spawn};
 
 /// Returns the time since a fixed but arbitrary moment. In a simulation, this is the simulated time.
 pub fn uptime() -> Duration {

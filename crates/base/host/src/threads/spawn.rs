@@ -2,7 +2,7 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::thread::{Builder, Result, Scope};
+use std::thread::{Builder, Result};
 
 use super::{Receiver, channel, scheduler};
 
@@ -39,43 +39,6 @@ pub fn spawn<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 's
     let work = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
     scheduler.spawn(name, Box::new(work));
     Ok(JoinHandle(Running::Simulated(result)))
-}
-
-/// A thread that borrows from its scope.
-pub struct ScopedJoinHandle<'scope, T>(RunningScoped<'scope, T>);
-
-enum RunningScoped<'scope, T> {
-    Real(std::thread::ScopedJoinHandle<'scope, T>),
-    Simulated(T),
-}
-
-impl<T> ScopedJoinHandle<'_, T> {
-    /// Blocks until the thread ends.
-    ///
-    /// # Errors
-    /// The payload of its panic.
-    pub fn join(self) -> Result<T> {
-        match self.0 {
-            RunningScoped::Real(thread) => thread.join(),
-            RunningScoped::Simulated(value) => Ok(value),
-        }
-    }
-}
-
-/// Starts a thread that can borrow from the caller. In a simulation, `work` runs before this returns.
-///
-/// # Errors
-/// Those of [`spawn`].
-pub fn spawn_scoped<'scope, T: Send + 'scope>(
-    scope: &'scope Scope<'scope, '_>,
-    name: &str,
-    work: impl FnOnce() -> T + Send + 'scope,
-) -> io::Result<ScopedJoinHandle<'scope, T>> {
-    Ok(ScopedJoinHandle(match scheduler::current() {
-        // A kill unwinds a thread only once, so nothing may catch it here.
-        Some(_) => RunningScoped::Simulated(work()),
-        None => RunningScoped::Real(Builder::new().name(name.to_owned()).spawn_scoped(scope, work)?),
-    }))
 }
 
 impl<T> std::fmt::Debug for JoinHandle<T> {

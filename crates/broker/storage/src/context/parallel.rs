@@ -1,35 +1,34 @@
 //! Processes several logs at a time.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 
-use host::threads;
+use host::threads::{self, Mutex};
 
 use crate::error::StorageError;
 
 /// Largest number of threads.
 const THREADS_MAX: usize = 8;
 
-/// Processes all items with several threads, because a disk flushes many files in about the time of one. Calls
-/// `new_worker` for each thread. Returns the first error of a thread, but only after all items are processed.
-pub(crate) fn in_parallel<T, W>(items: &[T], new_worker: impl Fn() -> W + Sync) -> Result<(), StorageError>
+/// Processes all items with several threads, because a disk flushes many files in about the time of one. Each thread
+/// has its own clone of `work`. Returns the first error of a thread, but only after all items are processed.
+///
+/// The threads own their data, because a simulation cannot interleave threads that borrow.
+pub(crate) fn in_parallel<T, W>(items: Vec<T>, mut work: W) -> Result<(), StorageError>
 where
-    T: Sync,
-    W: FnMut(&T) -> Result<(), StorageError>,
+    T: Send + 'static,
+    W: FnMut(T) -> Result<(), StorageError> + Clone + Send + 'static,
 {
-    let next = AtomicUsize::new(0);
-    let run = || {
-        let mut work = new_worker();
-        let mut result = Ok(());
-        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
-            result = result.and(work(item));
-        }
-        result
+    let thread_count = THREADS_MAX.min(items.len());
+    let queue = Arc::new(Mutex::new(items.into_iter()));
+    let mut run = move || {
+        let next = || queue.lock().next();
+        std::iter::from_fn(next).map(&mut work).fold(Ok(()), Result::and)
     };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            (1..THREADS_MAX.min(items.len())).map(|_| threads::spawn_scoped(scope, "yeoul-parallel", run)).collect();
-        let own = run();
-        let joined = threads.into_iter().flatten().map(|thread| thread.join().unwrap_or(Err(StorageError::Closed)));
-        joined.fold(own, Result::and)
-    })
+
+    // This thread works too, so it finishes the items even if no other thread can start.
+    let others: Vec<_> = (1..thread_count).flat_map(|_| threads::spawn("yeoul-parallel", run.clone())).collect();
+    let own = run();
+
+    let joined = others.into_iter().map(|thread| thread.join().unwrap_or(Err(StorageError::Closed)));
+    joined.fold(own, Result::and)
 }

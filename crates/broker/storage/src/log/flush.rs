@@ -10,7 +10,7 @@ use crate::pacing::WriteThrottle;
 impl Log {
     /// Writes all records to the segments that are acknowledged now, and flushes them.
     /// The journal can release them after that.
-    pub(crate) fn flush_acknowledged(&self, throttle: &Mutex<&mut WriteThrottle>) -> Result<(), StorageError> {
+    pub(crate) fn flush_acknowledged(&self, throttle: &Mutex<WriteThrottle>) -> Result<(), StorageError> {
         let end = self.acknowledged_end();
         loop {
             self.segments.destage(&mut throttle.lock())?;

@@ -36,7 +36,7 @@ impl RingFill {
 }
 
 /// The measured speed of the journal.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct WriteThrottle {
     since: Duration,
     journal_bytes: u64,

@@ -12,6 +12,7 @@ use crate::segment::SegmentError;
 
 /// A truncation that has begun. [`run`](Truncation::run) completes it.
 #[must_use]
+#[derive(Clone)]
 pub(crate) struct Truncation {
     log: Arc<Log>,
     /// The new end of the log.
@@ -164,7 +165,7 @@ impl Truncation {
         }
 
         // Step 4.
-        in_parallel(truncations, || |truncation: &Truncation| truncation.apply(last_entry))?;
+        in_parallel(truncations.to_vec(), move |truncation| truncation.apply(last_entry))?;
 
         // Step 5. A start after a crash would take new records below the old offsets for flushed and committed.
         context.store_recovery_points()?;

@@ -63,18 +63,23 @@ fn finish_checkpoint(context: &Context<Log>, up_to: Lsn) -> Result<(), StorageEr
 /// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
 fn flush_logs(logs: &[Arc<Log>], throttle: &mut WriteThrottle) -> Result<(), StorageError> {
     // The threads take turns to write, so that they keep one pace. Only the final flushes of the logs overlap.
-    let throttle = Mutex::new(throttle);
+    let shared = Arc::new(Mutex::new(throttle.clone()));
     let are_many = logs.len() >= MANY_LOGS_MIN;
-    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &throttle, are_many) };
+    let flush = {
+        let throttle = shared.clone();
+        move |log: Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(&log, &throttle, are_many) }
+    };
 
-    if logs.len() >= PARALLEL_LOGS_MIN {
-        in_parallel(logs, || &flush)
+    let flushed = if logs.len() >= PARALLEL_LOGS_MIN {
+        in_parallel(logs.to_vec(), flush)
     } else {
-        logs.iter().map(flush).fold(Ok(()), Result::and)
-    }
+        logs.iter().cloned().map(flush).fold(Ok(()), Result::and)
+    };
+    *throttle = shared.lock().clone();
+    flushed
 }
 
-fn flush_log(log: &Arc<Log>, throttle: &Mutex<&mut WriteThrottle>, is_one_of_many: bool) -> Result<(), StorageError> {
+fn flush_log(log: &Arc<Log>, throttle: &Mutex<WriteThrottle>, is_one_of_many: bool) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
     let flushed = log.flush_acknowledged(throttle);

@@ -78,10 +78,8 @@ impl LogDir {
     }
 
     fn finish_logs(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
-        in_parallel(logs, || {
-            let mut throttle = WriteThrottle::default();
-            move |log: &Arc<Log>| log.segments().destage(&mut throttle).and_then(|()| log.finish())
-        })
+        let mut throttle = WriteThrottle::default();
+        in_parallel(logs.to_vec(), move |log| log.segments().destage(&mut throttle).and_then(|()| log.finish()))
     }
 
     /// Stops all threads. If `drain` is set, the journal thread first writes all queued entries.

@@ -9,6 +9,7 @@ use crate::log::{AppendError, Log, Truncation};
 use crate::log_dir::LogDir;
 
 /// A request to empty a log, and to start it at the tier's end.
+#[derive(Clone)]
 pub struct FullTruncation {
     /// It loses all its records.
     pub log: Arc<Log>,
@@ -32,8 +33,7 @@ impl LogDir {
     }
 
     fn truncate_fully_together(&self, truncations: &[FullTruncation]) -> Result<(), AppendError> {
-        let store = |it: &FullTruncation| it.log.store_base_snapshot(it.offset, it.producers.clone());
-        in_parallel(truncations, || store)?;
+        in_parallel(truncations.to_vec(), |it| it.log.store_base_snapshot(it.offset, it.producers))?;
         let begun = truncations.iter().map(|it| Truncation::begin_full(&it.log, it.offset, it.leader_epoch));
         Ok(Truncation::run_all(&self.context, begun.collect::<Result<_, _>>()?)?)
     }
