@@ -326,7 +326,8 @@ fn apache_kafka_cannot_open_the_metadata_log_until_the_journal_is_removed() {
 #[sim::test]
 fn the_ring_is_reused_and_does_not_exceed_its_limit() {
     let disk = SimDisk::new();
-    let (dir, _) = open(&disk, 1).unwrap();
+    let options = LogDirOptions { journal_bytes_max: 4 * 1024 * 1024, ..small_options() };
+    let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let mut numbers = 0..;
     let mut appended = 0;
