@@ -147,8 +147,8 @@ impl Log {
 
     /// Returns the log end offset when the log last loaded its producer state: at a start, a truncation or a move.
     ///
-    /// That state does not say which markers are committed. Until the high watermark reaches this offset, the last stable
-    /// offset can therefore pass a transaction whose marker only this replica has.
+    /// That state does not say which markers are committed. Until the high watermark reaches this offset, the last
+    /// stable offset can therefore pass a transaction whose marker only this replica has.
     pub fn producers_loaded_at(&self) -> i64 {
         self.state.offsets.producers_loaded_at()
     }
