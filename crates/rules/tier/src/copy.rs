@@ -46,8 +46,8 @@ impl Offsets {
     ///
     /// The end is unknown until all inherited records are committed, for two reasons:
     ///
-    /// - A log that was opened, moved or truncated has forgotten which markers are not committed. The next leader could lack
-    ///   the marker of an uploaded transaction.
+    /// - A log that was opened, moved or truncated has forgotten which markers are not committed. The next leader
+    ///   could lack the marker of an uploaded transaction.
     /// - The cleaner of another replica can have passed the end. A record beyond a full copy could then have displaced
     ///   one inside, and its key would vanish.
     pub fn stable_end(&self) -> Option<i64> {
