@@ -226,6 +226,16 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The age of the backup is unknown for {n} partitions. They wait for a leader, the store or their first copy.",
         "파티션 {n}개의 백업 시점을 알 수 없습니다. 리더, 저장소 또는 첫 복사를 기다리는 중입니다.",
     ),
+    ("The restore point is {time} old.", "복원 지점은 {time} 전 상태입니다."),
+    ("The age of the restore point is unknown.", "복원 지점의 시각을 알 수 없습니다."),
+    (
+        "It omits a partition, so a restore cannot reach one moment.",
+        "복원 지점에 빠진 파티션이 있어 한 시점으로 복원할 수 없습니다.",
+    ),
+    (
+        "Partition {partition} of {topic} delays it.",
+        "{topic} 토픽의 {partition}번 파티션 때문에 복원 지점이 늦어집니다.",
+    ),
     ("The backup of {topic} is {time} old", "{topic} 토픽의 백업이 {time} 전 상태입니다"),
     ("A loss of all disks would lose the newer messages.", "디스크를 모두 잃으면 그 이후의 메시지가 유실됩니다."),
     ("Check the store, and the log of the leader.", "저장소와 리더의 로그를 확인하세요."),

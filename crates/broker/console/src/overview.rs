@@ -191,7 +191,13 @@ fn render(cx: &Context, view: &Overview) -> Page {
                 @if let Some(first) = view.recent_topics.first().filter(|_| is_trial) { (first_run::next_steps(cx, &first.topic)) }
                 (brokers::witness_section(cx))
                 @if let Some(backup) = cx.loaded_sample().and_then(|sample| sample.backup()) {
-                    section { h2 { (t!(cx, "Backup")) } p #backup data-live { (advice::sentence(cx, "", &backup.summary())) } }
+                    section {
+                        h2 { (t!(cx, "Backup")) }
+                        p #backup data-live { (advice::sentence(cx, "", &backup.summary())) }
+                        p #restore-point data-live {
+                            @for sentence in backup.point_summary() { (advice::sentence(cx, "", &sentence)) " " }
+                        }
+                    }
                 }
                 @if !is_trial && !view.disks.is_empty() {
                     section {

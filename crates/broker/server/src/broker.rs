@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::partitions::fetch_sessions::{PartitionKey, TopicKey};
 use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, Partitions};
+use crate::points::Points;
 use crate::schemas::Schemas;
 use crate::security::Security;
 use crate::security::access::Access;
@@ -31,6 +32,7 @@ pub(crate) struct Broker {
     pub(crate) coordinators: Coordinators,
     pub(crate) schemas: Schemas,
     pub(crate) lookups: Lookups,
+    pub(crate) points: Points,
     pub(crate) monitoring: Monitoring,
     pub(crate) api: ApiState,
 }

@@ -16,6 +16,7 @@
 //! | | [`coordinators`] | groups, transactions and share groups |
 //! | | `schemas` | the schema registry: follows and writes the topic `_schemas` |
 //! | | `lookups` | the current value of a key: the indexes of the replicas, and the rounds that ask the leaders |
+//! | | `points` | the rounds that describe the cluster at one moment, for a restore |
 //! | | [`monitoring`] | metrics, the HTTP endpoints, and the console's access to the broker |
 //! | | `api` | the table of supported APIs, and their handlers by area |
 //! | | `lifecycle` | startup and shutdown ([`Server`]), and the publisher that applies committed metadata |
@@ -38,6 +39,7 @@ mod membership;
 mod meters;
 mod node;
 mod partitions;
+mod points;
 mod schemas;
 
 use broker::Broker;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Traffic;
 
@@ -46,6 +46,20 @@ pub struct Condition {
     pub faults: Vec<ReplicaFault>,
     /// A recent error of tiered storage, in English.
     pub tier_error: Option<String>,
+    /// `None` unless this broker runs the rounds for the restore points.
+    pub point: Option<PointStatus>,
+}
+
+/// The newest restore point.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PointStatus {
+    /// A restore returns the cluster as it was this long ago. `None` until the broker has seen a successful round.
+    pub age_ms: Option<i64>,
+    /// Whether the point omits a partition, so that a restore cannot reach one moment.
+    pub is_partial: bool,
+    /// The topic and the number of a partition that delays the next point, or that the point omits.
+    pub delayed_by: Option<(String, i32)>,
 }
 
 /// A fault of a single replica.

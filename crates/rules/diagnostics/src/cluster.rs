@@ -274,6 +274,9 @@ fn restricted_broker(broker: &Broker, may: Permissions<'_>) -> Broker {
     }
     let mut broker = broker.clone();
     broker.condition.faults.retain(|replica| (may.topic)(&replica.topic));
+    if let Some(point) = &mut broker.condition.point {
+        point.delayed_by.take_if(|(topic, _)| !(may.topic)(topic));
+    }
     for disk in &mut broker.disks {
         disk.growing_topic.take_if(|growing| !(may.topic)(&growing.topic));
     }

@@ -10,9 +10,9 @@ use protocol::Uuid;
 use crate::{
     Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Drops, Fault, FetchDelay,
     FullTable, GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading,
-    NameReport, Obstacles, Position, Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault, Retention, Rewind,
-    RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent, TopicReading, WithheldPartition,
-    WitnessDisk,
+    NameReport, Obstacles, PointStatus, Position, Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault,
+    Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent, TopicReading,
+    WithheldPartition, WitnessDisk,
 };
 
 /// A broker with another version counts as silent, which disturbs a rolling upgrade. Two changes need no new version:
@@ -293,7 +293,8 @@ macro_rules! structures {
 structures! {
     Drops { group, topic_id, messages, last_ms }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
+    Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point }
+    PointStatus { age_ms, is_partial, delayed_by }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage; full_tables }
     FullTable { name, setting, bytes_max, principal }
@@ -350,6 +351,7 @@ impl Wire for Reading {
                 dropout.topics.put(out);
             }
         }
+        self.condition.point.put(out);
     }
 
     fn take(input: &mut &[u8]) -> Option<Reading> {
@@ -378,6 +380,9 @@ impl Wire for Reading {
             for dropout in &mut obstacles.setbacks.dropouts {
                 dropout.topics = Wire::take(input)?;
             }
+        }
+        if !input.is_empty() {
+            reading.condition.point = Wire::take(input)?;
         }
         Some(reading)
     }

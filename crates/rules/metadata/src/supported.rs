@@ -65,6 +65,8 @@ pub const ERASURE_VERSION: &str = "yeoul.erasure.version";
 pub const TIER_VERSION: &str = "yeoul.tier.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
+/// A broker registers this feature if it answers the rounds for restore points. Its level stays 0.
+pub const RESTORE_POINTS: &str = "yeoul.restore.points";
 /// A broker registers this feature if one of its log directories ignores the case of names. Its level stays 0.
 pub const IGNORES_CASE: &str = "yeoul.ignores.case";
 /// The controller adds a feature with this prefix and a broker epoch to the registration after a clean restart. The

@@ -1,4 +1,4 @@
-//! The backups of the metadata, of the groups' offsets and of the schemas.
+//! The backups of the metadata, of the groups' offsets and of the schemas, and the [points](crate::point).
 //!
 //! The name of a backup has its position in the log that it copies.
 //! So the late write of a former writer is never the newest.
@@ -30,10 +30,12 @@ pub enum Subject {
     Groups(i32),
     /// A sealed `TierSchemas`, with the records of `_schemas`.
     Schemas,
+    /// A sealed `TierPoint`.
+    Point,
 }
 
 /// `metadata.<epoch>.<offset>`, `schemas.<epoch>.<offset>` or `groups-<partition>.<epoch>.<offset>`.
-/// The order is that of the fields.
+/// A point copies no log, so its name is `point.0.<number of its round>`. The order is that of the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
     /// The contents.
@@ -45,12 +47,18 @@ pub struct BackupName {
 }
 
 impl BackupName {
+    /// Returns the name for the point of a round.
+    pub fn of_point(number: i64) -> BackupName {
+        BackupName { subject: Subject::Point, epoch: 0, offset: number }
+    }
+
     /// Takes a key or a file name. Returns `None` for any other file, also for an unfinished backup.
     pub fn parse(key: &str) -> Option<BackupName> {
         let mut parts = key.rsplit('/').next()?.splitn(3, '.');
         let subject = match parts.next()? {
             "metadata" => Subject::Metadata,
             "schemas" => Subject::Schemas,
+            "point" => Subject::Point,
             other => Subject::Groups(other.strip_prefix("groups-")?.parse().ok()?),
         };
         Some(BackupName { subject, epoch: parts.next()?.parse().ok()?, offset: parts.next()?.parse().ok()? })
@@ -62,6 +70,7 @@ impl fmt::Display for BackupName {
         match self.subject {
             Subject::Metadata => write!(f, "metadata.{}.{}", self.epoch, self.offset),
             Subject::Schemas => write!(f, "schemas.{}.{}", self.epoch, self.offset),
+            Subject::Point => write!(f, "point.{}.{}", self.epoch, self.offset),
             Subject::Groups(partition) => write!(f, "groups-{partition}.{}.{}", self.epoch, self.offset),
         }
     }
@@ -104,7 +113,8 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     let retention_ms = defaults.retention_ms.unwrap_or(-1);
     let retention_bytes = defaults.retention_bytes.map_or(-1, u64::cast_signed);
     let token = image.tiers.id_record().token;
-    let mut backup = TierMetadata { time_ms, token, retention_ms, retention_bytes, ..Default::default() };
+    let takes_points = crate::point::are_known(image);
+    let mut backup = TierMetadata { time_ms, token, takes_points, retention_ms, retention_bytes, ..Default::default() };
     for record in image.records().chain(compaction_defaults(config)) {
         match &record {
             MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}

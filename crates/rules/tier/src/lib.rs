@@ -15,6 +15,7 @@ pub mod gap;
 pub mod manifests;
 pub mod operation;
 pub mod owner;
+pub mod point;
 pub mod restore;
 pub mod retention;
 pub mod schedule;

@@ -28,7 +28,7 @@ use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
 use crate::partitions::scrub::peer_reads;
-use crate::{Broker, lookups, schemas};
+use crate::{Broker, lookups, points, schemas};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 pub(super) const THROTTLE_MAX: Duration = Duration::from_secs(5);
@@ -92,6 +92,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
         Kind::Values => lookups::answer(broker, request.payload).await,
+        Kind::Point => points::answer(broker, request.broker_id, request.payload).await,
         Kind::MetadataEnd => quorum_read::answer_metadata_end(&broker.node, &request.payload),
         Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
@@ -131,6 +132,7 @@ pub(crate) async fn run(
     frame: Bytes,
     forwarder: Option<&Peer>,
 ) -> Result<Bytes, CloseReason> {
+    broker.partitions.tier.rounds.hold.pass().await;
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
     let mut call = Call::new(decode_request_header(&mut reader)?, viewer, Listener::Broker, request_bytes);

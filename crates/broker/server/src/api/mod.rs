@@ -105,8 +105,8 @@ use crate::Broker;
 use crate::coordinators::share::deliveries::Deliveries;
 use crate::membership::active_controller;
 use crate::network::{
-    CloseReason, Done, FileSlice, Finish, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage, Software,
-    Started, connection_limits,
+    CloseReason, Done, FileSlice, Finish, Held, Notes, Peer, Pending, Refusal, Response, Role, Service, Shortage,
+    Software, Started, connection_limits,
 };
 use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
@@ -636,6 +636,18 @@ impl Service for Requests {
 
     fn exhausted(&self, shortage: &Shortage) {
         self.broker.meters.shortages.note(shortage, self.broker.node.host.clock.monotonic());
+    }
+
+    /// Fetches change nothing that a point has, and the commits need them. The round itself needs the other exceptions.
+    fn hold(&self, peer: &Peer, frame: &Bytes) -> Option<Held> {
+        let closure = self.broker.partitions.tier.rounds.hold.closure()?;
+        let key = ApiKey(i16::from_be_bytes(*frame.first_chunk()?));
+        if [ApiKey::FETCH, ApiKey::API_VERSIONS, INSPECT].contains(&key)
+            || self.broker.node.listener_kind(peer.listener) == Listener::Controller
+        {
+            return None;
+        }
+        Some(Box::pin(closure))
     }
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {

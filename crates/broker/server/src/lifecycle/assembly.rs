@@ -39,6 +39,7 @@ use crate::node::tier_store::StoreState;
 use crate::node::{Node, Phase, Scheduler, Shutdown, StartError};
 use crate::partitions::Partitions;
 use crate::partitions::tier::start::Starts;
+use crate::points::Points;
 use crate::schemas::Schemas;
 use crate::security::Security;
 use crate::security::audit::AuditTrail;
@@ -176,6 +177,7 @@ impl Assembly<'_> {
             coordinators: Coordinators::new(&node, &security.client_state),
             schemas: Schemas::new(options.schema_parser.clone()),
             lookups: Lookups::new(options.key_decoder.clone()),
+            points: Points::default(),
             monitoring: Monitoring::new(&node.host, options.console.is_some()),
             meters: Meters::new(node.listeners.len(), Tracer::start(&node)),
             api: ApiState::default(),

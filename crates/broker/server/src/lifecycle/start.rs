@@ -283,6 +283,7 @@ impl Server {
             self.queue.watch_tier(&broker.node, &broker.partitions);
             crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
             crate::coordinators::groups::backup::start(&broker);
+            crate::points::start(&broker);
             crate::lookups::start(&broker);
             jobs.spawn("schema-backup", Phase::Broker, crate::schemas::backup::run(Arc::clone(&broker)));
             if broker.node.config().monitoring.registry_listener.is_some() {

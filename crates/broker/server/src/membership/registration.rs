@@ -44,6 +44,7 @@ pub(crate) fn of_broker(
         listeners: advertised.iter().map(endpoint).collect(),
         features: metadata::registered_features(node.is_witness())
             .chain(store_feature(node))
+            .chain([(metadata::RESTORE_POINTS, 0, 1)])
             .chain(controller::backup_features(&node.config()))
             .chain(ignores_case.then_some((metadata::IGNORES_CASE, 0, 1)))
             .chain(ping_feature(&node.config()))

@@ -197,6 +197,13 @@ impl Checklist<'_> {
         if !tiered.flat_map(|topic| &topic.partitions).all(|it| has_current_copy(it.log)) {
             return unknown("backup", "a tiered partition has no working leader, or its uploads are behind");
         }
+        let Some((age_ms, is_partial)) = self.sample.point().and_then(|it| Some((it.age_ms?, it.is_partial))) else {
+            return unknown("backup", "there is no restore point yet");
+        };
+        if is_partial || age_ms > BackupStatus::LATE_MS {
+            let fix = format!("Follow the steps for this problem in:\n  {}", Command::new("status", self.connection));
+            return failed("backup", "the restore point is late, or omits a partition", &fix);
+        }
         self.passed_if_all_answer("backup")
     }
 

@@ -26,7 +26,7 @@ use super::limits::Limits;
 use super::outbox::Outbox;
 use super::request::Request;
 use super::response::Notes;
-use super::service::{CloseReason, Done, Peer, Refusal, Service};
+use super::service::{CloseReason, Done, Held, Peer, Refusal, Service};
 use super::timing::{Finish, FollowerWait, Timing, Unsent};
 
 /// The size of a read, unless a large frame is being received.
@@ -101,6 +101,8 @@ struct Connection<S: Service> {
     /// The end of a throttle time, or of a pause for memory.
     /// Until then, the connection neither reads nor starts requests.
     muted: Option<Pin<Box<Sleep>>>,
+    /// The wait of the first frame: see [`Service::hold`].
+    held: Option<Held>,
     /// During shutdown, also the time of the last send.
     last_read: Instant,
     follower_wait: FollowerWait,
@@ -150,6 +152,7 @@ impl<S: Service> Connection<S> {
             blocked_at: None,
             read_closed: false,
             muted: None,
+            held: None,
             last_read: Instant::now(),
             follower_wait: FollowerWait::default(),
             idle: Box::pin(tokio::time::sleep(limits.idle_max)),
@@ -234,6 +237,7 @@ impl<S: Service> Connection<S> {
             && unsent_bytes < UNSENT_BYTES_MAX
             && self.muted.is_none()
             && !self.requests.back().is_some_and(Request::blocks_others)
+            && !self.is_held(cx)
             && let Some((frame, results)) = self.next_frame(cx)
         {
             let begun = Instant::now();
@@ -249,6 +253,14 @@ impl<S: Service> Connection<S> {
             progress = true;
         }
         progress
+    }
+
+    fn is_held(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.held.is_none() {
+            self.held = self.frames.front().and_then(|frame| self.service.hold(&self.peer, &frame.bytes));
+        }
+        self.held.take_if(|held| held.as_mut().poll(cx).is_ready());
+        self.held.is_some()
     }
 
     fn unsent_bytes(&self) -> usize {

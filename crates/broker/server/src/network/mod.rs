@@ -31,6 +31,6 @@ pub use limits::Limits;
 pub use listener::{Bounds, Network};
 pub use response::{Notes, Response, ResponsePart};
 pub use service::{
-    CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
+    CloseReason, Done, Held, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
 };
 pub use timing::{Finish, Timing};

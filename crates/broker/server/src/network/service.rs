@@ -22,6 +22,9 @@ use super::timing::Finish;
 /// A future with the result of a request that is not done yet.
 pub type Pending = Pin<Box<dyn Future<Output = Done> + Send>>;
 
+/// A future that completes when a request may start.
+pub type Held = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// The result of a request.
 #[derive(Debug)]
 pub enum Done {
@@ -284,6 +287,11 @@ pub trait Service: Send + Sync + 'static {
 
     /// Called several times a second while a budget is exhausted.
     fn exhausted(&self, _shortage: &Shortage) {}
+
+    /// Returns a short wait, if a request must not start now. The requests behind it wait too.
+    fn hold(&self, _peer: &Peer, _frame: &Bytes) -> Option<Held> {
+        None
+    }
 
     /// Starts a request. Called in the order of arrival. Must not block.
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Self::Ticket, Started);

@@ -42,6 +42,8 @@ pub(crate) enum Kind {
     Values = 10,
     /// The id of a voter, and the end offset of its metadata log (`membership::quorum_read`). Only for controllers.
     MetadataEnd = 11,
+    /// A `TierRoundQuestion` with a step of the round for a restore point, and a `TierRoundReply` (`points`).
+    Point = 12,
 }
 
 impl Kind {
@@ -60,6 +62,7 @@ impl Kind {
             BaseSnapshot,
             Kind::Values,
             Kind::MetadataEnd,
+            Kind::Point,
         ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }

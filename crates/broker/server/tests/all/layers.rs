@@ -7,7 +7,17 @@ use std::path::{Path, PathBuf};
 
 const SERVER: Crate = Crate {
     name: "server",
-    upper_entries: &["coordinators", "schemas", "lookups", "monitoring", "api", "lifecycle", "broker.rs", "lib.rs"],
+    upper_entries: &[
+        "coordinators",
+        "schemas",
+        "lookups",
+        "points",
+        "monitoring",
+        "api",
+        "lifecycle",
+        "broker.rs",
+        "lib.rs",
+    ],
 };
 const STORAGE: Crate = Crate { name: "storage", upper_entries: &["lib.rs"] };
 /// The limit for the files of one folder, without its `mod.rs` and its subfolders.

@@ -108,6 +108,12 @@ impl SavedGroup {
 }
 
 impl GroupCoordinatorState {
+    /// Returns the committed offsets of each group that has any.
+    pub fn committed_offsets(&self) -> impl Iterator<Item = (&str, &Offsets)> {
+        let groups = self.groups.iter().filter(|(_, saved)| !saved.offsets.is_empty());
+        groups.map(|(group_id, saved)| (group_id.as_str(), &saved.offsets))
+    }
+
     fn offsets(&self, group_id: &str) -> Option<&Offsets> {
         self.groups.get(group_id).map(|saved| &saved.offsets)
     }

@@ -58,6 +58,18 @@ impl OffsetState {
 }
 
 impl GroupCoordinatorState {
+    /// Visits each offset that the commit of an open transaction would set, with its group, its producer id, its topic
+    /// and its partition. The offsets of a partition come in log order.
+    pub fn visit_pending_offsets(&self, mut visit: impl FnMut(&str, i64, (&str, i32, &CommittedOffset))) {
+        for (group_id, saved) in &self.groups {
+            for (topic, partition, all) in saved.pending.iter() {
+                for (producer_id, offset) in all.iter().filter_map(|it| Some((it.producer_id, it.offset.as_ref()?))) {
+                    visit(group_id, producer_id, (topic, partition, offset));
+                }
+            }
+        }
+    }
+
     /// Applies the record of an offset. A tombstone also deletes the pending offsets.
     pub(crate) fn apply_offset(&mut self, key: &OffsetKey, value: Option<CommittedOffset>, producer: Option<Producer>) {
         let mut state = self.offset_state(key);

@@ -101,6 +101,12 @@ impl ShareCoordinatorState {
         ShareCoordinatorState { settings, batch_bytes_max: usize::MAX, image, partitions, next_offset: 0 }
     }
 
+    /// Returns the start offset of each share partition that has one.
+    pub fn start_offsets(&self) -> impl Iterator<Item = (&SharePartitionKey, i64)> {
+        let all = self.partitions.iter().map(|(key, partition)| (key, partition.current.progress.start_offset));
+        all.filter(|(_, offset)| *offset >= 0)
+    }
+
     /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). `now_ms` is the
     /// time in milliseconds since 1970.
     ///

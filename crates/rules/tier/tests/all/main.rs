@@ -8,6 +8,7 @@ mod formats;
 mod gap;
 mod operation;
 mod owner;
+mod point;
 mod reading;
 mod restore;
 mod start;

@@ -1,10 +1,10 @@
 //! `yeoul storage restore`: fills a new cluster from the store of a lost one.
 //!
-//! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the defaults
-//!    for topics if its disks are large enough (`space`).
+//! 1. `source` finds the backup of the metadata, and the newest point. The new cluster names its store (`target`), and
+//!    gets the defaults for topics if its disks are large enough (`space`).
 //! 2. `schemas` restores the registry, before any record that needs it.
 //! 3. `partition` copies the objects of each partition, and `tail_backups` joins its newest records.
-//!    Then one request creates the topic.
+//!    Both stop at the point (`moment`). Then one request creates the topic.
 //! 4. When the leaders answer, the `groups` get their offsets.
 //!    Reservations, limits and ACLs come last, because they can lock this command out.
 //! 5. The report tells the operator what remains to do (`steps`).
@@ -16,6 +16,7 @@ mod changes;
 mod deleted_topic;
 mod former_producers;
 mod groups;
+mod moment;
 pub(super) mod offline;
 mod partition;
 mod report;
@@ -44,7 +45,6 @@ use tokio::sync::Semaphore;
 
 use self::report::{PartitionEnd, Report};
 use self::source::Source;
-use self::steps::Application;
 use self::target::{Phase, Target};
 use super::connect;
 use crate::commands::HELP;
@@ -84,6 +84,10 @@ pub struct RestoreArgs {
     /// Restore a kept copy although later erasures have not reached it. You must then repeat them
     #[arg(long, requires = "topic")]
     revive_erased: bool,
+    /// Keep the records after the newest restore point. Applications can then repeat or skip work, and transactions can
+    /// be partial
+    #[arg(long, conflicts_with = "topic")]
+    newest: bool,
     /// Read and verify everything, but write nothing. With --from, this needs no cluster
     #[arg(long)]
     dry_run: bool,
@@ -98,8 +102,8 @@ pub struct RestoreArgs {
     /// [default: as for --from]
     #[arg(long, value_name = "FILE")]
     to_config: Option<PathBuf>,
-    /// Accept topics without a copy, and restore the longest intact range of a damaged or unfinished copy. A compacted
-    /// topic can then lack keys, and have old values or deleted keys
+    /// Accept topics without a copy and partitions that miss the restore point, and restore the longest intact range of
+    /// a damaged or unfinished copy. A compacted topic can then lack keys, and have old values or deleted keys
     #[arg(long = "accept-data-loss", alias = "accept-loss")]
     accept_loss: bool,
     #[command(flatten)]
@@ -188,7 +192,7 @@ fn store_settings(file: Option<&Path>) -> Result<Vec<(String, String)>, Failure>
 
 impl<'a> Restore<'a> {
     fn new(host: &'a Host, args: &'a RestoreArgs, source: Source, target: Option<Target>) -> Restore<'a> {
-        let report = RefCell::new(Report::of(&source, target.is_some()));
+        let report = RefCell::new(Report::of(&source, target.is_some(), args.newest));
         let copies = Semaphore::new(PARALLEL_COPIES);
         let read_bytes = Cell::new(0);
         Restore { host, args, source, target, copies, read_bytes, report }
@@ -274,8 +278,17 @@ impl<'a> Restore<'a> {
             ));
         }
 
+        if ends.iter().any(|it| it.moment_ms.is_some() && it.moment_ms != self.moment_ms()) {
+            self.note_newer([format!("the restore point of topic `{}`", topic.name)]);
+            return Ok(());
+        }
+
         for (number, _) in topic.partitions() {
-            let seen = ends.get(number as usize).map_or(0, PartitionEnd::seen_end);
+            let end = ends.get(number as usize);
+            if end.is_some_and(|it| it.moment_ms.is_some()) {
+                continue;
+            }
+            let seen = end.map_or(0, PartitionEnd::seen_end);
             if partition::stored_end(self, topic, number).await? > seen {
                 self.note_newer([format!("records of {}-{number} from offset {seen}", topic.name)]);
             }
@@ -303,7 +316,7 @@ impl<'a> Restore<'a> {
 
     async fn topics_and_groups(&self) -> Result<(), Failure> {
         // The offsets are read first, so that those of a live source are not ahead of the records.
-        let (groups, damage) = self.source.groups().await?;
+        let (groups, damage) = self.source.offsets().await?;
         self.note_damage(self.source.damage.iter().cloned().chain(damage));
         let restore = async |topic: &Topic| match self.topic(topic, self.topic_request(topic)).await {
             Ok(ends) => self.report.borrow_mut().add_topic(&self.source, topic, ends),
@@ -317,19 +330,18 @@ impl<'a> Restore<'a> {
             self.report.borrow_mut().add_registry(topic);
         }
         self.report.borrow_mut().partitions.sort();
-        let names = BTreeSet::from_iter(self.source.topics().map(|it| &*it.name));
-        let applications = Vec::from_iter(groups.iter().filter_map(|group| Application::of(group, &names)));
+        self.judge_moment().await?;
         let conflicts = self.groups(groups).await?;
+        self.share_groups().await?;
         let recreated = self.recreated().await?;
         let users = self.present_users().await;
         let mut report = self.report.borrow_mut();
         report.note_present_users(&users);
-        report.warn(&applications);
+        report.warn_of_retention();
 
         let flags = &self.args.cluster_flags();
         if recreated.is_empty() && conflicts.is_empty() {
-            report.steps = steps::for_streams(&applications, &names, |topic| report.is_whole(topic), flags);
-            report.steps.extend(steps::for_connect(&names));
+            report.steps = steps::for_applications(report.is_at_moment(), flags);
             report.steps.extend(steps::for_passwords(&self.source.backup.omitted, &users, flags));
             report.steps.extend(steps::for_kept(&self.source.image, &(self.args.store_flags(&self.source) + flags)));
         } else {

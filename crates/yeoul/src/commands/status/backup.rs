@@ -1,6 +1,6 @@
 //! `yeoul backup`: the part of the status that concerns the backup, and the related commands.
 
-use diagnostics::advice::{Check, StatusReport};
+use diagnostics::advice::{BackupStatus, Check, StatusReport};
 use serde_json::json;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
@@ -36,7 +36,7 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
             .await
             .map_err(|failure| Failure::failed(format!("{}\n\n{related}", failure.into_reason())))?;
         let passes = report.checks.iter().all(|check| check.passes == Some(true));
-        let age = report.backup.as_ref().map(|backup| backup.summary().to_string());
+        let age = report.backup.as_ref().map(ages);
         let text = format!(
             "{}\n{}\n{related}",
             verdict(&report.checks, age),
@@ -52,6 +52,12 @@ async fn state(brokers: &Brokers) -> Result<StatusReport, Failure> {
     let mut report = ask(brokers).await?.ok_or_else(|| without_checklist(brokers))?.report;
     report.checks.retain(|check| CHECKS.contains(&check.name.as_str()));
     if report.checks.len() == CHECKS.len() { Ok(report) } else { Err(without_checklist(brokers)) }
+}
+
+/// Returns the age of the copies, and that of the restore point in a second line.
+fn ages(backup: &BackupStatus) -> String {
+    let point = Vec::from_iter(backup.point_summary().iter().map(ToString::to_string));
+    format!("{}\n{}", backup.summary(), point.join(" "))
 }
 
 /// `age` covers only the backed-up topics that the caller may describe, so it is no verdict.

@@ -44,6 +44,8 @@ pub const TEXTS: &[(&str, &str)] = &[
         "백업이 없는 토픽이 있어 디스크를 모두 잃으면 레코드가 유실됩니다",
     ),
     ("the store fails, or the backup is late", "저장소에 장애가 있거나 백업이 늦습니다"),
+    ("there is no restore point yet", "아직 복원 지점이 없습니다"),
+    ("the restore point is late, or omits a partition", "복원 지점이 늦거나 빠진 파티션이 있습니다"),
     ("there are no topics yet", "아직 토픽이 없습니다"),
     ("its age is unknown", "백업 시점을 알 수 없습니다"),
     (

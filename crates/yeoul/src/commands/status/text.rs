@@ -27,8 +27,10 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
         text += &format!("\n{}\n", lines.join("\n  "));
     }
     if let Some(backup) = &report.backup {
-        let summary = backup.summary();
-        text += &format!("\n{}\n", language.say(&summary.to_string(), Phrase::of(&summary).as_slice()));
+        text += "\n";
+        for sentence in [backup.summary()].into_iter().chain(backup.point_summary()) {
+            text += &format!("{}\n", language.say(&sentence.to_string(), Phrase::of(&sentence).as_slice()));
+        }
     }
     text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {

@@ -39,31 +39,44 @@ type Flush = Option<oneshot::Receiver<bool>>;
 
 impl Handle for DeleteRecordsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let access = call.access(broker);
-        let submitted: Vec<_> = requested_offsets(self.topics)
-            .into_iter()
-            .map(|(topic, offsets)| {
-                let checked = access.check(checks::delete_records::TOPIC, &topic);
-                let submit = |(number, offset)| (number, checked.and_then(|()| submit(broker, &topic, number, offset)));
-                let partitions: Vec<_> = offsets.into_iter().map(submit).collect();
-                (topic, partitions)
-            })
-            .collect();
-        let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
-        let node = Arc::clone(&broker.node);
-        // The followers can take long, and their fetches must not wait behind this request.
+        // The store may still lack the records for a restore point.
+        let Some(closure) = broker.partitions.tier.rounds.deletions.closure() else {
+            return delete(broker, call, self);
+        };
+        let broker = Arc::clone(broker);
         Started::LongPoll(Box::pin(async move {
-            let mut response = DeleteRecordsResponse::default();
-            for (name, submitted) in submitted {
-                let mut partitions = Vec::new();
-                for (number, submitted) in submitted {
-                    partitions.push(settle(&node, number, submitted, deadline).await);
-                }
-                response.topics.push(DeleteRecordsTopicResult { name, partitions });
-            }
-            call.respond(&response)
+            closure.await;
+            let started = delete(&broker, call, self);
+            started.done().await
         }))
     }
+}
+
+fn delete(broker: &Broker, call: Call, request: DeleteRecordsRequest) -> Started {
+    let access = call.access(broker);
+    let submitted: Vec<_> = requested_offsets(request.topics)
+        .into_iter()
+        .map(|(topic, offsets)| {
+            let checked = access.check(checks::delete_records::TOPIC, &topic);
+            let submit = |(number, offset)| (number, checked.and_then(|()| submit(broker, &topic, number, offset)));
+            let partitions: Vec<_> = offsets.into_iter().map(submit).collect();
+            (topic, partitions)
+        })
+        .collect();
+    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let node = Arc::clone(&broker.node);
+    // The followers can take long, and their fetches must not wait behind this request.
+    Started::LongPoll(Box::pin(async move {
+        let mut response = DeleteRecordsResponse::default();
+        for (name, submitted) in submitted {
+            let mut partitions = Vec::new();
+            for (number, submitted) in submitted {
+                partitions.push(settle(&node, number, submitted, deadline).await);
+            }
+            response.topics.push(DeleteRecordsTopicResult { name, partitions });
+        }
+        call.respond(&response)
+    }))
 }
 
 fn requested_offsets(topics: Vec<DeleteRecordsTopic>) -> RequestedOffsets {

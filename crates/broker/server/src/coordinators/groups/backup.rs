@@ -1,4 +1,7 @@
 //! Stores the [backups](tier::backup) of the committed offsets, while the cluster has tiered topics.
+//!
+//! A restore takes the offsets of its point. These backups serve a coordinator that has lost its log, a kept copy, and
+//! a restore without a point. Each round for a point renews them, also a round that fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use crate::partitions::tier::last_upload::Pass;
 use crate::partitions::tier::{Tier, backup};
 use crate::partitions::{Partition, ServedPartitions};
 
-/// A new coordinator must not wait for a whole interval, and neither must a failed write.
+/// A new coordinator must not wait for the next round, and neither must a failed write.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The groups that one turn of the coordinator's lock copies.
 const SLICE_GROUPS: usize = 100;
@@ -30,7 +33,7 @@ pub(crate) fn start(broker: &Broker) {
     let node = Arc::clone(&broker.node);
     let groups = Arc::clone(&broker.coordinators.groups);
     let served = Arc::clone(&broker.partitions.served);
-    let writer = OffsetWriter { node, groups, served, stored: BTreeMap::new(), recovered: BTreeMap::new() };
+    let writer = OffsetWriter { node, groups, served, stored: BTreeMap::new() };
     let tier = Arc::clone(&broker.partitions.tier);
     broker.node.scheduler.periodic("offset-backup", Phase::Broker, |success| writer.run(tier, success));
 }
@@ -41,8 +44,6 @@ struct OffsetWriter {
     served: Arc<ServedPartitions>,
     /// By partition of `__consumer_offsets`.
     stored: BTreeMap<i32, Stored>,
-    /// The last leader epoch in which each partition has looked for lost offsets.
-    recovered: BTreeMap<i32, i32>,
 }
 
 struct Stored {
@@ -51,6 +52,8 @@ struct Stored {
     /// Of the offsets. Idle consumers commit the same offsets again, so the end of the log shows no change.
     hash: Uuid,
     compared_at: Instant,
+    /// The value of `offsets_due` at that time.
+    signal: i64,
     /// The copies that have received their offsets.
     copies: kept_offsets::Copies,
 }
@@ -65,10 +68,11 @@ impl OffsetWriter {
                 let Ok(_) = published.wait_for(|it| backup::folder(&node, &it.image).is_some()).await else { return };
                 continue;
             };
-            let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
+            let mut due = tier.rounds.offsets_due.subscribe();
+            let signal = due.get();
             let pass = tier.last_upload.pass();
             let begin = Instant::now();
-            let result = self.round(&tier, &folder, if pass == Pass::None { interval } else { Duration::ZERO }).await;
+            let result = self.round(&tier, &folder, signal, pass).await;
             if pass != Pass::None && self.has_compared_all_since(begin) {
                 *tier.last_upload.offsets.lock() = pass;
             }
@@ -78,21 +82,26 @@ impl OffsetWriter {
                 Ok(true) => backup::delete_old(&node, &tier, &folder).await,
                 Err(error) => tier.report(&node, &folder, &error.into()),
             }
-            tier.last_upload.pause_until(Instant::now() + CHECK_INTERVAL.min(interval), pass).await;
+            tokio::select! {
+                biased;
+                _ = due.wait_for(|it| *it != signal) => {}
+                () = tier.last_upload.pause_until(Instant::now() + CHECK_INTERVAL, pass) => {}
+            }
         }
     }
 
     /// Returns whether it has stored a backup.
-    async fn round(&mut self, tier: &Tier, folder: &Folder, interval: Duration) -> Result<bool, StoreError> {
+    async fn round(&mut self, tier: &Tier, folder: &Folder, signal: i64, pass: Pass) -> Result<bool, StoreError> {
         let mut has_stored = false;
         let compared_at = Instant::now();
+        let copies_before = kept_offsets::copies(&self.node);
         for number in self.groups.partitions_led() {
             let Some(led) = self.led(number) else { continue };
-            let is_recovered = self.recovered.get(&number) == Some(&led.leader_epoch);
+            let is_recovered = tier.recovered_offsets.lock().get(&number) == Some(&led.leader_epoch);
             if !is_recovered && !lost_offsets::recover(&self.node, &self.groups, folder, &led).await? {
                 continue;
             }
-            self.recovered.insert(number, led.leader_epoch);
+            tier.recovered_offsets.lock().insert(number, led.leader_epoch);
             tier.unclean_elections.settle(number, led.leader_epoch);
             if led.log.log_end_offset() == 0 {
                 continue;
@@ -102,7 +111,8 @@ impl OffsetWriter {
                 .stored
                 .get(&number)
                 .filter(|known| known.leader_epoch == led.leader_epoch && known.folder == *folder);
-            if known.is_some_and(|known| compared_at < known.compared_at + interval) {
+            if pass == Pass::None && known.is_some_and(|known| known.signal == signal && known.copies == copies_before)
+            {
                 continue;
             }
             let Some((groups, hash)) = long_work::run_blocking(|| self.read(number, led.leader_epoch)) else {
@@ -122,7 +132,8 @@ impl OffsetWriter {
                 self.node.tier_store()?.put(&key, seal(&groups)).await?;
                 has_stored = true;
             }
-            let stored = Stored { folder: folder.clone(), leader_epoch: led.leader_epoch, hash, compared_at, copies };
+            let stored =
+                Stored { folder: folder.clone(), leader_epoch: led.leader_epoch, hash, compared_at, signal, copies };
             self.stored.insert(number, stored);
         }
         Ok(has_stored)
@@ -169,7 +180,7 @@ fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) 
     }))
 }
 
-fn copy((topic, partition, committed): (&str, i32, &CommittedOffset)) -> TierGroupOffset {
+pub(crate) fn copy((topic, partition, committed): (&str, i32, &CommittedOffset)) -> TierGroupOffset {
     let CommittedOffset { topic_id, offset, metadata, .. } = committed.clone();
     TierGroupOffset { topic: topic.to_owned(), topic_id, partition, offset, metadata }
 }

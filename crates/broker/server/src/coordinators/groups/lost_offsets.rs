@@ -15,7 +15,7 @@ use crate::coordinators::shell::error_code_of;
 use crate::node::Node;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::partitions::Partition;
-use crate::partitions::tier::{backup, salvage};
+use crate::partitions::tier::{Tier, backup, salvage};
 
 /// The offsets of one commit, which must fit a batch also with their metadata.
 const COMMIT_OFFSETS: usize = 50;
@@ -28,6 +28,11 @@ pub(crate) fn are_awaited(broker: &Broker, group_id: &str) -> bool {
         return false;
     }
     broker.partition_by_name(CONSUMER_OFFSETS, number).ok().is_none_or(|led| begins_after(&led, 0))
+}
+
+/// Whether a coordinator has not yet looked for lost offsets. A point without them would displace their last copy.
+pub(crate) fn may_be_missing(tier: &Tier, led: &Partition) -> bool {
+    begins_after(led, 0) && tier.recovered_offsets.lock().get(&led.log.id().partition) != Some(&led.leader_epoch)
 }
 
 fn begins_after(led: &Partition, epoch: i32) -> bool {

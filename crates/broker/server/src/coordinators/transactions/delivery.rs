@@ -1,5 +1,8 @@
 //! Delivers the messages of the transaction coordinators, and reports each outcome once.
 //! The coordinators retry after failures.
+//!
+//! Markers and their outcomes wait for the hold of a restore point. A point could otherwise have a marker of a
+//! transaction that it takes for open, or lack a marker of one that it takes for complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +54,7 @@ impl<'a> Delivery<'a> {
                 Some(()) = self.local_work.next() => continue,
                 Some((leader, batch)) = self.requests.next() => self.queue(leader).finish(&batch),
                 messages = self.broker.coordinators.transactions.messages() => {
+                    self.broker.partitions.tier.rounds.hold.pass().await;
                     messages.into_iter().for_each(|(sender, message)| self.accept(sender, message));
                 }
             }
@@ -130,11 +134,13 @@ async fn write_locally(broker: &Arc<Broker>, attempt: Attempt) {
     let marker = attempt.to_request();
     let writes = attempt.partitions.iter().map(|(topic, index)| write_marker(broker, topic, *index, &marker));
     let errors = join_all(writes).await;
+    broker.partitions.tier.rounds.hold.pass().await;
     report(broker, &attempt, attempt.partitions.iter().cloned().zip(errors).collect());
 }
 
 async fn write_remotely(broker: &Broker, leader: i32, batch: MarkerBatch) -> (i32, MarkerBatch) {
     let response = broker.node.ask_broker(leader, &batch.to_request()).await;
+    broker.partitions.tier.rounds.hold.pass().await;
     for (attempt, outcomes) in batch.outcomes(&response.unwrap_or_default()) {
         report(broker, attempt, outcomes);
     }

@@ -46,7 +46,31 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
     of_topics
         .chain([waited, gauge("yeoul_tier_failing", "Whether tiered storage has failed recently", fails)])
         .chain(of_backup(broker))
+        .chain(of_points(broker))
         .collect()
+}
+
+/// Only the caretaker of the store reports the newest point, and only after a successful round.
+fn of_points(broker: &Broker) -> Vec<Family> {
+    let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);
+    let mut families = Vec::new();
+    if let Some(hold) = broker.points.last_hold() {
+        let help = "Time for which the last round for a restore point has delayed requests";
+        families.push(gauge("yeoul_backup_hold_seconds", help, Value::Gauge(hold.as_secs_f64())));
+    }
+
+    let Some(status) = crate::points::status(broker) else { return families };
+    if let Some(age_ms) = status.age_ms {
+        let age = Value::Gauge(age_ms as f64 / 1e3);
+        families.push(gauge("yeoul_backup_point_age_seconds", "Age of the newest restore point", age));
+        let help = "Whether the newest restore point omits a partition";
+        families.push(gauge("yeoul_backup_point_partial", help, Value::flag(status.is_partial)));
+    }
+    if let Some((topic, partition)) = status.delayed_by {
+        let delayed = Family::gauge("yeoul_backup_point_delayed", "A partition that delays the restore point");
+        families.push(delayed.with(vec![("topic", topic), ("partition", partition.to_string())], Value::flag(true)));
+    }
+    families
 }
 
 /// The lag is absent unless it is known for each backed-up partition that this broker leads.

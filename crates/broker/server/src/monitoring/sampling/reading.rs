@@ -70,6 +70,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             ]
             .concat(),
             tier_error: tier_error(broker),
+            point: crate::points::status(broker),
         },
     }
 }

@@ -132,7 +132,7 @@ pub(crate) async fn checked_folder(node: &Node, tier: &Tier) -> Result<Option<Fo
 }
 
 /// Does nothing without tiered topics. Reports its error.
-pub(super) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), StoreError> {
+pub(crate) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), StoreError> {
     let Some(_) = checked_folder(node, tier).await? else { return Ok(()) };
     let committed = node.published();
     let Some(folder) = folder(node, &committed.image) else { return Ok(()) };

@@ -27,8 +27,30 @@ pub(super) struct CopyState {
     copied_bytes: Option<u64>,
 }
 
+/// The start of a full copy.
+pub(super) struct PausedCleaner {
+    _pause: CleanerPause,
+    log: Arc<Log>,
+    /// The log's end when the cleaner paused. The last stable offset would be too early, because the cut of a point
+    /// there can abort a transaction whose records have displaced others.
+    end: i64,
+}
+
+impl PausedCleaner {
+    fn compacted_end(&self) -> i64 {
+        // A full disk can have removed appends since then.
+        self.end.min(self.log.log_end_offset())
+    }
+
+    /// Whether the full copy would lack records of the newest point.
+    fn awaits_point(&self, leader: &Leader) -> bool {
+        let Some(kept) = leader.offsets_in_point() else { return false };
+        kept.end < self.compacted_end() || kept.start < self.log.local_log_start_offset()
+    }
+}
+
 impl Leader {
-    pub(super) fn next_copy_step(&self, pointer: &TierPointer, log: &Log) -> Option<Step> {
+    fn next_copy_step(&self, pointer: &TierPointer, log: &Log) -> Option<Step> {
         let segment_end = self.progress.lock().waiting.range(pointer.end + 1..).next().map(|(end, _)| *end);
         let found = self.copy.lock().found;
         copy::next(self.term.generation, pointer, self.offsets(log), found, segment_end)
@@ -48,9 +70,14 @@ impl Leader {
         self.has_work.notify_one();
     }
 
-    /// Lets the copy follow retention and DeleteRecords.
+    /// Lets the copy follow retention and DeleteRecords, as far as the newest point has done so.
     pub(super) async fn follow_log_start(&self, log: &Log) -> Result<(), TierError> {
         let start = log.local_log_start_offset();
+        let has_copy = self.pointer().is_some_and(|pointer| !pointer.manifest.is_empty());
+        self.start_copy_at(if has_copy { self.droppable_below(start) } else { start }).await
+    }
+
+    async fn start_copy_at(&self, start: i64) -> Result<(), TierError> {
         if self.pointer().is_some_and(|pointer| pointer.start >= start) {
             return Ok(());
         }
@@ -102,6 +129,16 @@ impl Leader {
 }
 
 impl Copier<'_> {
+    /// Returns `None` also while a full copy waits for a point. Erasures and sweeps can run meanwhile.
+    pub(super) fn next_copy_step(&mut self, pointer: &TierPointer, log: Option<&Log>) -> Option<Step> {
+        let leader = self.leader;
+        let step = log.and_then(|log| leader.next_copy_step(pointer, log));
+        if step != Some(Step::FullCopy) {
+            self.paused_cleaner = None;
+        }
+        step.filter(|_| !self.paused_cleaner.as_ref().is_some_and(|it| it.awaits_point(leader)))
+    }
+
     pub(super) async fn copy(&mut self, pointer: &TierPointer, led: &Partition, step: Step) -> Result<(), TierError> {
         let result = match step {
             Step::Begin(first_copy_end) => {
@@ -126,7 +163,16 @@ impl Copier<'_> {
 
     async fn copy_fully(&mut self, pointer: &TierPointer, log: &Arc<Log>) -> Result<(), TierError> {
         let leader = self.leader;
-        let pause = self.pause_cleaner(log).await?;
+        let paused = match self.paused_cleaner.take().filter(|it| Arc::ptr_eq(&it.log, log)) {
+            Some(paused) => paused,
+            None => self.pause_cleaner(log).await?,
+        };
+        if paused.awaits_point(leader) {
+            self.paused_cleaner = Some(paused);
+            return Ok(());
+        }
+
+        let compacted_end = paused.compacted_end();
         let offsets = leader.offsets(log);
         let end = offsets.stable_end().filter(|end| *end > offsets.start).ok_or(ExportError::Changed)?;
         // The time also tells this copy from the previous one.
@@ -135,23 +181,25 @@ impl Copier<'_> {
         let name = self.next_name(pointer);
         let stored = self.store_log(log, name, offsets.start, end).await?;
         let copied_bytes = leader.compacted_bytes_below(log, end).await?;
-        drop(pause);
+        drop(paused);
+
         // The manifest must not claim records below its first object.
-        leader.follow_log_start(log).await?;
-        self.commit(pointer, name, TierManifest { full_copy_ms, ..stored }).await?;
+        leader.start_copy_at(offsets.start).await?;
+        leader.progress.lock().point.limits.compacted_end = compacted_end;
+        self.commit(pointer, name, TierManifest { full_copy_ms, compacted_end, ..stored }).await?;
         leader.copy.lock().copied_bytes = copied_bytes;
         self.note_upload(end);
         tracing::info!(log = %log.id(), end, "a full copy has replaced the backup of a compacted partition");
         Ok(())
     }
 
-    async fn pause_cleaner(&self, log: &Arc<Log>) -> Result<CleanerPause, TierError> {
+    async fn pause_cleaner(&self, log: &Arc<Log>) -> Result<PausedCleaner, TierError> {
         let mut pause = log.pause_cleaner();
         loop {
             let is_in_effect;
             (is_in_effect, pause) = on_disk(move || Ok((pause.is_in_effect()?, pause))).await?;
             if is_in_effect {
-                return Ok(pause);
+                return Ok(PausedCleaner { _pause: pause, log: Arc::clone(log), end: log.log_end_offset() });
             }
             if timeout(CLEANER_CHECK_INTERVAL, self.new_erasure()).await.is_ok() {
                 return Err(ExportError::Changed.into());

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use host::threads::Mutex;
 use tasks::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leader::terms_of;
 use super::{Tier, TierError, backup};
@@ -65,6 +65,11 @@ impl LastUpload {
         let _ = timeout_at(time, self.wanted.subscribe().wait_for(|pass| *pass != known)).await;
     }
 
+    /// Waits for the first pass.
+    pub(crate) async fn begun(&self) {
+        let _ = self.wanted.subscribe().wait_for(|pass| *pass != Pass::None).await;
+    }
+
     /// Whether producers must retry later, because nobody would upload their records.
     pub(crate) fn has_closed(&self, partition: &Partition) -> bool {
         if !self.is_closing.load(Ordering::Acquire) {
@@ -81,7 +86,8 @@ fn expects_successor(in_sync: usize, in_sync_before: Option<usize>) -> bool {
 }
 
 /// Call it while the broker still leads its partitions. It logs the outcome.
-pub(crate) async fn run(node: &Node, tier: &Tier) {
+/// `last_point` runs after a complete upload, in the rest of the time. It returns why it has stored no point.
+pub(crate) async fn run(node: &Node, tier: &Tier, last_point: impl Future<Output = Result<(), String>>) {
     let published = node.published();
     let image = &published.image;
     if !image.cluster.has_tier_store(node.id) || !image.tiers.topics().any(|(id, _)| image.tiers.is_backed_up(id)) {
@@ -94,7 +100,20 @@ pub(crate) async fn run(node: &Node, tier: &Tier) {
     );
     let is_replicated = in_sync.values().any(|count| *count > 1);
     *tier.last_upload.in_sync_before.lock() = in_sync;
-    let reason = match timeout(TIME_MAX, upload(node, tier)).await {
+
+    let deadline = Instant::now() + TIME_MAX;
+    let uploaded = timeout_at(deadline, upload(node, tier)).await;
+    if matches!(uploaded, Ok(Ok(())))
+        && let Err(reason) = timeout_at(deadline, last_point).await.unwrap_or_else(|_| Err("the time is up".to_owned()))
+    {
+        tracing::warn!(
+            reason,
+            "this shutdown has stored no restore point. If no other broker stores one, a restore returns to an \
+             earlier moment. `yeoul storage restore --newest` keeps the later records"
+        );
+    }
+
+    let reason = match uploaded {
         Ok(Ok(())) if is_replicated => {
             return tracing::info!(
                 "the backup has this leader's records up to the start of the shutdown. The next leaders upload later \

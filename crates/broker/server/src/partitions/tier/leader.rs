@@ -164,6 +164,7 @@ impl Leader {
     fn spawn(node: &Arc<Node>, tier: &Arc<Tier>, served: &Arc<ServedPartitions>, term: Term) -> oneshot::Sender<()> {
         let folder = Folder::new(&node.cluster_id, term.id.0, term.generation, term.id.1);
         let progress = Arc::clone(tier.leaders.progress.lock().entry(term.id).or_default());
+        progress.lock().point.since_ms = node.host.clock.uptime_ms();
         let tier = Arc::clone(tier);
         let served = Arc::clone(served);
         let (running, ended) = oneshot::channel();

@@ -8,6 +8,7 @@
 //! | `copy` | the uploads of a backed-up partition, whose replicas keep all records |
 //! | `tail_backups`, `backup` | what only a recovery reads: the newest records, and the metadata |
 //! | `last_upload` | completes the backup before a shutdown |
+//! | `points` | the hold, the cuts of the leaders, and what a copy keeps for the newest point |
 //! | `erasures`, `rewrite` | remove erased records from the store |
 //! | `status` | waiting segments and errors |
 //! | `heartbeat` | the store's identity, and its owner |
@@ -28,6 +29,7 @@ mod heartbeat;
 pub(crate) mod last_upload;
 pub(crate) mod leader;
 mod lookup;
+pub(crate) mod points;
 mod read;
 pub(crate) mod retention;
 mod rewrite;
@@ -38,6 +40,7 @@ pub(crate) mod status;
 mod tail_backups;
 mod upload;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::tier::FormatError;
@@ -66,7 +69,10 @@ pub(crate) struct Tier {
     checked_backups: tokio::sync::OnceCell<()>,
     pub(crate) schema_barrier: backup::SchemaBackupBarrier,
     pub(crate) unclean_elections: backup::UncleanElections,
+    /// The last leader epoch in which each partition of `__consumer_offsets` has looked for lost offsets.
+    pub(crate) recovered_offsets: Mutex<BTreeMap<i32, i32>>,
     pub(crate) last_upload: last_upload::LastUpload,
+    pub(crate) rounds: points::RoundSignals,
     last_error: status::LastError,
 }
 

@@ -8,7 +8,7 @@ use ::tier::retention::{Extent, Limits, Untiered, start_after_deletion};
 use protocol::ErrorCode;
 use protocol::messages::TierPointer;
 use storage::{Log, SegmentPart, StorageError};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::TierError;
 use super::leader::{Leader, Term, on_disk};
@@ -43,12 +43,13 @@ impl Leader {
     pub(super) async fn apply_retention(&self) {
         let mut oldest = None;
         let mut failures = 0;
+        let has_new_start = Arc::clone(&self.progress.lock().point.has_new_start);
         loop {
             match Box::pin(self.examine(&mut oldest)).await {
                 Ok(()) => failures = 0,
                 Err(error) => _ = self.count_failure(&mut failures, &self.cause_of(error).await),
             }
-            sleep(self.pause(failures).min(self.pause(0))).await;
+            let _ = timeout(self.pause(failures).min(self.pause(0)), has_new_start.notified()).await;
         }
     }
 

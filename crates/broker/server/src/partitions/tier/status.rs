@@ -44,6 +44,7 @@ pub(super) struct Progress {
     pub(super) waiting: BTreeMap<i64, (Extent, i64)>,
     pub(super) error: Option<String>,
     pub(super) coverage: Option<(Term, Coverage)>,
+    pub(super) point: super::points::PointProgress,
     pub(super) completed_pass: super::last_upload::Pass,
     pub(super) erasures: super::erasures::Work,
     /// Ends the pause of the upload loop.

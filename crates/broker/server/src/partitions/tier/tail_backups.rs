@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::last_upload::Pass;
 use super::leader::{Leader, Term, on_disk};
 use super::{TierError, tier_epochs};
+use crate::partitions::Partition;
 
 /// The tail backups that a broker has in memory at once.
 const TAIL_BACKUPS_MAX: usize = 8;
@@ -46,6 +47,8 @@ struct TailBackupWriter<'a> {
 pub(super) async fn run(leader: &Leader) {
     let mut writer = TailBackupWriter { leader, end: None, skipped_end: 0, deletions: DeletionSchedule::default() };
     let mut failures = 0;
+    let is_needed = Arc::clone(&leader.progress.lock().point.needs_tail_backup);
+    let mut is_for_point = false;
     loop {
         let begin = Instant::now();
         let interval = Duration::from_millis(leader.node.config().tier.backup_interval_ms);
@@ -64,7 +67,14 @@ pub(super) async fn run(leader: &Leader) {
                 leader.pause(failures)
             }
         };
-        leader.tier.last_upload.pause_until(begin + pause.min(interval), pass).await;
+
+        // The next point asks after one interval. Without this slack, the timer would often store just before that.
+        let slack = if is_for_point && pause == interval { interval / 10 } else { Duration::ZERO };
+        is_for_point = tokio::select! {
+            biased;
+            () = is_needed.notified() => true,
+            () = leader.tier.last_upload.pause_until(begin + pause.min(interval) + slack, pass) => false,
+        };
     }
 }
 
@@ -83,7 +93,10 @@ impl TailBackupWriter<'_> {
             self.leader.has_work.notify_one();
             return Ok(false);
         } else {
-            self.store_below(log, committed).await?;
+            let stored_end = self.end.unwrap_or(0);
+            let stored = self.store_below(log, committed).await;
+            self.note_limits(&partition, stored_end);
+            stored?;
         }
         if committed < self.leader.inherited_end(log) {
             return Ok(false);
@@ -103,6 +116,17 @@ impl TailBackupWriter<'_> {
         }
         self.leader.progress.lock().completed_pass = pass;
         Ok(true)
+    }
+
+    /// Notes the records that the tail backups have skipped since they ended at `stored_end`.
+    fn note_limits(&self, partition: &Partition, stored_end: i64) {
+        let pointer = self.leader.pointer().unwrap_or_default();
+        let start = partition.log_start_offset().max(pointer.start);
+        let limits = &mut self.leader.progress.lock().point.limits;
+        limits.lacks_history = self.skipped_end > pointer.end;
+        if start > stored_end {
+            limits.intact_start = start;
+        }
     }
 
     fn awaits_upload(&self, log: &Log, committed: i64) -> bool {

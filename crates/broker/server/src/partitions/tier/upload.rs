@@ -19,6 +19,7 @@ use storage::{AbortedTransaction, Export, ExportError, RepairResponse};
 use store::StoreError;
 use tokio::time::{sleep, timeout};
 
+use super::copy::PausedCleaner;
 use super::leader::{Leader, on_disk};
 use super::rewrite::CleanTailBackups;
 use super::start::save_replaced;
@@ -33,6 +34,8 @@ pub(super) struct Copier<'a> {
     pub(super) clean_tail_backups: CleanTailBackups,
     /// Why the last deletion has failed. Uploads continue, and a later sweep repeats it.
     pub(super) undeleted: Option<TierError>,
+    /// The full copy that waits for a point.
+    pub(super) paused_cleaner: Option<PausedCleaner>,
 }
 
 /// The source of the facts for [`operation::next`].
@@ -76,7 +79,13 @@ impl LeaderLog for LedPartition<'_> {
 
 impl<'a> Copier<'a> {
     pub(super) fn new(leader: &'a Leader) -> Copier<'a> {
-        Copier { leader, schedule: Schedule::default(), clean_tail_backups: CleanTailBackups::new(), undeleted: None }
+        Copier {
+            leader,
+            schedule: Schedule::default(),
+            clean_tail_backups: CleanTailBackups::new(),
+            undeleted: None,
+            paused_cleaner: None,
+        }
     }
 
     /// Never returns.
@@ -138,16 +147,18 @@ impl<'a> Copier<'a> {
         let now_ms = leader.node.host.clock.uptime_ms();
         let led = leader.partition().map(|partition| LedPartition { leader, partition });
         let delay_ms = led.as_ref().map_or(i64::MAX, |led| led.partition.log.config().file_delete_delay_ms);
+        // The pointer of a backup waits for the points already. That of a tier is the log's start, and cannot wait.
+        let start = if leader.term.is_backup { pointer.start } else { leader.droppable_below(pointer.start) };
         let due = Due {
             erasure: self.has_erasures(now_ms),
             sweep: self.schedule.is_sweep_due(now_ms),
-            trim: self.schedule.due_trim(pointer.start, delay_ms, now_ms),
-        };
-        let copy = |led: LedPartition<'a>| {
-            leader.next_copy_step(&pointer, &led.partition.log).map(|step| Operation::Copy(led, step))
+            trim: self.schedule.due_trim(start, delay_ms, now_ms),
         };
         let operation = match leader.term.is_backup {
-            true => operation::next(&pointer, due, None).or_else(|| copy(led?))?,
+            true => operation::next(&pointer, due, None).or_else(|| {
+                let step = self.next_copy_step(&pointer, led.as_ref().map(|led| &*led.partition.log))?;
+                Some(Operation::Copy(led?, step))
+            })?,
             false => operation::next(&pointer, due, led)?,
         };
         Some((pointer, operation))

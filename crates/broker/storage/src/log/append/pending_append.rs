@@ -59,6 +59,14 @@ impl PendingAppend {
     }
 }
 
+impl Log {
+    /// Returns the number of truncations since the log was opened. While it stays, no offset names another record.
+    pub fn truncation_count(&self) -> u64 {
+        let truncations = self.state.offsets.truncations();
+        self.segments.version_with(&truncations).log_truncations()
+    }
+}
+
 impl fmt::Debug for PendingAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PendingAppend({} {})", self.log.state.id, self.end_offset)

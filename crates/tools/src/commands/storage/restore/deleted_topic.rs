@@ -64,7 +64,8 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
         let unchanged = target.take_if(|_| args.dry_run);
 
         let image = image_of(&found, name)?;
-        let source = Source { image, former_topic_id: Some(found.deletion.topic_id), ..found.backup };
+        // The other topics have continued, so the copy keeps its newest records.
+        let source = Source { image, point: None, former_topic_id: Some(found.deletion.topic_id), ..found.backup };
         let restore = Restore::new(host, args, source, target);
         restore.report.borrow_mut().missing = vec!["the records after the last upload".to_owned()];
         if let Some(target) = &unchanged {
@@ -292,7 +293,7 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Commits the groups' offsets. Returns the ends, with the lost records that these offsets reveal.
+    /// Commits the groups' offsets. Returns the ends again.
     async fn kept_offsets(&self, topic: &Topic, ends: Vec<PartitionEnd>) -> Result<Vec<PartitionEnd>, Failure> {
         let (groups, damage) = self.source.kept_groups(topic).await?;
         self.note_damage(damage.into_iter());

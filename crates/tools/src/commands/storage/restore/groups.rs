@@ -1,4 +1,5 @@
-//! Restores the groups' offsets. An offset that the new cluster has already can be that of an early consumer.
+//! Restores the groups' offsets, and the start offsets of share groups. An offset that the new cluster has already can
+//! be that of an early consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +8,11 @@ use protocol::ErrorCode;
 use protocol::messages::{TierGroup, TierGroupOffset};
 
 use super::Restore;
-use super::target::Target;
+use super::target::{Target, retry};
 use crate::terminal::failure::Failure;
 
 const RECEIPT: &str = "offsets";
+const SHARE_RECEIPT: &str = "share-offsets";
 
 /// The topics, partitions and offsets that any run has committed for a group.
 type Restored = BTreeSet<(String, i32, i64)>;
@@ -72,10 +74,29 @@ impl Restore<'_> {
         Ok(conflicts)
     }
 
+    /// Only a point has share groups. They repeat the records from their start offsets on.
+    pub(super) async fn share_groups(&self) -> Result<(), Failure> {
+        let groups = self.limited(self.source.point().map(|it| it.share_groups.clone()).unwrap_or_default());
+        let Some(target) = self.target.as_ref().filter(|_| !groups.is_empty()) else {
+            self.report.borrow_mut().share_groups = groups.len();
+            return Ok(());
+        };
+
+        let mut receipt: Receipt = target.receipt(SHARE_RECEIPT).await?.unwrap_or_default();
+        for group in groups {
+            let group_id = group.group_id.clone();
+            match restore_share_group(target, group, receipt.entry(group_id.clone()).or_default()).await {
+                Ok(()) => self.report.borrow_mut().share_groups += 1,
+                Err(error) => self.note_problem(format!("share group `{group_id}`: {error}. {}", remedy(&error))),
+            }
+        }
+        target.store_receipt(SHARE_RECEIPT, &receipt).await
+    }
+
     /// Notes the groups whose offsets in the backup have changed since a finished restore.
     pub(super) async fn compare_groups(&self, target: &Target) -> Result<(), Failure> {
         let Some(mut receipt) = target.receipt::<Receipt>(RECEIPT).await? else { return Ok(()) };
-        for group in self.limited(self.source.groups().await?.0) {
+        for group in self.limited(self.source.offsets().await?.0) {
             let restored = receipt.remove(&group.group_id).unwrap_or_default();
             if group.offsets.iter().any(|it| !restored.contains(&entry(it))) {
                 self.note_newer([format!("offsets of group `{}`", group.group_id)]);
@@ -85,7 +106,7 @@ impl Restore<'_> {
     }
 
     fn limited(&self, groups: Vec<TierGroup>) -> Vec<TierGroup> {
-        let mut report = self.report.borrow_mut();
+        let report = self.report.borrow();
         groups.into_iter().map(|it| report.limit(it, &self.source.image)).filter(|it| !it.offsets.is_empty()).collect()
     }
 }
@@ -111,6 +132,22 @@ async fn restore(
     target.commit(&group.group_id, &commits).await?;
     restored.extend(commits.iter().map(entry));
     Ok(conflicts)
+}
+
+/// Replaces the start offset of an early consumer too, because that can be beyond the restored records.
+async fn restore_share_group(target: &Target, group: TierGroup, restored: &mut Restored) -> Result<(), ClientError> {
+    let wanted = group.offsets.iter().filter(|it| !restored.contains(&entry(it)));
+    let wanted = Vec::from_iter(wanted.map(|it| ((it.topic.clone(), it.partition), it.offset)));
+    if wanted.is_empty() {
+        return Ok(());
+    }
+
+    retry(&target.cluster, async |cluster| {
+        cluster.alter_share_group_offsets(&group.group_id, &wanted).await?.into_values().collect::<Result<(), _>>()
+    })
+    .await?;
+    restored.extend(group.offsets.iter().map(entry));
+    Ok(())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use host::Host;
 use metadata::{Image, Topic};
-use protocol::messages::{RestoredPartition, TierGroup, TierSchemas};
+use protocol::messages::{RestoredPartition, TierGroup, TierPoint, TierSchemas};
 use store::Store;
 use tier::Folder;
 
@@ -27,7 +27,17 @@ impl<'a> OfflineRestore<'a> {
         &self.0.source.image
     }
 
-    /// Returns the stored offsets.
+    /// Returns the newest point. The copies end there, unless the arguments have `--newest`.
+    pub fn point(&self) -> Option<&TierPoint> {
+        self.0.source.point()
+    }
+
+    /// Returns the offsets that a restore commits, before it limits them to the restored ends.
+    pub async fn offsets(&self) -> Result<(Vec<TierGroup>, Vec<String>), Failure> {
+        Ok(self.0.source.offsets().await?)
+    }
+
+    /// Returns the offsets in the coordinators' own backups.
     pub async fn groups(&self) -> Result<(Vec<TierGroup>, Vec<String>), Failure> {
         Ok(self.0.source.groups().await?)
     }
@@ -37,15 +47,16 @@ impl<'a> OfflineRestore<'a> {
         Ok(self.0.source.schemas().await?)
     }
 
-    /// Copies a partition into a folder. Returns its part of the request, and the end of its records.
+    /// Copies a partition into a folder. Returns its part of the request, the end of its records, and whether that
+    /// is the cut of the point.
     pub async fn copy(
         &self,
         topic: &Topic,
         number: i32,
         to: (&dyn Store, Folder),
-    ) -> Result<(RestoredPartition, i64, Vec<String>), Failure> {
+    ) -> Result<(RestoredPartition, i64, bool, Vec<String>), Failure> {
         let generation = self.image().tiers.generation(topic.id).unwrap_or_default();
         let copied = partition::copy_to(&self.0, topic, generation, number, Some(to)).await?;
-        Ok((copied.partition, copied.end.end_offset, copied.damage))
+        Ok((copied.partition, copied.end.end_offset, copied.end.moment_ms.is_some(), copied.damage))
     }
 }

@@ -9,6 +9,7 @@ use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject,
 use protocol::records::ErasedRecords;
 use storage::files::producer_snapshot;
 use store::{Store, Upload};
+use tier::point;
 use tier::restore::{Plan, end_of, longest_run, next_name};
 use tier::tail_backups::TailBackupName;
 use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
@@ -16,6 +17,7 @@ use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 use super::former_producers::{retired_id, with_retired_ids};
 use super::report::PartitionEnd;
 use super::source::Source;
+use super::tail_backups::Ending;
 use super::{Restore, retention};
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
 
@@ -120,8 +122,21 @@ impl<'a> Copier<'a> {
     async fn attempt(&mut self, listing: &Listing, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
         let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
         let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
+        let newest_end = plan.stored_end;
+        let cut = self.restore.wanted_cut(topic, partition).filter(|cut| point::can_return(&plan, cut));
+        let unstable = cut.as_ref().map(|cut| point::narrow(&mut plan, cut)).unwrap_or_default();
         self.copy_objects(listing, &mut plan.manifest).await?;
-        let end_offset = self.join_tail_backups(&mut plan).await?;
+
+        // The newest records get the commits of the point too, because its offsets count on them.
+        let newest_point = self.restore.source.point();
+        let point_end = newest_point.and_then(|it| point::cut_of(it, (topic.id, partition))).map(|it| it.end_offset);
+        let ending = Ending {
+            unstable,
+            limit: cut.as_ref().map_or(i64::MAX, |cut| cut.end_offset),
+            committing_producers: newest_point.map(|it| it.committing_producers.clone()).unwrap_or_default(),
+            point_end: point_end.unwrap_or(0),
+        };
+        let end_offset = self.join_tail_backups(&mut plan, ending).await?;
         let Plan { name, mut manifest, stored_end, .. } = plan;
         if end_offset < stored_end {
             self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
@@ -135,27 +150,28 @@ impl<'a> Copier<'a> {
         };
         let tiers = &self.restore.source.image.tiers;
         let generation = tiers.generation(topic.id).unwrap_or_default();
-        if tiers.is_backed_up(topic.id) && tier::copy::is_first_copy_unfinished(generation, &stored) {
+        if cut.is_none() && tiers.is_backed_up(topic.id) && tier::copy::is_first_copy_unfinished(generation, &stored) {
             self.damage.push(format!("the first copy is unfinished, and ends at offset {end_offset}"));
         }
         // The new copy has all that the new log has.
         manifest.first_copy_end = 0;
+        manifest.compacted_end = 0;
         let pointer = tier::manifests::pointer_to(&manifest, name, manifest.log_start_offset);
         let retention_ms = self.restore.retention_ms(topic);
         let now_ms = self.restore.host.clock.now_ms();
-        let mut end = PartitionEnd {
+        let end = PartitionEnd {
             topic: topic.name.to_string(),
             partition,
             start_offset: pointer.start,
             end_offset,
             bytes: pointer.bytes,
             last_upload_ms: Some(manifest.time_ms).filter(|ms| *ms > 0),
-            highest_lost_offset: None,
+            stored_end: newest_end.max(end_offset),
+            moment_ms: self.restore.moment_ms().filter(|_| cut.is_some() && end_offset == stored_end),
             is_damaged: !self.damage.is_empty(),
             retention_ms,
             has_expired_records: retention::has_expired(&manifest.objects, retention_ms, now_ms),
         };
-        end.note_end(manifest.high_watermark.max(stored_end));
         if let Some((store, folder)) = &self.to {
             store.put(&folder.key(name), seal_twice(&TierManifest { high_watermark: pointer.end, ..manifest })).await?;
         }

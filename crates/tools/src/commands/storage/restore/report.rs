@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::retention;
 use super::source::Source;
-use super::steps::{Application, Step, listed};
+use super::steps::Step;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::{Output, Table};
 use crate::terminal::units::{counted, size};
@@ -21,10 +21,17 @@ pub(super) struct Report {
     cluster_id: String,
     backup_id: String,
     backup_time_ms: i64,
+    /// The time of the point at which the records end. `None` if they are the newest ones.
+    pub(super) moment_ms: Option<i64>,
+    /// The partitions that miss that moment. They fail the command, unless the operator accepts it.
+    #[serde(default)]
+    pub(super) off_moment: Vec<String>,
     executed: bool,
     pub(super) topics: usize,
     pub(super) acls: usize,
     pub(super) groups: usize,
+    #[serde(default)]
+    pub(super) share_groups: usize,
     erasures: usize,
     /// `None` without a backup of the registry.
     pub(super) schemas: Option<usize>,
@@ -37,7 +44,7 @@ pub(super) struct Report {
     #[serde(default)]
     losses: Vec<String>,
     #[serde(default)]
-    warnings: Vec<String>,
+    pub(super) warnings: Vec<String>,
     #[serde(default)]
     pub(super) steps: Vec<Step>,
 }
@@ -51,8 +58,11 @@ pub(super) struct PartitionEnd {
     pub(super) end_offset: i64,
     pub(super) bytes: i64,
     pub(super) last_upload_ms: Option<i64>,
-    /// Known from a high watermark or a group's offset. Later records can be lost too.
-    pub(super) highest_lost_offset: Option<i64>,
+    /// The offset that the uploads had reached.
+    #[serde(default)]
+    pub(super) stored_end: i64,
+    /// The time of the point at which the partition ends. `None` if it has its newest records.
+    pub(super) moment_ms: Option<i64>,
     /// Whether the copy was damaged or unfinished.
     #[serde(default)]
     pub(super) is_damaged: bool,
@@ -66,22 +76,20 @@ pub(super) struct PartitionEnd {
 impl PartitionEnd {
     /// Returns the offset below which the restore has copied each record, or has reported damage.
     pub(super) fn seen_end(&self) -> i64 {
-        match self.highest_lost_offset {
-            Some(lost) if self.is_damaged => lost.saturating_add(1),
-            _ => self.end_offset,
-        }
-    }
-
-    /// Notes that the lost log has reached this end.
-    pub(super) fn note_end(&mut self, end: i64) {
-        self.highest_lost_offset = self.highest_lost_offset.max((end > self.end_offset).then(|| end - 1));
+        if self.is_damaged { self.stored_end } else { self.end_offset }
     }
 }
 
 impl Report {
-    pub(super) fn of(Source { cluster_id, id, backup, image, .. }: &Source, executed: bool) -> Report {
-        let mut missing = vec!["the records and the group offsets after the last upload".to_owned()];
-        let states = [("__share_group_state", "share groups"), ("__transaction_state", "transactional ids")];
+    pub(super) fn of(
+        Source { cluster_id, id, backup, image, point, .. }: &Source,
+        executed: bool,
+        is_newest: bool,
+    ) -> Report {
+        let later = if point.is_some() && !is_newest { "moment" } else { "last upload" };
+        let share_state = if point.is_some() { "share groups beyond their start offsets" } else { "share groups" };
+        let mut missing = vec![format!("the records and the group offsets after the {later}")];
+        let states = [("__share_group_state", share_state), ("__transaction_state", "transactional ids")];
         let states = states.iter().filter(|(topic, _)| image.topics.by_name(topic).is_some());
         missing.extend(states.map(|(_, what)| format!("the state of {what}")));
         let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
@@ -124,35 +132,23 @@ impl Report {
         self.missing.retain(|it| !it.strip_prefix(tier::backup::OMITTED_PASSWORD).is_some_and(is_present));
     }
 
-    /// Warns of expired records, and of offsets that seem to lack their state.
-    pub(super) fn warn(&mut self, applications: &[Application]) {
+    pub(super) fn warn_of_retention(&mut self) {
         self.warnings.extend(retention::warning(&self.partitions, "restore into an empty cluster"));
-        for Application { id, internal_topics, .. } in applications {
-            let lost = listed(internal_topics.iter().filter(|topic| !self.is_intact(topic)));
-            if !lost.is_empty() {
-                self.warnings
-                    .push(format!("If group `{id}` runs Kafka Streams, reset it: its state in {lost} is lost."));
-            }
-        }
+    }
+
+    /// Returns the partitions that do not end at a moment. An earlier run can have used another point.
+    pub(super) fn partitions_off(&self, moment_ms: Option<i64>) -> Vec<String> {
+        let ends = self.partitions.iter().filter(|it| moment_ms.is_none() || it.moment_ms != moment_ms);
+        ends.map(|it| format!("{}-{}", it.topic, it.partition)).collect()
+    }
+
+    pub(super) fn is_at_moment(&self) -> bool {
+        self.moment_ms.is_some() && self.off_moment.is_empty()
     }
 
     fn add_loss(&mut self, loss: String) {
         self.missing.push(loss.clone());
         self.losses.push(loss);
-    }
-
-    fn ends(&self, topic: &str) -> impl Iterator<Item = &PartitionEnd> {
-        self.partitions.iter().filter(move |it| it.topic == topic)
-    }
-
-    /// Whether a topic was restored from a copy without damage.
-    fn is_intact(&self, topic: &str) -> bool {
-        self.ends(topic).next().is_some() && self.ends(topic).all(|it| !it.is_damaged)
-    }
-
-    /// Whether an intact topic also has its oldest records.
-    pub(super) fn is_whole(&self, topic: &str) -> bool {
-        self.is_intact(topic) && self.ends(topic).all(|it| it.start_offset == 0)
     }
 
     pub(super) fn add_registry(&mut self, topic: &Topic) {
@@ -164,15 +160,14 @@ impl Report {
 
     /// Keeps a group's offsets in the restored topics, and limits them to the ends. Otherwise it would skip new
     /// records. The partitions must be sorted.
-    pub(super) fn limit(&mut self, mut group: TierGroup, image: &Image) -> TierGroup {
+    pub(super) fn limit(&self, mut group: TierGroup, image: &Image) -> TierGroup {
         group.offsets.retain_mut(|it| {
             let topic =
                 image.topics.by_name(&it.topic).filter(|topic| it.topic_id.is_zero() || it.topic_id == topic.id);
             match self.partitions.binary_search_by_key(&(&it.topic, it.partition), |end| (&end.topic, end.partition)) {
                 _ if it.offset < 0 || topic.and_then(|topic| topic.partition(it.partition)).is_none() => return false,
                 Ok(index) => {
-                    let end = &mut self.partitions[index];
-                    end.note_end(it.offset);
+                    let end = &self.partitions[index];
                     it.offset = it.offset.max(end.start_offset).min(end.end_offset);
                 }
                 Err(_) if self.empty_topics.contains(&it.topic) => it.offset = 0,
@@ -188,14 +183,9 @@ impl Report {
             Output::Json => writeln!(out, "{}", json!(self))?,
             Output::Text => write!(out, "{}{}{}", self.text(), warnings_text(&self.warnings), self.steps_text())?,
         }
-        if self.problems.is_empty() && !self.losses.is_empty() && !accepts_loss {
-            let remedy = match self.executed {
-                true => "All else is restored. With --accept-data-loss, this counts as a success",
-                false => {
-                    "Set `yeoul.backup.enable=true` for the cluster, and `false` for each topic that needs no copy"
-                }
-            };
-            return Err(Failure::Failed(format!("The backup lacks:\n  {}\n{remedy}", self.losses.join("\n  "))));
+        let shortfalls = Vec::from_iter(self.losses_text().into_iter().chain(self.off_moment_text()));
+        if self.problems.is_empty() && !shortfalls.is_empty() && !accepts_loss {
+            return Err(Failure::Failed(shortfalls.join("\n")));
         }
         let title = match self.executed {
             _ if self.problems.is_empty() => return Ok(()),
@@ -203,6 +193,32 @@ impl Report {
             false => "The backup has problems:",
         };
         Err(Failure::Failed(format!("{title}\n  {}", self.problems.join("\n  "))))
+    }
+
+    fn losses_text(&self) -> Option<String> {
+        let remedy = match self.executed {
+            true => "All else is restored. With --accept-data-loss, this counts as a success",
+            false => "Set `yeoul.backup.enable=true` for the cluster, and `false` for each topic that needs no copy",
+        };
+        (!self.losses.is_empty()).then(|| format!("The backup lacks:\n  {}\n{remedy}", self.losses.join("\n  ")))
+    }
+
+    fn off_moment_text(&self) -> Option<String> {
+        let remedy = match self.executed {
+            true => "They have their newest state. Follow the steps. With --accept-data-loss, this counts as a success",
+            false => "A restore would take their newest state. `yeoul backup` shows what delays the restore point",
+        };
+        let partitions = self.off_moment.join("\n  ");
+        (!partitions.is_empty())
+            .then(|| format!("These partitions cannot return to one moment:\n  {partitions}\n{remedy}"))
+    }
+
+    fn moment_text(&self) -> String {
+        let moment = self.moment_ms.map_or_else(|| "none".to_owned(), exact_time);
+        match self.off_moment.is_empty() || self.moment_ms.is_none() {
+            true => moment,
+            false => format!("{moment}, except for {}", self.off_moment.join(", ")),
+        }
     }
 
     fn steps_text(&self) -> String {
@@ -222,11 +238,13 @@ impl Report {
     fn text(&self) -> String {
         let counts = [(self.topics, "topic"), (self.groups, "group"), (self.acls, "ACL"), (self.erasures, "erasure")];
         let counts = counts.into_iter().chain(self.schemas.map(|count| (count, "schema")));
+        let counts = counts.chain((self.share_groups > 0).then_some((self.share_groups, "share group")));
         format!(
-            "Backup {} of cluster {}, written {}\n\n{}\nMissing:\n  {}\n\n{} {}.\n",
+            "Backup {} of cluster {}, written {}\nMoment: {}\n\n{}\nMissing:\n  {}\n\n{} {}.\n",
             self.backup_id,
             self.cluster_id,
             time(self.backup_time_ms),
+            self.moment_text(),
             ends_table(&self.partitions).text(),
             self.missing.join("\n  "),
             if self.executed { "Restored" } else { "Nothing was changed. The backup has" },
@@ -240,13 +258,13 @@ pub(super) fn warnings_text(warnings: &[String]) -> String {
 }
 
 pub(super) fn ends_table(ends: &[PartitionEnd]) -> Table {
-    let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload", "HighestLostOffset"]);
+    let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload"]);
     for it in ends {
         let bytes = json!(size(it.bytes as u64));
         let uploaded = json!(it.last_upload_ms.map(time));
         let start = json!(it.start_offset);
         let end = json!(it.end_offset);
-        table.add([json!(it.topic), json!(it.partition), start, end, bytes, uploaded, json!(it.highest_lost_offset)]);
+        table.add([json!(it.topic), json!(it.partition), start, end, bytes, uploaded]);
     }
     table
 }
@@ -255,9 +273,22 @@ pub(super) fn time(ms: i64) -> String {
     chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
 }
 
+/// Like [`time`], with milliseconds.
+pub(super) fn exact_time(ms: i64) -> String {
+    chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_that_misses_the_moment_fails_the_command_unless_the_operator_accepts_it() {
+        let report = Report { moment_ms: Some(1), off_moment: vec!["orders-3".to_owned()], ..Report::default() };
+        let print = |accepts_loss| report.print(Output::Text, accepts_loss, &mut Vec::<u8>::new());
+        assert!(print(false).is_err_and(|failure| failure.into_reason().contains("orders-3")));
+        assert!(print(true).is_ok());
+    }
 
     #[test]
     fn the_password_of_a_present_user_is_not_missing() {

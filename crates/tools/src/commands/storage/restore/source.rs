@@ -1,4 +1,4 @@
-//! The backups of the lost cluster's metadata, groups and schemas.
+//! The backups of the lost cluster's metadata, groups and schemas, and its newest point.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
 use protocol::messages::{
     ErasureRecord, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups, TierMetadata,
-    TierSchemas,
+    TierPoint, TierSchemas,
 };
 use store::{Store, StoreError};
 use tier::Folder;
@@ -33,9 +33,11 @@ pub(super) struct Source {
     pub(super) id: Uuid,
     pub(super) backup: TierMetadata,
     pub(super) image: Image,
+    /// The newest intact point. `None` without one, and for a deleted topic.
+    pub(super) point: Option<(BackupName, TierPoint)>,
     /// The id that the only topic had before its deletion. `None` for a lost cluster.
     pub(super) former_topic_id: Option<Uuid>,
-    /// The newer backups of the metadata that are unusable.
+    /// The newer backups of the metadata, and the newer points, that are unusable.
     pub(super) damage: Vec<String>,
 }
 
@@ -78,16 +80,24 @@ impl Source {
     ) -> Result<Option<Source>, Failure> {
         let prefix = backup::prefix(cluster_id, id);
         let mut damage = Vec::new();
-        for name in newest_first(&**store, &prefix).await?.iter().filter(|it| it.subject == Subject::Metadata) {
+        // One listing serves both, so that the point of a running source has no topic that the metadata lacks.
+        let names = newest_first(&**store, &prefix).await?;
+        for name in names.iter().filter(|it| it.subject == Subject::Metadata) {
             let key = format!("{prefix}/{name}");
-            if let Some(backup) = unless_damaged(load(&**store, &key).await, &mut damage)? {
+            if let Some(backup) = unless_damaged::<TierMetadata>(load(&**store, &key).await, &mut damage)? {
                 let image = backup::image_of(&backup).map_err(|error| Fault::damage(&key, error))?;
+                // An older version continues the backup, and leaves the last points as they are.
+                let point = match backup.takes_points {
+                    true => newest_point(&**store, &prefix, &names, &mut damage).await?,
+                    false => None,
+                };
                 return Ok(Some(Source {
                     store: Arc::clone(store),
                     cluster_id: cluster_id.to_owned(),
                     id,
                     backup,
                     image,
+                    point,
                     former_topic_id: None,
                     damage,
                 }));
@@ -126,14 +136,32 @@ impl Source {
         Some(names).filter(|names| !names.is_empty()).ok_or_else(vanished)
     }
 
+    pub(super) fn point(&self) -> Option<&TierPoint> {
+        self.point.as_ref().map(|(_, point)| point)
+    }
+
+    /// Returns the groups to restore, and the damage. The coordinators' own backups have those that a point lacks.
+    pub(super) async fn offsets(&self) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
+        let Some(point) = self.point() else { return self.groups().await };
+        let stuck = tier::point::stuck_offsets(point);
+        let (mut groups, damage) = self.groups_of(|number| stuck.contains(&number)).await?;
+        groups.extend(point.groups.iter().cloned());
+        Ok((groups, damage))
+    }
+
     /// Returns the groups of the newest intact backups, and the damage.
     pub(super) async fn groups(&self) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
+        self.groups_of(|_| true).await
+    }
+
+    /// `is_wanted` selects the partitions of `__consumer_offsets`.
+    async fn groups_of(&self, is_wanted: impl Fn(i32) -> bool) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
         let prefix = backup::prefix(&self.cluster_id, self.id);
         let mut groups = Vec::new();
         let mut damage = Vec::new();
         let mut done = Subject::Metadata;
         for name in self.backups().await? {
-            if matches!(name.subject, Subject::Groups(_))
+            if matches!(name.subject, Subject::Groups(number) if is_wanted(number))
                 && name.subject != done
                 && let Some(backup) =
                     unless_damaged::<TierGroups>(load(&*self.store, &format!("{prefix}/{name}")).await, &mut damage)?
@@ -265,6 +293,21 @@ async fn newest_first(store: &dyn Store, prefix: &str) -> Result<Vec<BackupName>
     let mut names: Vec<_> = store.list(prefix).await?.iter().filter_map(|it| BackupName::parse(&it.key)).collect();
     names.sort_by(|a, b| b.cmp(a));
     Ok(names)
+}
+
+/// Skips damaged points. The `names` are in the order of [`newest_first`].
+async fn newest_point(
+    store: &dyn Store,
+    prefix: &str,
+    names: &[BackupName],
+    damage: &mut Vec<String>,
+) -> Result<Option<(BackupName, TierPoint)>, Fault> {
+    for name in names.iter().filter(|it| it.subject == Subject::Point) {
+        if let Some(point) = unless_damaged(load(store, &format!("{prefix}/{name}")).await, damage)? {
+            return Ok(Some((*name, point)));
+        }
+    }
+    Ok(None)
 }
 
 /// Limits `yeoul.growth.ends` to the restored ends.

@@ -1,7 +1,4 @@
 //! The operator's steps after a restore (pure).
-//!
-//! The backup does not say which program has used a group or a topic. So these rules match names, as Kafka's reset
-//! tool does. They apply to both group protocols of Kafka Streams.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +6,6 @@ use config::shell_word;
 use metadata::Image;
 use protocol::messages::TierGroup;
 use serde::{Deserialize, Serialize};
-
-use crate::commands::streams_groups::topology::is_internal_name;
 
 /// An instruction. A word in capitals in a command is for the operator to replace.
 #[derive(Clone, Serialize, Deserialize)]
@@ -27,80 +22,23 @@ pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String
     Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
 }
 
-/// A group with internal topics of Kafka Streams.
-pub(super) struct Application {
-    pub(super) id: String,
-    inputs: BTreeSet<String>,
-    pub(super) internal_topics: Vec<String>,
-}
-
-impl Application {
-    /// A topic can match several groups, such as `shop` and `shop-stock`. Each counts, because each can be its owner.
-    pub(super) fn of(group: &TierGroup, topics: &BTreeSet<&str>) -> Option<Application> {
-        let id = group.group_id.clone();
-        let is_internal = |topic: &&str| is_internal_name(topic, &id);
-        let internal_topics = Vec::from_iter(topics.iter().copied().filter(is_internal).map(String::from));
-        let read = group.offsets.iter().map(|it| it.topic.as_str());
-        let inputs = read.filter(|it| topics.contains(it) && !is_internal(it)).map(String::from).collect();
-        (!internal_topics.is_empty()).then_some(Application { id, inputs, internal_topics })
+/// The backup does not say which programs have used the cluster, so each restore has these steps.
+/// `flags` connect a command to the new cluster.
+pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
+    let state = "Delete `state.dir` on each instance of Kafka Streams, because its local state is newer than the \
+        restored topics. An application whose internal topics had no copy also needs a reset.";
+    let lake = "Tables of the lake keep the rows of later records. For clean tables, give the lake a new --location.";
+    let mut steps = vec![step(state, [])];
+    if !is_at_moment {
+        let streams = "The cluster is not at one moment, so Kafka Streams can count wrongly. Reset each affected \
+            application. That repeats all its output, so first delete and create its output topics.";
+        let reset = format!("yeoul streams-application-reset{flags} --application-id ID --input-topics TOPICS");
+        let connect = "Source connectors of Kafka Connect can skip rows. Stop each one, and delete or rewind its \
+            offsets before you resume it.";
+        steps.extend([step(streams, [reset]), step(connect, [])]);
     }
-
-    fn reset(&self, all: &[Application], is_whole: impl Fn(&str) -> bool, flags: &str) -> Step {
-        let mut text = format!("Reset the application `{}`. This deletes {}.", self.id, listed(&self.internal_topics));
-        let shares_topics = |other: &&Application| {
-            other.id != self.id && other.internal_topics.iter().any(|it| is_internal_name(it, &self.id))
-        };
-        let others = listed(all.iter().filter(shares_topics).map(|it| &it.id));
-        if !others.is_empty() {
-            text += &format!(" These names also match {others}. Reset all that run Kafka Streams, and no other group.");
-        }
-        let partial = listed(self.inputs.iter().filter(|it| !is_whole(it)));
-        if !partial.is_empty() {
-            text += &format!(" Warning: older records of {partial} are gone, so the new state will lack them.");
-        }
-        let mut command = format!("yeoul streams-application-reset{flags} --application-id={}", shell_word(&self.id));
-        if !self.inputs.is_empty() {
-            command += &format!(" --input-topics={}", Vec::from_iter(self.inputs.iter().cloned()).join(","));
-        }
-        step(text, [command])
-    }
-}
-
-/// `is_whole` tells whether a topic was restored from offset 0. `flags` connect a command to the new cluster.
-pub(super) fn for_streams(
-    applications: &[Application],
-    topics: &BTreeSet<&str>,
-    is_whole: impl Fn(&str) -> bool,
-    flags: &str,
-) -> Vec<Step> {
-    let mut steps = Vec::from_iter(applications.iter().map(|it| it.reset(applications, &is_whole, flags)));
-    let has_owner = |topic: &str| applications.iter().any(|it| is_internal_name(topic, &it.id));
-    let unowned = listed(topics.iter().filter(|it| it.ends_with("-changelog") && !has_owner(it)));
-    if !unowned.is_empty() {
-        let text = format!("The backup has no offsets for the application of {unowned}. Reset it.");
-        steps.push(step(text, [format!("yeoul streams-application-reset{flags} --application-id ID")]));
-    }
-    let preparation = "Keep Kafka Streams stopped. Its state and its offsets are from different moments, so it would \
-        count wrongly. Delete `state.dir` on each instance. A reset repeats all output, so first delete and create the \
-        output topics, and empty the databases that they fill. Keep any output that other programs share, or whose \
-        input is gone. An application needs none of this if it had stopped two minutes before the last upload, and \
-        its state was restored.";
-    if !steps.is_empty() {
-        steps.insert(0, step(preparation, []));
-    }
+    steps.push(step(lake, []));
     steps
-}
-
-pub(super) fn for_connect(topics: &BTreeSet<&str>) -> Option<Step> {
-    let found = listed(topics.iter().filter(|it| it.to_lowercase().contains("offset")));
-    let text = format!(
-        "If Kafka Connect keeps its offsets in {found}, they can be ahead of the restored records, and source \
-         connectors would skip rows. Start the workers, and run these commands for each source connector. Resume it \
-         only after the deletion has reported success. It then repeats rows."
-    );
-    let calls = [("PUT", "stop"), ("DELETE", "offsets"), ("PUT", "resume")];
-    let commands = calls.map(|(method, path)| format!("curl -X {method} http://WORKER:8083/connectors/NAME/{path}"));
-    (!found.is_empty()).then(|| step(text, commands))
 }
 
 /// `omitted` is the list in the backup of the metadata. The `present` users have a password in the new cluster.
@@ -170,36 +108,14 @@ fn for_recreated(topics: &BTreeSet<String>, flags: &str) -> Vec<Step> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::messages::TierGroupOffset;
-
     use super::*;
 
-    fn steps_of(groups: &[&str], is_whole: bool) -> Vec<Step> {
-        let topics = BTreeSet::from(["orders", "shop-stock-sums-changelog", "shop-stock-keys-repartition"]);
-        let offsets = ["orders", "deleted", "shop-stock-keys-repartition"]
-            .map(|topic| TierGroupOffset { topic: topic.into(), ..Default::default() });
-        let groups = groups.iter().map(|id| TierGroup { group_id: id.to_string(), offsets: offsets.to_vec() });
-        let applications = Vec::from_iter(groups.filter_map(|group| Application::of(&group, &topics)));
-        for_streams(&applications, &topics, |_| is_whole, "")
-    }
-
     #[test]
-    fn a_reset_names_only_the_existing_input_topics() {
-        let steps = steps_of(&["shop-stock", "sho"], true);
-        let expected = "yeoul streams-application-reset --application-id=shop-stock --input-topics=orders";
-        assert_eq!(Vec::from_iter(steps.iter().flat_map(|it| it.commands.clone())), [expected]);
-        assert!(!steps[1].text.contains("Warning"));
-    }
-
-    #[test]
-    fn a_reset_warns_of_lost_input_and_of_similar_groups() {
-        let text = &steps_of(&["shop", "shop-stock"], false)[1].text;
-        assert!(text.contains("also match `shop-stock`") && text.contains("records of `orders` are gone"));
-    }
-
-    #[test]
-    fn state_without_offsets_needs_a_reset_too() {
-        assert!(steps_of(&[], true)[1].text.contains("`shop-stock-sums-changelog`"));
+    fn each_restore_names_the_state_of_streams_but_only_one_without_a_moment_asks_for_a_reset() {
+        let [exact, inexact] = [true, false].map(|is_at_moment| for_applications(is_at_moment, ""));
+        assert!(exact[0].text.contains("`state.dir`") && inexact[0].text.contains("`state.dir`"));
+        assert!(exact.iter().all(|it| it.commands.is_empty()));
+        assert!(inexact[1].commands[0].starts_with("yeoul streams-application-reset"));
     }
 
     #[test]

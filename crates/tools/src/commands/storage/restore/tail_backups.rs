@@ -1,8 +1,8 @@
-//! Joins the tail backups of a partition into one more object, and ends the open transactions, whose coordinator is
-//! lost.
+//! Joins the newest records of a partition into one more object, and ends the open transactions, whose coordinator is
+//! lost. These records are in the tail backups, and in the objects beyond the last stable offset of a point.
 
-use futures::{StreamExt, stream};
-use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierTailBackup};
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierObject, TierTailBackup};
 use protocol::records::{BatchHeader, Batches, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use storage::files::{Malformed, producer_snapshot};
 use storage::producers::Producers;
@@ -12,7 +12,7 @@ use tier::restore::{Plan, end_of};
 use tier::tail_backups::{self, TailBackupName, epoch_before};
 
 use super::partition::{Copier, NewObject};
-use crate::commands::storage::objects::{Fault, READS_AHEAD, load, unless_damaged, without};
+use crate::commands::storage::objects::{Fault, READS_AHEAD, load, read_chunks, unless_damaged, without};
 
 /// Returns the producers with an open transaction at the end of an object.
 ///
@@ -23,6 +23,17 @@ pub(super) fn open_transactions(index: &TierIndex) -> Result<Vec<ProducerEntry>,
     Ok(all.into_iter().filter(|it| it.current_txn_first_offset >= 0).collect())
 }
 
+/// How the restored log ends.
+pub(super) struct Ending {
+    /// The objects between the copied ones and the tail backups.
+    pub(super) unstable: Vec<TierObject>,
+    /// No record from this offset on is restored.
+    pub(super) limit: i64,
+    /// The point has decided the commits of these producers, for their transactions that begin below `point_end`.
+    pub(super) committing_producers: Vec<i64>,
+    pub(super) point_end: i64,
+}
+
 /// The log after the last object (pure). It needs the producer state of `storage`, on which the crate `tier` must not
 /// depend.
 struct Tail {
@@ -30,7 +41,7 @@ struct Tail {
     producers: Producers,
     aborted: Vec<TierAbort>,
     epochs: Vec<TierEpoch>,
-    /// The first offsets of the committed transactions that are open at the end of the last object.
+    /// The first offsets of the transactions that are committed, but can lack their markers.
     committed: Vec<i64>,
 }
 
@@ -65,6 +76,18 @@ impl Tail {
         true
     }
 
+    /// Returns the batches below `limit` that the log did not have.
+    fn add_all(&mut self, batches: &[u8], limit: i64) -> Vec<u8> {
+        let wanted = Batches::new(batches).flatten().filter(|(header, _)| header.next_offset() <= limit);
+        wanted.filter(|(header, batch)| self.add(header, batch)).map(|it| it.1).collect::<Vec<_>>().concat()
+    }
+
+    /// Lets the open transactions of these producers commit, if they begin below an offset.
+    fn commit(&mut self, producer_ids: &[i64], below: i64) {
+        let decided = self.producers.to_snapshot().into_iter().filter(|it| producer_ids.contains(&it.producer_id));
+        self.committed.extend(decided.map(|it| it.current_txn_first_offset).filter(|first| (0..below).contains(first)));
+    }
+
     /// Returns the markers for the open transactions. One with an unknown outcome is aborted.
     fn close(&mut self, leader_epoch: i32) -> Vec<u8> {
         let open = self.producers.to_snapshot().into_iter().filter(|it| it.current_txn_first_offset >= 0);
@@ -97,7 +120,7 @@ impl Copier<'_> {
     }
 
     /// Adds the object to the plan's manifest. Returns the end of the restored records, without the new markers.
-    pub(super) async fn join_tail_backups(&mut self, plan: &mut Plan) -> Result<i64, Fault> {
+    pub(super) async fn join_tail_backups(&mut self, plan: &mut Plan, ending: Ending) -> Result<i64, Fault> {
         let store = &*self.restore.source.store;
         let manifest = &mut plan.manifest;
         let start = end_of(manifest).max(manifest.log_start_offset);
@@ -105,14 +128,17 @@ impl Copier<'_> {
             Some(last) => (load(store, &self.from.index_key(last)).await?, manifest.epochs.clone()),
             None => Default::default(),
         };
-        let chain = tail_backups::chain(
-            &plan.tail_backups,
-            start,
-            epoch_before(&epochs, start),
-            &plan.newest_tail_backup.epochs,
-        );
+        let last_epoch = if ending.unstable.is_empty() { epoch_before(&epochs, start) } else { -1 };
         let mut tail = Tail::after(&index, start, epochs).map_err(|error| Fault::damage(self.from.as_str(), error))?;
         let mut new = NewObject { builder: ObjectBuilder::new(plan.name.object(start)), upload: None };
+
+        // No record may follow a damaged object, because that can have the marker that aborts earlier records.
+        let added = self.add_unstable(&ending, &mut tail, &mut new).await;
+        let chain = match unless_damaged(added, &mut self.damage)? {
+            Some(end) => tail_backups::chain(&plan.tail_backups, end, last_epoch, &plan.newest_tail_backup.epochs),
+            None => Vec::new(),
+        };
+
         let from = &self.from;
         let erased = &self.erased;
         let read =
@@ -121,11 +147,11 @@ impl Copier<'_> {
         while let Some(read) = reads.next().await
             && let Some(batches) = unless_damaged(read, &mut self.damage)?
         {
-            let added =
-                Batches::new(&batches).flatten().filter(|(header, batch)| tail.add(header, batch)).map(|it| it.1);
-            self.write(&mut new, added.collect::<Vec<_>>().concat().into()).await?;
+            self.write(&mut new, tail.add_all(&batches, ending.limit).into()).await?;
         }
+
         let end = tail.end;
+        tail.commit(&ending.committing_producers, ending.point_end);
         let markers = tail.close(plan.name.leader_epoch);
         if tail.end > start {
             self.write(&mut new, markers.into()).await?;
@@ -135,11 +161,55 @@ impl Copier<'_> {
         manifest.epochs = tail.epochs;
         Ok(end)
     }
+
+    /// Adds the records of the unstable objects. Returns the offset at which the tail backups continue.
+    async fn add_unstable(&self, ending: &Ending, tail: &mut Tail, new: &mut NewObject) -> Result<i64, Fault> {
+        let store = &self.restore.source.store;
+        let mut end = tail.end;
+        for object in &ending.unstable {
+            let key = self.from.log_key(object);
+            if object.base_offset > end {
+                return Err(Fault::Damage(format!("the records before `{key}` are missing")));
+            }
+
+            let index: TierIndex = load(&**store, &self.from.index_key(object)).await?;
+            let mut chunks = read_chunks(store, &key, &index.chunks, &self.erased);
+            while let Some(chunk) = chunks.try_next().await? {
+                self.write(new, tail.add_all(&chunk, ending.limit).into()).await?;
+            }
+            end = object.end_offset;
+        }
+        Ok(end)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_point_commits_only_the_transactions_that_it_has_decided() {
+        let open = |id| ProducerEntry { producer_id: id, current_txn_first_offset: id, ..Default::default() };
+        let producers = Producers::from_snapshot(&[open(5), open(6), open(8)]);
+        let mut tail = Tail { end: 10, producers, aborted: Vec::new(), epochs: Vec::new(), committed: Vec::new() };
+
+        // The transaction of producer 8 has begun after the point, so it is a later one.
+        tail.commit(&[5, 8], 7);
+        tail.close(1);
+        assert_eq!(Vec::from_iter(tail.aborted.iter().map(|it| it.producer_id)), [6, 8]);
+    }
+
+    #[test]
+    fn no_batch_beyond_the_cut_is_restored() {
+        let batch = |offset| {
+            let mut marker = end_txn_marker(0, 1, 0, true, 0).to_vec();
+            set_base_offset_and_epoch(&mut marker, offset, 0);
+            marker
+        };
+        let mut tail = Tail::after(&TierIndex::default(), 10, Vec::new()).unwrap();
+        assert_eq!(tail.add_all(&[9, 10, 11].map(batch).concat(), 11), batch(10));
+        assert_eq!(tail.end, 11);
+    }
 
     #[test]
     fn a_transaction_that_began_in_an_object_ends_as_the_index_says() {

@@ -55,11 +55,15 @@ fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
 
 /// Writes a batch once, as a producer with acks=all does.
 pub(super) async fn produce(broker: &Broker, partition: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {
-    match partition.leader {
+    let written = match partition.leader {
         ..0 => Err(ErrorCode::LeaderNotAvailable),
         leader if leader == broker.node.id => append(broker, partition, batch).await,
         _ => send(broker, partition, batch).await,
-    }
+    };
+
+    // A restore point that lacks the letter must not have the start offset after its record.
+    broker.partitions.tier.rounds.hold.pass().await;
+    written
 }
 
 async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> Result<(), ErrorCode> {

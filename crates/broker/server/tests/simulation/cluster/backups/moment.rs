@@ -83,7 +83,7 @@ impl Moment {
         (self.time_ms - STARTED_MS) as f64 / 1000.0
     }
 
-    /// Takes no simulated time. Fails at any damage, because no fault damages the store.
+    /// Keeps the newest records. Takes no simulated time. Fails at any damage, because no fault damages the store.
     pub fn restore(&self) -> Restored {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime starts");
         runtime.block_on(self.read())
@@ -102,7 +102,7 @@ impl Moment {
         let bucket = Bucket::default();
         bucket.state().objects = self.objects.clone();
         let host = Host { random: Arc::new(SeededRandom::new(0)), ..Host::real() };
-        let command = CommandLine::parse_from(["restore", "--from", "s3://simulated", "--backup", id]);
+        let command = CommandLine::parse_from(["restore", "--from", "s3://simulated", "--backup", id, "--newest"]);
         let restore = OfflineRestore::open(&host, bucket.operator(), &command.args).await.expect(&title);
         let image = restore.image().clone();
 
@@ -139,7 +139,7 @@ impl Moment {
         let bucket = Bucket::default();
         let store = bucket.operator();
         let folder = Folder::new(CLUSTER_ID, topic.id, 0, number);
-        let (partition, end, damage) = restore.copy(topic, number, (&*store, folder.clone())).await.expect(&title);
+        let (partition, end, _, damage) = restore.copy(topic, number, (&*store, folder.clone())).await.expect(&title);
         assert!(damage.iter().all(|it| it.starts_with("the first copy is unfinished")), "{title}: {damage:?}");
         if !damage.is_empty() {
             return None;

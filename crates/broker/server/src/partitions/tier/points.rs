@@ -1,0 +1,204 @@
+//! The part of the [points](::tier::point) that concerns single partitions: their cuts, and what a copy keeps for them.
+//! The folder `points` has the rounds.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ::tier::point::{self, CopyLimits, CutState};
+use host::threads::Mutex;
+use metadata::Image;
+use protocol::messages::TierCut;
+use storage::Log;
+use tasks::watch;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::leader::Leader;
+use super::status::Progress;
+use super::{Tier, tier_epochs};
+use crate::partitions::{Partition, ServedPartitions};
+
+/// How a round reaches the rest of a broker.
+pub(crate) struct RoundSignals {
+    /// The hold. Requests pass it before they start. So does other work whose effect can reach a second partition.
+    pub(crate) hold: TimedGate,
+    /// Closed while the store lacks records of the cuts.
+    pub(crate) deletions: TimedGate,
+    /// Each change lets the group coordinators store their offsets.
+    pub(crate) offsets_due: watch::Sender<i64>,
+}
+
+impl Default for RoundSignals {
+    fn default() -> RoundSignals {
+        RoundSignals { hold: TimedGate::new(), deletions: TimedGate::new(), offsets_due: watch::channel(0).0 }
+    }
+}
+
+/// Delays work for a limited time. It opens by itself, so the loss of a round blocks nothing.
+pub(crate) struct TimedGate {
+    closed_until: watch::Sender<Option<Instant>>,
+    /// It spares each request a lock.
+    may_be_closed: AtomicBool,
+}
+
+impl TimedGate {
+    fn new() -> TimedGate {
+        TimedGate { closed_until: watch::channel(None).0, may_be_closed: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn close_for(&self, time: Duration) {
+        self.closed_until.send_replace(Some(Instant::now() + time));
+        self.may_be_closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns whether the gate was still closed.
+    pub(crate) fn open(&self) -> bool {
+        self.may_be_closed.store(false, Ordering::SeqCst);
+        self.closed_until.send_replace(None).is_some_and(|until| Instant::now() < until)
+    }
+
+    /// Returns the wait for the end of the current closure. `None` if the gate is open.
+    pub(crate) fn closure(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        if !self.may_be_closed.load(Ordering::SeqCst) {
+            return None;
+        }
+        let mut closed_until = self.closed_until.subscribe();
+        let until = closed_until.get().filter(|until| Instant::now() < *until)?;
+        Some(async move {
+            let _ = timeout_at(until, closed_until.wait_for(|now| *now != Some(until))).await;
+        })
+    }
+
+    /// Waits if the gate is closed.
+    pub(crate) async fn pass(&self) {
+        if let Some(closure) = self.closure() {
+            closure.await;
+        }
+    }
+}
+
+/// What the leader of a partition knows about the points.
+#[derive(Default)]
+pub(super) struct PointProgress {
+    /// The partition's offsets in the newest point. A new leader assumes the lowest.
+    offsets: Range<i64>,
+    /// The uptime of that point, or of the start of the term, in milliseconds.
+    pub(super) since_ms: i64,
+    pub(super) limits: CopyLimits,
+    /// Ends the pause of the tail backups.
+    pub(super) needs_tail_backup: Arc<Notify>,
+    /// Ends the pause of the retention.
+    pub(super) has_new_start: Arc<Notify>,
+}
+
+/// The cut of a led partition during a round.
+pub(crate) struct LedCut {
+    pub(crate) cut: TierCut,
+    pub(crate) leader_epoch: i32,
+    /// A round that never ends must not keep a deleted log.
+    log: Weak<Log>,
+    truncation_count: u64,
+    has_asked_for_tail_backup: bool,
+}
+
+impl LedCut {
+    /// Waits for neither the disk nor the store.
+    pub(crate) fn read(image: &Image, led: &Partition) -> LedCut {
+        let log = &led.log;
+        let partition = log.id().partition;
+        let pointer = image.tiers.pointer(led.topic_id, partition);
+
+        // Keep this order. Each transaction that begins below the stable offset must end below the end offset.
+        let truncation_count = log.truncation_count();
+        let stable_offset = log.last_stable_offset();
+        let end_offset = log.log_end_offset();
+
+        // A former leader can have raised the start of the copy beyond the start of this log.
+        let start_offset = led.log_start_offset().max(pointer.map_or(0, |it| it.start)).min(end_offset);
+        let objects_end = pointer.map_or(0, |it| it.end);
+        let epochs = point::epochs_of_cut(tier_epochs(&log.epochs()), objects_end, end_offset, led.leader_epoch);
+        LedCut {
+            cut: TierCut { topic_id: led.topic_id, partition, start_offset, stable_offset, end_offset, epochs },
+            leader_epoch: led.leader_epoch,
+            log: Arc::downgrade(log),
+            truncation_count,
+            has_asked_for_tail_backup: false,
+        }
+    }
+
+    /// Asks for a tail backup as soon as the records are committed.
+    /// The log of a coordinator has no copy, so its commit is enough.
+    pub(crate) fn check(&mut self, image: &Image, served: &ServedPartitions, tier: &Tier) -> CutState {
+        let Some(led) = served.get(self.cut.topic_id, self.cut.partition) else { return CutState::Lost };
+        let state = match led.log.high_watermark() >= self.cut.end_offset {
+            false => CutState::Waiting,
+            true if image.tiers.generation(led.topic_id).is_none() => CutState::Stored,
+            true => self.check_copy(tier),
+        };
+
+        // This comes last. After a truncation, other records can have reached the same offsets.
+        let is_same_log = std::ptr::eq(self.log.as_ptr(), Arc::as_ptr(&led.log))
+            && led.leader_epoch == self.leader_epoch
+            && led.log.truncation_count() == self.truncation_count;
+        if is_same_log { state } else { CutState::Lost }
+    }
+
+    fn check_copy(&mut self, tier: &Tier) -> CutState {
+        let Some(progress) = self.progress(tier) else { return CutState::Waiting };
+        let progress = progress.lock();
+        let coverage = progress.coverage.filter(|(term, _)| term.leader_epoch == self.leader_epoch);
+        let state = progress.point.limits.state_of(&self.cut, coverage.map(|(_, it)| it.end_offset));
+        if state == CutState::Waiting && !self.has_asked_for_tail_backup {
+            self.has_asked_for_tail_backup = true;
+            progress.point.needs_tail_backup.notify_one();
+        }
+        state
+    }
+
+    /// Tells the leader that the newest point has this cut.
+    pub(crate) fn note_stored(&self, tier: &Tier, uptime_ms: i64) {
+        let Some(progress) = self.progress(tier) else { return };
+        let mut progress = progress.lock();
+        let offsets = self.cut.start_offset..self.cut.end_offset;
+        if offsets.start != progress.point.offsets.start {
+            progress.point.has_new_start.notify_one();
+        }
+        if offsets != progress.point.offsets {
+            progress.has_work.notify_one();
+        }
+        progress.point.offsets = offsets;
+        progress.point.since_ms = uptime_ms;
+    }
+
+    fn progress(&self, tier: &Tier) -> Option<Arc<Mutex<Progress>>> {
+        tier.leaders.progress.lock().get(&(self.cut.topic_id, self.cut.partition)).cloned()
+    }
+}
+
+impl Leader {
+    /// Returns the offsets in the newest point, which the copy must keep. `None` if the copy waits for no point.
+    pub(super) fn offsets_in_point(&self) -> Option<Range<i64>> {
+        let published = self.node.published();
+        let image = &published.image;
+        let (topic_id, number) = self.term.id;
+        if !point::are_taken(image) || !point::covers(image, image.topics.by_id(topic_id)?, number) {
+            return None;
+        }
+        // The next point needs the tail backups, and they need the full copy.
+        if self.term.is_backup && self.awaits_copy() {
+            return None;
+        }
+
+        let wait_max_ms = point::wait_max_ms(self.node.config().tier.backup_interval_ms.cast_signed());
+        let now_ms = self.node.host.clock.uptime_ms();
+        let progress = self.progress.lock();
+        (now_ms - progress.point.since_ms < wait_max_ms).then(|| progress.point.offsets.clone())
+    }
+
+    /// Returns the offset below which the store may drop records, if the log starts at `start`.
+    pub(super) fn droppable_below(&self, start: i64) -> i64 {
+        self.offsets_in_point().map_or(start, |kept| start.min(kept.start))
+    }
+}

@@ -1,0 +1,271 @@
+//! Executes the steps of a round on a broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinator::GroupCoordinatorState;
+use coordinator::share_state::ShareCoordinatorState;
+use coordinator::transactions::{Phase, TransactionCoordinatorState};
+use metadata::Image;
+use protocol::messages::{
+    TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundQuestion, TierRoundReply,
+};
+use protocol::{ErrorCode, Message, Reader};
+use tier::point::{self, CutState, PartitionId};
+use tokio::time::{Instant, sleep};
+
+use super::{HOLD_MAX, Step, encode};
+use crate::Broker;
+use crate::coordinators::groups::{backup, lost_offsets};
+use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
+use crate::node::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::partitions::tier::points::LedCut;
+
+/// The round of another broker may replace a round that has sent no step for this time.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// DeleteRecords waits this long for the tail backups of a round.
+const DELETION_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The longest wait of a single Collect.
+const COLLECT_WAIT_MAX: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+const BUSY: &str = "another round has precedence";
+const EXPIRED: &str = "the hold has expired before the read";
+
+/// What a broker knows as a member of the rounds.
+#[derive(Default)]
+pub(super) struct Member {
+    /// The numbers rise, so a point with a higher number is from a later moment.
+    pub(super) highest_number: i64,
+    /// The round with that number, until it ends.
+    round: Option<JoinedRound>,
+    /// The start of the last round whose point is in the store.
+    pub(super) moment: Option<Instant>,
+    pub(super) last_hold: Option<Duration>,
+}
+
+struct JoinedRound {
+    caretaker: i32,
+    begun: Instant,
+    last_step: Instant,
+    /// The start of the hold, until its end.
+    held_since: Option<Instant>,
+    /// The partitions to read.
+    unread: Vec<PartitionId>,
+    /// The cuts whose records the store lacks, with the state of their coordinators.
+    waiting: Vec<(LedCut, TierPointPart)>,
+    /// The cuts that the caretaker has received.
+    collected: Vec<LedCut>,
+}
+
+impl Member {
+    /// Fails if another round has replaced this one.
+    fn round(&mut self, number: i64) -> Result<&mut JoinedRound, &'static str> {
+        let is_newest = number == self.highest_number;
+        let round = self.round.as_mut().filter(|_| is_newest).ok_or(BUSY)?;
+        round.last_step = Instant::now();
+        Ok(round)
+    }
+
+    /// Ends the hold. Returns whether it has lasted until now.
+    fn resume(&mut self, broker: &Broker) -> bool {
+        let has_lasted = broker.partitions.tier.rounds.hold.open();
+        if let Some(since) = self.round.as_mut().and_then(|round| round.held_since.take()) {
+            let hold = since.elapsed().min(HOLD_MAX);
+            self.last_hold = Some(hold);
+            tracing::debug!(hold_us = hold.as_micros() as u64, has_lasted, "the hold for a restore point has ended");
+        }
+        has_lasted
+    }
+
+    fn leave(&mut self, broker: &Broker) -> Option<JoinedRound> {
+        self.resume(broker);
+        broker.partitions.tier.rounds.deletions.open();
+        self.round.take()
+    }
+}
+
+/// Answers the question of another broker.
+pub(crate) async fn answer(broker: &Arc<Broker>, caretaker: i32, payload: Bytes) -> Result<Bytes, ErrorCode> {
+    let question = TierRoundQuestion::decode(&mut Reader::new(payload), 0).or(Err(ErrorCode::InvalidRequest))?;
+    let step = Step::from_code(question.step).ok_or(ErrorCode::UnsupportedVersion)?;
+    encode(&reply(broker, caretaker, question.number, step).await).ok_or(ErrorCode::InvalidRequest)
+}
+
+pub(super) async fn reply(broker: &Arc<Broker>, caretaker: i32, number: i64, step: Step) -> TierRoundReply {
+    let mut reply = TierRoundReply::default();
+    let executed = match step {
+        Step::Prepare => prepare(broker, caretaker, number),
+        Step::Hold => hold(broker, number),
+        Step::Read => read(broker, number).await,
+        Step::Collect => collect(broker, number, &mut reply).await,
+        Step::Finish | Step::Abort => finish(broker, number, step),
+    };
+    let highest_number = broker.points.member.lock().highest_number;
+    TierRoundReply { obstacle: executed.err().unwrap_or_default().to_owned(), highest_number, ..reply }
+}
+
+fn prepare(broker: &Broker, caretaker: i32, number: i64) -> Result<(), &'static str> {
+    let leaders = point::leaders(&broker.node.published().image);
+    let unread = leaders.into_iter().filter(|(_, it)| it.broker == Some(broker.node.id)).map(|(id, _)| id).collect();
+
+    // Brokers that stop together would otherwise keep replacing each other's rounds.
+    let is_running = |it: &JoinedRound| it.caretaker != caretaker && it.last_step.elapsed() < SILENCE_MAX;
+    let mut member = broker.points.member.lock();
+    if number <= member.highest_number || member.round.as_ref().is_some_and(is_running) {
+        return Err(BUSY);
+    }
+
+    member.leave(broker);
+    member.highest_number = number;
+    member.round = Some(JoinedRound {
+        caretaker,
+        begun: Instant::now(),
+        last_step: Instant::now(),
+        held_since: None,
+        unread,
+        waiting: Vec::new(),
+        collected: Vec::new(),
+    });
+    Ok(())
+}
+
+fn hold(broker: &Broker, number: i64) -> Result<(), &'static str> {
+    let mut member = broker.points.member.lock();
+    member.round(number)?.held_since = Some(Instant::now());
+    broker.partitions.tier.rounds.hold.close_for(HOLD_MAX);
+    Ok(())
+}
+
+/// The broker need not wait for the reads of the others. They hold the effects of its new requests back until then.
+async fn read(broker: &Arc<Broker>, number: i64) -> Result<(), &'static str> {
+    let unread = std::mem::take(&mut broker.points.member.lock().round(number)?.unread);
+    let shared = Arc::clone(broker);
+    let cuts = tasks::spawn_blocking(move || {
+        let committed = shared.node.quorum.image();
+        Vec::from_iter(unread.into_iter().filter_map(|id| read_partition(&shared, &committed.image, id)))
+    });
+    let cuts = cuts.await.unwrap_or_default();
+
+    let mut member = broker.points.member.lock();
+    member.round(number)?.waiting = cuts;
+    // This must precede the end of the hold, in which a deletion can wait.
+    broker.partitions.tier.rounds.deletions.close_for(DELETION_WAIT_MAX);
+    if member.resume(broker) { Ok(()) } else { Err(EXPIRED) }
+}
+
+/// Returns `None` while the log or its coordinator is not ready.
+fn read_partition(broker: &Broker, image: &Image, (topic_id, number): PartitionId) -> Option<(LedCut, TierPointPart)> {
+    let led = broker.partitions.served.get(topic_id, number)?;
+    let coordinators = &broker.coordinators;
+    let part = match &*led.log.id().topic {
+        CONSUMER_OFFSETS if lost_offsets::may_be_missing(&broker.partitions.tier, &led) => return None,
+        CONSUMER_OFFSETS => peek(&coordinators.groups, number, offsets)?,
+        TRANSACTION_STATE => peek(&coordinators.transactions, number, commits)?,
+        SHARE_GROUP_STATE => peek(&coordinators.share_states, number, start_offsets)?,
+        _ => TierPointPart::default(),
+    };
+
+    // The end comes after the state, so that the commit of the log up to there confirms that state.
+    Some((LedCut::read(image, &led), part))
+}
+
+fn peek<S: CoordinatorState>(
+    coordinators: &TopicCoordinators<S>,
+    number: i32,
+    read: fn(&S) -> TierPointPart,
+) -> Option<TierPointPart> {
+    // A partition without a coordinator yields the default, which must not pass for an empty partition.
+    if !coordinators.partitions_led().contains(&number) {
+        return None;
+    }
+    coordinators.peek(number, |state, _| read(state))
+}
+
+fn offsets(state: &GroupCoordinatorState) -> TierPointPart {
+    let groups = state.committed_offsets().map(|(group_id, offsets)| TierGroup {
+        group_id: group_id.to_owned(),
+        offsets: offsets.iter().map(backup::copy).collect(),
+    });
+    let mut pending_offsets = Vec::new();
+    state.visit_pending_offsets(|group_id, producer_id, offset| {
+        let offset = backup::copy(offset);
+        pending_offsets.push(TierPendingOffset { group_id: group_id.to_owned(), producer_id, offset });
+    });
+    TierPointPart { groups: groups.collect(), pending_offsets, ..Default::default() }
+}
+
+fn commits(state: &TransactionCoordinatorState) -> TierPointPart {
+    let committing = state.transactions().values().filter(|it| it.phase == Phase::PrepareCommit);
+    TierPointPart { committing_producers: committing.map(|it| it.producer.id).collect(), ..Default::default() }
+}
+
+fn start_offsets(state: &ShareCoordinatorState) -> TierPointPart {
+    let groups = state.start_offsets().map(|(key, offset)| TierGroup {
+        group_id: key.group_id.to_string(),
+        offsets: vec![TierGroupOffset {
+            topic_id: key.topic_id,
+            partition: key.partition,
+            offset,
+            ..Default::default()
+        }],
+    });
+    TierPointPart { share_groups: groups.collect(), ..Default::default() }
+}
+
+/// Adds each part to one reply only. A cut that is lost appears in none.
+async fn collect(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
+    broker.partitions.tier.rounds.offsets_due.send_replace(number);
+    let begun = Instant::now();
+    loop {
+        check_cuts(broker, number, reply)?;
+        if reply.waiting.is_empty() || begun.elapsed() >= COLLECT_WAIT_MAX {
+            return Ok(());
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn check_cuts(broker: &Broker, number: i64, reply: &mut TierRoundReply) -> Result<(), &'static str> {
+    let tier = &broker.partitions.tier;
+    let committed = broker.node.quorum.image();
+    let mut member = broker.points.member.lock();
+    let round = member.round(number)?;
+    for (mut led, part) in std::mem::take(&mut round.waiting) {
+        let leader_epoch = led.leader_epoch;
+        match led.check(&committed.image, &broker.partitions.served, tier) {
+            CutState::Waiting => round.waiting.push((led, part)),
+            CutState::Lost => {}
+            CutState::Skipped => {
+                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut, is_skipped: true, ..part })
+            }
+            CutState::Stored => {
+                reply.parts.push(TierPointPart { leader_epoch, cut: led.cut.clone(), ..part });
+                round.collected.push(led);
+            }
+        }
+    }
+
+    let id = |led: &LedCut| TierPartitionId { topic_id: led.cut.topic_id, partition: led.cut.partition };
+    reply.waiting = round.waiting.iter().map(|(led, _)| id(led)).collect();
+    if reply.waiting.is_empty() {
+        tier.rounds.deletions.open();
+    }
+    Ok(())
+}
+
+fn finish(broker: &Broker, number: i64, step: Step) -> Result<(), &'static str> {
+    let tier = &broker.partitions.tier;
+    tier.rounds.offsets_due.send_replace(number);
+
+    let mut member = broker.points.member.lock();
+    member.round(number)?;
+    let Some(round) = member.leave(broker).filter(|_| step == Step::Finish) else { return Ok(()) };
+    member.moment = Some(round.begun);
+    let uptime_ms = broker.node.host.clock.uptime_ms();
+    for led in &round.collected {
+        led.note_stored(tier, uptime_ms);
+    }
+    Ok(())
+}

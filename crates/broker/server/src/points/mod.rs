@@ -1,0 +1,124 @@
+//! Restore [points](tier::point): the state of the whole cluster at one moment.
+//!
+//! # A round
+//!
+//! In each backup interval, the caretaker of the store sends these steps to the leaders. Each step awaits all answers.
+//! A stopping broker runs a round too.
+//!
+//! 1. **Prepare.** Finds a silent broker before any client waits, and opens the connections.
+//! 2. **Hold.** A broker starts no request except fetches, and pauses its markers.
+//! 3. **Read.** It reads its coordinators and the ends of its logs, and resumes. The caretaker confirms the leaders.
+//! 4. **Collect.** A broker returns each partition when the store has its records. The caretaker repeats this step.
+//! 5. **Finish.** The caretaker has stored the point, or has given up.
+//!
+//! `rounds` sends the steps, and `answers` executes them. `partitions::tier::points` has the part of the leaders.
+
+mod answers;
+mod rounds;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use diagnostics::PointStatus;
+use host::threads::Mutex;
+use metadata::Image;
+use protocol::{Message, Writer};
+use tier::point::{self, PartitionId};
+use tokio::time::Instant;
+
+pub(crate) use answers::answer;
+pub(crate) use rounds::take_last;
+
+use crate::Broker;
+use crate::node::Phase;
+
+/// A broker resumes by itself after this time. The round then fails.
+const HOLD_MAX: Duration = Duration::from_millis(100);
+
+/// The state of the rounds on a broker.
+#[derive(Default)]
+pub(crate) struct Points {
+    member: Mutex<answers::Member>,
+    /// What the rounds of this broker have found.
+    findings: Mutex<Findings>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Findings {
+    /// A partition that the newest point omits.
+    omitted: Option<PartitionId>,
+    /// A partition that delays the next point.
+    delaying: Option<PartitionId>,
+}
+
+/// The steps of a round, with their numbers in a `TierRoundQuestion`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Prepare = 0,
+    Hold = 1,
+    Read = 2,
+    Collect = 3,
+    /// Finishes a round whose point is in the store.
+    Finish = 4,
+    /// Finishes a round that has failed.
+    Abort = 5,
+}
+
+impl Step {
+    fn from_code(code: i8) -> Option<Step> {
+        let all = [Step::Prepare, Step::Hold, Step::Read, Step::Collect, Step::Finish, Step::Abort];
+        all.into_iter().find(|step| *step as i8 == code)
+    }
+}
+
+impl Points {
+    /// Returns how long the last hold has delayed this broker's requests.
+    pub(crate) fn last_hold(&self) -> Option<Duration> {
+        self.member.lock().last_hold
+    }
+
+    /// The newest point has each write that was acknowledged before this time.
+    fn moment(&self) -> Option<Instant> {
+        self.member.lock().moment
+    }
+}
+
+/// Starts the job, which ends with the last upload of a shutdown.
+pub(crate) fn start(broker: &Arc<Broker>) {
+    let shared = Arc::clone(broker);
+    broker.node.scheduler.periodic("restore-points", Phase::Broker, |success| async move {
+        tokio::select! {
+            biased;
+            () = shared.partitions.tier.last_upload.begun() => {}
+            () = rounds::run(&shared, success) => {}
+        }
+    });
+}
+
+/// Returns `None` unless this broker runs the rounds.
+pub(crate) fn status(broker: &Broker) -> Option<PointStatus> {
+    let published = broker.node.published();
+    let image = &published.image;
+    if !runs_rounds(image, broker.node.id) {
+        return None;
+    }
+
+    let Findings { omitted, delaying } = *broker.points.findings.lock();
+    let name = |(topic_id, number): PartitionId| Some((image.topics.by_id(topic_id)?.name.to_string(), number));
+    Some(PointStatus {
+        age_ms: broker.points.moment().map(|moment| moment.elapsed().as_millis() as i64),
+        is_partial: omitted.is_some(),
+        delayed_by: delaying.or(omitted).and_then(name),
+    })
+}
+
+fn runs_rounds(image: &Image, node_id: i32) -> bool {
+    point::are_taken(image) && image.cluster.tier_caretaker() == Some(node_id)
+}
+
+fn encode(message: &impl Message) -> Option<Bytes> {
+    let mut writer = Writer::new();
+    message.encode(&mut writer, 0).ok()?;
+    Some(writer.into_bytes())
+}

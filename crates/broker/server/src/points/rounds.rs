@@ -1,0 +1,357 @@
+//! Sends the steps of the rounds, and stores their points.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use metadata::Image;
+use protocol::messages::{TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply};
+use protocol::{Message, Reader};
+use store::StoreError;
+use tier::backup::{BackupName, Subject};
+use tier::point::{self, Leadership, PATIENCE_MS, PartitionId};
+use tier::{Folder, seal};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Findings, HOLD_MAX, Step, answers, encode, runs_rounds};
+use crate::Broker;
+use crate::membership::quorum_read::confirm_metadata;
+use crate::node::inspect::Kind;
+use crate::node::{LastSuccess, long_work};
+use crate::partitions::tier::backup;
+
+/// The pause after a failed round. The caretaker also looks for new partitions this often.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS.unsigned_abs());
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// A reply can have all offsets of a broker.
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for the rounds of a shutdown, and the pause between them.
+const LAST_TIME_MAX: Duration = Duration::from_secs(5);
+const LAST_PAUSE_MS: u64 = 100;
+
+/// Why a round has failed.
+struct Obstacle {
+    reason: String,
+    partition: Option<PartitionId>,
+    /// Whether a further round can succeed at once.
+    is_brief: bool,
+}
+
+impl Obstacle {
+    fn brief(reason: impl Into<String>) -> Obstacle {
+        Obstacle { reason: reason.into(), partition: None, is_brief: true }
+    }
+
+    fn lasting(reason: impl Into<String>) -> Obstacle {
+        Obstacle { is_brief: false, ..Obstacle::brief(reason) }
+    }
+
+    fn describe(&self, image: &Image) -> String {
+        let named = self.partition.and_then(|(id, number)| Some((&image.topics.by_id(id)?.name, number)));
+        match named {
+            Some((topic, number)) => format!("{topic}-{number}: {}", self.reason),
+            None => self.reason.clone(),
+        }
+    }
+}
+
+impl From<StoreError> for Obstacle {
+    fn from(error: StoreError) -> Obstacle {
+        Obstacle::lasting(error.to_string())
+    }
+}
+
+/// Runs until the node stops. Without tiered topics, it has no timer.
+pub(super) async fn run(broker: &Arc<Broker>, success: LastSuccess) {
+    let node = &broker.node;
+    let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
+    let awaits_upgrade = |image: &Image| image.tiers.has_copies() && !point::are_known(image);
+    let mut published = node.published.clone();
+    while let Ok(seen) = published.wait_for(|it| runs_rounds(&it.image, node.id) || awaits_upgrade(&it.image)).await {
+        if runs_rounds(&seen.image, node.id) {
+            drop(seen);
+            Caretaker::new(broker, interval).run(interval, &success).await;
+            continue;
+        }
+
+        // No round renews the backups of the offsets while an older broker runs.
+        match timeout(interval, published.wait_for(|it| !awaits_upgrade(&it.image))).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(_)) => return,
+            Err(_) => _ = broker.partitions.tier.rounds.offsets_due.send_replace(node.host.clock.now_ms()),
+        }
+    }
+}
+
+/// Stores a point for a shutdown. Returns why it has failed.
+pub(crate) async fn take_last(broker: &Arc<Broker>) -> Result<(), String> {
+    if !point::are_taken(&broker.node.published().image) {
+        return Ok(());
+    }
+
+    let begun = Instant::now();
+    let attempts = async {
+        let mut caretaker = Caretaker::new(broker, Duration::ZERO);
+        // The point of another broker is as good.
+        while broker.points.moment().is_none_or(|moment| moment < begun) {
+            match caretaker.take_point().await {
+                Ok(()) => break,
+                Err(obstacle) if !obstacle.is_brief => return Err(obstacle.describe(&broker.node.published().image)),
+                Err(_) => {}
+            }
+            // Brokers that stop together must not collide again.
+            let jitter_ms = broker.node.host.random.next_u64() % LAST_PAUSE_MS;
+            sleep(Duration::from_millis(LAST_PAUSE_MS + jitter_ms)).await;
+        }
+        Ok(())
+    };
+    timeout(LAST_TIME_MAX, attempts).await.unwrap_or_else(|_| Err("no round has succeeded in time".to_owned()))
+}
+
+/// A broker while it runs rounds.
+struct Caretaker<'a> {
+    broker: &'a Arc<Broker>,
+    /// How long a round waits for a partition that it may omit.
+    grace: Duration,
+    /// The newest point in the store, and its key.
+    newest: (String, TierPoint),
+    /// The highest number of a round that any broker has reported.
+    highest_number: i64,
+    /// The start of the first round after the last successful one.
+    trying_since: Option<Instant>,
+}
+
+impl<'a> Caretaker<'a> {
+    fn new(broker: &'a Arc<Broker>, grace: Duration) -> Caretaker<'a> {
+        Caretaker { broker, grace, newest: Default::default(), highest_number: 0, trying_since: None }
+    }
+
+    /// Returns when this broker is no longer the caretaker.
+    async fn run(mut self, interval: Duration, success: &LastSuccess) {
+        let broker = self.broker;
+        let node = &broker.node;
+        let partitions = || Vec::from_iter(point::leaders(&node.published().image).into_keys());
+        let mut has_warned = false;
+        while runs_rounds(&node.published().image, node.id) {
+            let next = Instant::now() + interval;
+            let read = partitions();
+            let Err(obstacle) = Box::pin(self.take_point()).await else {
+                success.record();
+                has_warned = false;
+                // A new topic, or a first copy that has ended, must not wait for a whole interval.
+                while Instant::now() < next && partitions() == read {
+                    sleep(RETRY_PAUSE.min(next.saturating_duration_since(Instant::now()))).await;
+                }
+                continue;
+            };
+
+            broker.points.findings.lock().delaying = obstacle.partition;
+            let reason = obstacle.describe(&node.published().image);
+            tracing::debug!(reason, "a round for a restore point has failed");
+            if !has_warned && self.trying_since.is_some_and(|since| since.elapsed() >= PATIENCE / 10) {
+                has_warned = true;
+                tracing::warn!(reason, "the restore point is late. `yeoul backup` shows its age");
+            }
+            sleep(RETRY_PAUSE.min(interval)).await;
+        }
+    }
+
+    async fn take_point(&mut self) -> Result<(), Obstacle> {
+        let broker = self.broker;
+        let node = &broker.node;
+        let trying_since = *self.trying_since.get_or_insert_with(Instant::now);
+
+        // No client waits for a round while the store fails.
+        let folder = backup::checked_folder(node, &broker.partitions.tier).await?;
+        let folder = folder.ok_or_else(|| Obstacle::lasting("the backup has ended"))?;
+        let stored_number = self.load_newest(&folder).await?;
+
+        // The clock keeps the numbers rising if all brokers restart while a point is on its way to the store.
+        let own_number = broker.points.member.lock().highest_number;
+        let highest_number = stored_number.max(own_number).max(self.highest_number);
+        let number = highest_number.saturating_add(1).max(node.host.clock.now_ms());
+
+        let mut round = Round::new(broker, number, &self.newest.1, trying_since + PATIENCE);
+        let invited = round.members.clone();
+        let taken = self.complete(&mut round, &folder).await;
+        let last_step = if taken.is_ok() { Step::Finish } else { Step::Abort };
+        let asks = Vec::from_iter(invited.into_iter().map(|id| ask(broker, id, number, last_step)));
+        let replies = join_all(asks).await;
+
+        self.highest_number = replies.iter().flatten().map(|it| it.highest_number).fold(number, i64::max);
+        if taken.is_ok() {
+            self.trying_since = None;
+        }
+        taken
+    }
+
+    /// Returns the highest number in the store. A stopping broker can have stored a point too.
+    async fn load_newest(&mut self, folder: &Folder) -> Result<i64, StoreError> {
+        let broker = self.broker;
+        let node = &broker.node;
+        let name = backup::newest_first(node, folder, Subject::Point).await?.first().copied();
+        if name.is_none_or(|name| folder.key(name) != self.newest.0) {
+            let newest = backup::newest::<TierPoint>(node, folder, Subject::Point).await?;
+            self.newest = newest.map(|(name, point)| (folder.key(name), point)).unwrap_or_default();
+            // The next point must replace a damaged one, also if it equals the one before that.
+            if name.is_some_and(|name| folder.key(name) != self.newest.0) {
+                self.newest.0.clear();
+            }
+        }
+        Ok(name.map_or(0, |name| name.offset))
+    }
+
+    async fn complete(&mut self, round: &mut Round<'_>, folder: &Folder) -> Result<(), Obstacle> {
+        let broker = self.broker;
+        let node = &broker.node;
+        round.require(|_, it| it.broker.is_none(), Obstacle::lasting("the partition has no leader"))?;
+        round.send(Step::Prepare).await?;
+        let time_ms = node.host.clock.now_ms();
+        round.send(Step::Hold).await?;
+        round.send(Step::Read).await?;
+
+        // A former leader can have answered, or a new partition can have records already.
+        confirm_metadata(node, &broker.membership).await.map_err(|it| Obstacle::lasting(it.reason))?;
+        let confirmed = node.quorum.image();
+        if point::leaders(&confirmed.image) != round.leaders {
+            return Err(Obstacle::brief("the partitions or their leaders have changed"));
+        }
+
+        round.collect(self.grace).await?;
+        let parts = std::mem::take(&mut round.parts);
+        let (key, newest) = &self.newest;
+        let point = long_work::run_blocking(|| point::assemble(&confirmed.image, parts, newest));
+        let omitted = point::first_omitted(&confirmed.image, &point);
+
+        let point = TierPoint { time_ms: newest.time_ms, ..point };
+        if key.is_empty() || point != *newest {
+            node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
+            self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
+        }
+        *broker.points.findings.lock() = Findings { omitted, delaying: None };
+        Ok(())
+    }
+
+    async fn store(&mut self, folder: &Folder, number: i64, point: TierPoint) -> Result<(), StoreError> {
+        let broker = self.broker;
+        let node = &broker.node;
+        let tier = &broker.partitions.tier;
+        // The metadata comes first, because a restore takes the topics from there.
+        backup::store_metadata(node, tier).await?;
+
+        let key = folder.key(BackupName::of_point(number));
+        let sealed = long_work::run_blocking(|| seal(&point));
+        let stored = node.tier_store()?.put(&key, sealed).await;
+        stored.inspect_err(|error| tier.report(node, folder, &error.clone().into()))?;
+        self.newest = (key, point);
+        backup::delete_old(node, tier, folder).await;
+        Ok(())
+    }
+}
+
+/// A round at its caretaker.
+struct Round<'a> {
+    broker: &'a Arc<Broker>,
+    number: i64,
+    leaders: BTreeMap<PartitionId, Leadership>,
+    /// The partitions that the point may omit.
+    optional: BTreeSet<PartitionId>,
+    /// From this time on, a new round may omit any partition.
+    overdue_at: Instant,
+    /// The brokers that have executed each step so far.
+    members: BTreeSet<i32>,
+    parts: BTreeMap<PartitionId, TierPointPart>,
+}
+
+impl<'a> Round<'a> {
+    fn new(broker: &'a Arc<Broker>, number: i64, newest: &TierPoint, overdue_at: Instant) -> Round<'a> {
+        let leaders = point::leaders(&broker.node.quorum.image().image);
+        let optional = match Instant::now() >= overdue_at {
+            true => leaders.keys().copied().collect(),
+            false => newest.stuck.iter().map(|it| (it.topic_id, it.partition)).collect(),
+        };
+        let members = leaders.values().filter_map(|it| it.broker).chain([broker.node.id]).collect();
+        Round { broker, number, leaders, optional, overdue_at, members, parts: BTreeMap::new() }
+    }
+
+    /// Fails if a partition is affected that has no answer yet, and that the point may not omit.
+    fn require(
+        &self,
+        is_affected: impl Fn(&PartitionId, &Leadership) -> bool,
+        obstacle: Obstacle,
+    ) -> Result<(), Obstacle> {
+        let is_needed = |id: &PartitionId| !self.parts.contains_key(id) && !self.optional.contains(id);
+        match self.leaders.iter().find(|&(id, leadership)| is_needed(id) && is_affected(id, leadership)) {
+            Some((id, _)) => Err(Obstacle { partition: Some(*id), ..obstacle }),
+            None => Ok(()),
+        }
+    }
+
+    /// Sends a step to all members. A broker that fails it leaves the round.
+    async fn send(&mut self, step: Step) -> Result<Vec<TierRoundReply>, Obstacle> {
+        let asked = Vec::from_iter(self.members.iter().copied());
+        let asks = Vec::from_iter(asked.iter().map(|id| ask(self.broker, *id, self.number, step)));
+        let answers = join_all(asks).await;
+
+        let mut replies = Vec::new();
+        for (id, answer) in asked.into_iter().zip(answers) {
+            let obstacle = match answer {
+                Some(reply) if reply.obstacle.is_empty() => {
+                    replies.push(reply);
+                    continue;
+                }
+                Some(reply) => Obstacle::brief(format!("on broker {id}, {}", reply.obstacle)),
+                None if step == Step::Hold => Obstacle::brief(format!("broker {id} does not hold in time")),
+                None => Obstacle::lasting(format!("broker {id} does not answer")),
+            };
+            self.members.remove(&id);
+            self.require(|_, it| it.broker == Some(id), obstacle)?;
+        }
+        Ok(replies)
+    }
+
+    /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.
+    async fn collect(&mut self, grace: Duration) -> Result<(), Obstacle> {
+        let begun = Instant::now();
+        loop {
+            let mut waiting = BTreeSet::new();
+            for reply in self.send(Step::Collect).await? {
+                waiting.extend(reply.waiting.iter().map(|it| (it.topic_id, it.partition)));
+                for part in reply.parts {
+                    let id = (part.cut.topic_id, part.cut.partition);
+                    if self.leaders.get(&id).is_some_and(|it| it.epoch == part.leader_epoch) {
+                        self.parts.insert(id, part);
+                    }
+                }
+            }
+            let lost = Obstacle::brief("its leader is not ready, or the log has changed before its upload");
+            self.require(|id, _| !waiting.contains(id), lost)?;
+
+            let is_late = begun.elapsed() >= grace;
+            match self.require(|_, _| true, Obstacle::lasting("its records are not committed, or not in the store")) {
+                Ok(()) if is_late || waiting.is_empty() => return Ok(()),
+                Err(obstacle) if Instant::now() >= self.overdue_at => return Err(obstacle),
+                Err(obstacle) if is_late => self.broker.points.findings.lock().delaying = obstacle.partition,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Returns `None` without an answer.
+async fn ask(broker: &Arc<Broker>, node_id: i32, number: i64, step: Step) -> Option<TierRoundReply> {
+    if node_id == broker.node.id {
+        return Some(answers::reply(broker, node_id, number, step).await);
+    }
+
+    let time_limit = match step {
+        Step::Hold => HOLD_MAX,
+        Step::Collect => COLLECT_TIMEOUT,
+        _ => STEP_TIMEOUT,
+    };
+    let payload = encode(&TierRoundQuestion { number, step: step as i8 })?;
+    let response = Box::pin(broker.node.inspect(node_id, Kind::Point, payload, time_limit)).await.ok()?;
+    TierRoundReply::decode(&mut Reader::new(response), 0).ok()
+}

@@ -1,0 +1,97 @@
+//! Chooses the cuts of a restore, and reports whether it has reached one moment.
+
+use metadata::Topic;
+use protocol::messages::{TierCut, TierPoint};
+use tier::backup::Subject;
+use tier::point;
+
+use super::Restore;
+use super::report::exact_time;
+use super::steps::listed;
+use crate::commands::storage::objects::Fault;
+
+const RISKS: &str = "Partitions and offsets are from different moments, so applications can repeat or skip work, and a \
+    transaction can be partial.";
+
+impl Restore<'_> {
+    /// Returns the point at which the records end.
+    fn wanted_point(&self) -> Option<&TierPoint> {
+        self.source.point().filter(|_| !self.args.newest)
+    }
+
+    /// Returns the time of that point, in milliseconds since 1970.
+    pub(super) fn moment_ms(&self) -> Option<i64> {
+        self.wanted_point().map(|point| point.time_ms)
+    }
+
+    /// Returns `None` if the partition gets its newest records in any case.
+    pub(super) fn wanted_cut(&self, topic: &Topic, partition: i32) -> Option<TierCut> {
+        point::cut_of(self.wanted_point()?, (topic.id, partition))
+    }
+
+    /// Notes the moment, and each deviation from it. Call it after the topics.
+    pub(super) async fn judge_moment(&self) -> Result<(), Fault> {
+        let source = &self.source;
+        if !source.backup.takes_points {
+            self.warn(format!(
+                "An older version has written this backup, so it has no restore point. The restore takes the newest \
+                 records and offsets. {RISKS}"
+            ));
+            return Ok(());
+        }
+        if self.args.newest {
+            let offsets = source.point().map(|it| format!(" The offsets are from {}.", exact_time(it.time_ms)));
+            self.warn(format!("--newest keeps the later records.{} {RISKS}", offsets.unwrap_or_default()));
+            return Ok(());
+        }
+
+        let mut missed = self.report.borrow().partitions_off(self.moment_ms());
+        if let Some(point) = source.point() {
+            missed.extend(point::stuck_coordinators(point));
+            self.warn_of_topics(point);
+        }
+
+        // A running source drops what only an older point needs. A real restore has the wrong records all the same.
+        if !missed.is_empty() && self.args.dry_run && self.has_newer_point().await? {
+            self.warn(format!(
+                "The source has stored a newer restore point meanwhile. The older one is gone for {}.",
+                missed.join(", ")
+            ));
+            missed.clear();
+        }
+
+        let mut report = self.report.borrow_mut();
+        report.moment_ms = self.moment_ms();
+        report.off_moment = missed;
+        Ok(())
+    }
+
+    async fn has_newer_point(&self) -> Result<bool, Fault> {
+        let Some((used, _)) = &self.source.point else { return Ok(false) };
+        Ok(self.source.backups().await?.iter().any(|it| it.subject == Subject::Point && it > used))
+    }
+
+    /// The topics are those of the newest metadata, because it also has the erasures.
+    fn warn_of_topics(&self, point: &TierPoint) {
+        let image = &self.source.image;
+        let deleted =
+            listed(point.topics.iter().filter(|it| image.topics.by_id(it.topic_id).is_none()).map(|it| &it.name));
+        if !deleted.is_empty() {
+            self.warn(format!("These topics were deleted after the moment, and stay deleted: {deleted}."));
+        }
+
+        let copied = self.source.topics().filter(|it| image.tiers.generation(it.id).is_some());
+        let created = copied.filter(|topic| !point.topics.iter().any(|it| it.topic_id == topic.id));
+        let created = listed(created.map(|it| &*it.name));
+        if !created.is_empty() {
+            self.warn(format!(
+                "These topics were created after the moment, so they are empty: {created}. --newest keeps their \
+                 records."
+            ));
+        }
+    }
+
+    fn warn(&self, warning: String) {
+        self.report.borrow_mut().warnings.push(warning);
+    }
+}
