@@ -31,7 +31,7 @@ const COLLECT_WAIT_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 const BUSY: &str = "another round has precedence";
-const EXPIRED: &str = "the hold has expired before the read";
+const EXPIRED: &str = "the hold has expired before its release";
 
 /// What a broker knows as a member of the rounds.
 #[derive(Default)]
@@ -99,6 +99,7 @@ pub(super) async fn reply(broker: &Arc<Broker>, caretaker: i32, number: i64, ste
         Step::Prepare => prepare(broker, caretaker, number),
         Step::Hold => hold(broker, number),
         Step::Read => read(broker, number).await,
+        Step::Release => release(broker, number),
         Step::Collect => collect(broker, number, &mut reply).await,
         Step::Finish | Step::Abort => finish(broker, number, step),
     };
@@ -138,7 +139,6 @@ fn hold(broker: &Broker, number: i64) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The broker need not wait for the reads of the others. They hold the effects of its new requests back until then.
 async fn read(broker: &Arc<Broker>, number: i64) -> Result<(), &'static str> {
     let unread = std::mem::take(&mut broker.points.member.lock().round(number)?.unread);
     let shared = Arc::clone(broker);
@@ -148,8 +148,16 @@ async fn read(broker: &Arc<Broker>, number: i64) -> Result<(), &'static str> {
     });
     let cuts = cuts.await.unwrap_or_default();
 
+    broker.points.member.lock().round(number)?.waiting = cuts;
+    Ok(())
+}
+
+/// All brokers have read by now. After an earlier release, a coordinator could complete a commit, and admit a running
+/// write of the producer's next transaction on a broker that has not read yet. A restore would commit that write too.
+fn release(broker: &Broker, number: i64) -> Result<(), &'static str> {
     let mut member = broker.points.member.lock();
-    member.round(number)?.waiting = cuts;
+    member.round(number)?;
+
     // This must precede the end of the hold, in which a deletion can wait.
     broker.partitions.tier.rounds.deletions.close_for(DELETION_WAIT_MAX);
     if member.resume(broker) { Ok(()) } else { Err(EXPIRED) }

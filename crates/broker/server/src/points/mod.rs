@@ -7,9 +7,10 @@
 //!
 //! 1. **Prepare.** Finds a silent broker before any client waits, and opens the connections.
 //! 2. **Hold.** A broker starts no request except fetches, and pauses its markers.
-//! 3. **Read.** It reads its coordinators and the ends of its logs, and resumes. The caretaker confirms the leaders.
-//! 4. **Collect.** A broker returns each partition when the store has its records. The caretaker repeats this step.
-//! 5. **Finish.** The caretaker has stored the point, or has given up.
+//! 3. **Read.** It reads its coordinators and the ends of its logs.
+//! 4. **Release.** It resumes, and reports whether its hold has lasted. The caretaker then confirms the leaders.
+//! 5. **Collect.** A broker returns each partition when the store has its records. The caretaker repeats this step.
+//! 6. **Finish.** The caretaker has stored the point, or has given up.
 //!
 //! `rounds` sends the steps, and `answers` executes them. `partitions::tier::points` has the part of the leaders.
 
@@ -58,16 +59,17 @@ enum Step {
     Prepare = 0,
     Hold = 1,
     Read = 2,
-    Collect = 3,
+    Release = 3,
+    Collect = 4,
     /// Finishes a round whose point is in the store.
-    Finish = 4,
+    Finish = 5,
     /// Finishes a round that has failed.
-    Abort = 5,
+    Abort = 6,
 }
 
 impl Step {
     fn from_code(code: i8) -> Option<Step> {
-        let all = [Step::Prepare, Step::Hold, Step::Read, Step::Collect, Step::Finish, Step::Abort];
+        let all = [Step::Prepare, Step::Hold, Step::Read, Step::Release, Step::Collect, Step::Finish, Step::Abort];
         all.into_iter().find(|step| *step as i8 == code)
     }
 }

@@ -211,6 +211,7 @@ impl<'a> Caretaker<'a> {
         let time_ms = node.host.clock.now_ms();
         round.send(Step::Hold).await?;
         round.send(Step::Read).await?;
+        round.send(Step::Release).await?;
 
         // A former leader can have answered, or a new partition can have records already.
         confirm_metadata(node, &broker.membership).await.map_err(|it| Obstacle::lasting(it.reason))?;
