@@ -303,6 +303,10 @@ impl<'a> Round<'a> {
                     replies.push(reply);
                     continue;
                 }
+                // A point without this broker could displace the complete point of the other round.
+                Some(_) if step == Step::Prepare => {
+                    return Err(Obstacle::brief(format!("broker {id} is in another round")));
+                }
                 Some(reply) => Obstacle::brief(format!("on broker {id}, {}", reply.obstacle)),
                 None if step == Step::Hold => Obstacle::brief(format!("broker {id} does not hold in time")),
                 None => Obstacle::lasting(format!("broker {id} does not answer")),
@@ -343,15 +347,16 @@ impl<'a> Round<'a> {
 
 /// Returns `None` without an answer.
 async fn ask(broker: &Arc<Broker>, node_id: i32, number: i64, step: Step) -> Option<TierRoundReply> {
-    if node_id == broker.node.id {
-        return Some(answers::reply(broker, node_id, number, step).await);
-    }
-
     let time_limit = match step {
         Step::Hold => HOLD_MAX,
         Step::Collect => COLLECT_TIMEOUT,
         _ => STEP_TIMEOUT,
     };
+    if node_id == broker.node.id {
+        // The read needs a thread, and a hanging disk can occupy all of them.
+        return timeout(time_limit, answers::reply(broker, node_id, number, step)).await.ok();
+    }
+
     let payload = encode(&TierRoundQuestion { number, step: step as i8 })?;
     let response = Box::pin(broker.node.inspect(node_id, Kind::Point, payload, time_limit)).await.ok()?;
     TierRoundReply::decode(&mut Reader::new(response), 0).ok()
