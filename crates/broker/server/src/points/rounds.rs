@@ -67,21 +67,9 @@ impl From<StoreError> for Obstacle {
 pub(super) async fn run(broker: &Arc<Broker>, success: LastSuccess) {
     let node = &broker.node;
     let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
-    let awaits_upgrade = |image: &Image| image.tiers.has_copies() && !point::are_known(image);
     let mut published = node.published.clone();
-    while let Ok(seen) = published.wait_for(|it| runs_rounds(&it.image, node.id) || awaits_upgrade(&it.image)).await {
-        if runs_rounds(&seen.image, node.id) {
-            drop(seen);
-            Caretaker::new(broker, interval).run(interval, &success).await;
-            continue;
-        }
-
-        // No round renews the backups of the offsets while an older broker runs.
-        match timeout(interval, published.wait_for(|it| !awaits_upgrade(&it.image))).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => return,
-            Err(_) => _ = broker.partitions.tier.rounds.offsets_due.send_replace(node.host.clock.now_ms()),
-        }
+    while published.wait_for(|it| runs_rounds(&it.image, node.id)).await.is_ok() {
+        Caretaker::new(broker, interval).run(interval, &success).await;
     }
 }
 

@@ -1,7 +1,8 @@
 //! Stores the [backups](tier::backup) of the committed offsets, while the cluster has tiered topics.
 //!
 //! A restore takes the offsets of its point. These backups serve a coordinator that has lost its log, a kept copy, and
-//! a restore without a point. Each round for a point renews them, also a round that fails.
+//! a restore without a point. Each round for a point renews them, also a round that fails. If no round reaches the
+//! broker, it renews them by itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use protocol::messages::{TierGroup, TierGroupOffset, TierGroups};
 use protocol::records::key_hash;
 use store::StoreError;
 use tier::backup::{BackupName, Subject};
-use tier::{Folder, seal};
+use tier::{Folder, point, seal};
 use tokio::time::Instant;
 
 use super::{Groups, kept_offsets, lost_offsets};
@@ -95,6 +96,10 @@ impl OffsetWriter {
         let mut has_stored = false;
         let compared_at = Instant::now();
         let copies_before = kept_offsets::copies(&self.node);
+        let age_max = self.age_max();
+        let is_current = |known: &Stored| {
+            known.signal == signal && known.copies == copies_before && known.compared_at.elapsed() < age_max
+        };
         for number in self.groups.partitions_led() {
             let Some(led) = self.led(number) else { continue };
             let is_recovered = tier.recovered_offsets.lock().get(&number) == Some(&led.leader_epoch);
@@ -111,8 +116,7 @@ impl OffsetWriter {
                 .stored
                 .get(&number)
                 .filter(|known| known.leader_epoch == led.leader_epoch && known.folder == *folder);
-            if pass == Pass::None && known.is_some_and(|known| known.signal == signal && known.copies == copies_before)
-            {
+            if pass == Pass::None && known.is_some_and(is_current) {
                 continue;
             }
             let Some((groups, hash)) = long_work::run_blocking(|| self.read(number, led.leader_epoch)) else {
@@ -137,6 +141,12 @@ impl OffsetWriter {
             self.stored.insert(number, stored);
         }
         Ok(has_stored)
+    }
+
+    /// Returns how long a backup waits for a round. A round can hang, or the caretaker cannot reach this broker.
+    fn age_max(&self) -> Duration {
+        let interval = Duration::from_millis(self.node.config().tier.backup_interval_ms);
+        if point::are_taken(&self.node.published().image) { 2 * interval } else { interval }
     }
 
     fn has_compared_all_since(&self, time: Instant) -> bool {
