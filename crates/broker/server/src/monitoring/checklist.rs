@@ -197,6 +197,11 @@ impl Checklist<'_> {
         if !tiered.flat_map(|topic| &topic.partitions).all(|it| has_current_copy(it.log)) {
             return unknown("backup", "a tiered partition has no working leader, or its uploads are behind");
         }
+
+        // Rounds begin after a rolling upgrade. Until then, a restore takes the newest records.
+        if !tier::point::are_known(self.image) {
+            return self.passed_if_all_answer("backup");
+        }
         let Some((age_ms, is_partial)) = self.sample.point().and_then(|it| Some((it.age_ms?, it.is_partial))) else {
             return unknown("backup", "there is no restore point yet");
         };

@@ -183,6 +183,10 @@ impl<'a> Caretaker<'a> {
         if name.is_none_or(|name| folder.key(name) != self.newest.0) {
             let newest = backup::newest::<TierPoint>(node, folder, Subject::Point).await?;
             self.newest = newest.map(|(name, point)| (folder.key(name), point)).unwrap_or_default();
+            // A new caretaker knows the age of this point already, and must not report it as complete.
+            let omitted = point::first_omitted(&node.published().image, &self.newest.1);
+            broker.points.findings.lock().omitted = omitted;
+
             // The next point must replace a damaged one, also if it equals the one before that.
             if name.is_some_and(|name| folder.key(name) != self.newest.0) {
                 self.newest.0.clear();
