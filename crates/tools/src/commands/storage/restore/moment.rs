@@ -49,10 +49,12 @@ impl Restore<'_> {
         if let Some(point) = source.point() {
             missed.extend(point::stuck_coordinators(point));
             self.warn_of_topics(point);
+            self.warn_of_later_records(point);
         }
 
         // A running source drops what only an older point needs. A real restore has the wrong records all the same.
-        if !missed.is_empty() && self.args.dry_run && self.has_newer_point().await? {
+        let was_complete = source.point().is_some_and(|it| point::first_omitted(&source.image, it).is_none());
+        if self.args.dry_run && was_complete && !missed.is_empty() && self.has_newer_point().await? {
             self.warn(format!(
                 "The source has stored a newer restore point meanwhile. The older one is gone for {}.",
                 missed.join(", ")
@@ -87,6 +89,17 @@ impl Restore<'_> {
             self.warn(format!(
                 "These topics were created after the moment, so they are empty: {created}. --newest keeps their \
                  records."
+            ));
+        }
+    }
+
+    /// The uploads can continue while all rounds fail, as without a quorum.
+    fn warn_of_later_records(&self, point: &TierPoint) {
+        let last_upload_ms = self.report.borrow().last_dropped_upload_ms();
+        if let Some(ms) = last_upload_ms.filter(|ms| ms.saturating_sub(point.time_ms) > point::PATIENCE_MS) {
+            self.warn(format!(
+                "The store has records from long after the moment: the last upload was at {}. --newest keeps them.",
+                exact_time(ms)
             ));
         }
     }

@@ -142,6 +142,12 @@ impl Report {
         ends.map(|it| format!("{}-{}", it.topic, it.partition)).collect()
     }
 
+    /// Returns the time of the last upload among the partitions that have records after the moment.
+    pub(super) fn last_dropped_upload_ms(&self) -> Option<i64> {
+        let shortened = self.partitions.iter().filter(|it| it.moment_ms.is_some() && it.end_offset < it.stored_end);
+        shortened.filter_map(|it| it.last_upload_ms).max()
+    }
+
     pub(super) fn is_at_moment(&self) -> bool {
         self.moment_ms.is_some() && self.off_moment.is_empty()
     }
