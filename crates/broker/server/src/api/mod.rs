@@ -640,14 +640,14 @@ impl Service for Requests {
 
     /// Fetches change nothing that a point has, and the commits need them. The round itself needs the other exceptions.
     fn hold(&self, peer: &Peer, frame: &Bytes) -> Option<Held> {
-        let closure = self.broker.partitions.tier.rounds.hold.closure()?;
+        let delay = self.broker.partitions.tier.rounds.hold.delay()?;
         let key = ApiKey(i16::from_be_bytes(*frame.first_chunk()?));
         if [ApiKey::FETCH, ApiKey::API_VERSIONS, INSPECT].contains(&key)
             || self.broker.node.listener_kind(peer.listener) == Listener::Controller
         {
             return None;
         }
-        Some(Box::pin(closure))
+        Some(Box::pin(delay))
     }
 
     fn start(&self, peer: &Arc<Peer>, frame: Bytes) -> (Ticket, Started) {

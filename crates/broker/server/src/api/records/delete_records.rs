@@ -40,12 +40,12 @@ type Flush = Option<oneshot::Receiver<bool>>;
 impl Handle for DeleteRecordsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         // The store may still lack the records for a restore point.
-        let Some(closure) = broker.partitions.tier.rounds.deletions.closure() else {
+        let Some(delay) = broker.partitions.tier.rounds.deletions.delay() else {
             return delete(broker, call, self);
         };
         let broker = Arc::clone(broker);
         Started::LongPoll(Box::pin(async move {
-            closure.await;
+            delay.await;
             let started = delete(&broker, call, self);
             started.done().await
         }))

@@ -59,8 +59,11 @@ impl TimedGate {
         self.closed_until.send_replace(None).is_some_and(|until| Instant::now() < until)
     }
 
-    /// Returns the wait for the end of the current closure. `None` if the gate is open.
-    pub(crate) fn closure(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+    /// Returns the wait until the gate opens, or `None` if it is open.
+    ///
+    /// The wait also ends if the next round closes the gate at once, so that no work starves. That is safe, because the
+    /// work has arrived before that round.
+    pub(crate) fn delay(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         if !self.may_be_closed.load(Ordering::SeqCst) {
             return None;
         }
@@ -73,8 +76,8 @@ impl TimedGate {
 
     /// Waits if the gate is closed.
     pub(crate) async fn pass(&self) {
-        if let Some(closure) = self.closure() {
-            closure.await;
+        if let Some(delay) = self.delay() {
+            delay.await;
         }
     }
 }
