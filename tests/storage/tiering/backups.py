@@ -6,7 +6,7 @@ from tests.harness.checks import check, same
 from tests.harness.erasures import contains, copies, erase_offsets, receipt
 from tests.harness.isolation import read_committed
 from tests.storage.tiering.tiers import LATEST_TIERED, SHORT_INTERVALS, History, TieredCluster
-from tests.storage.tiering.total_loss import restore
+from tests.storage.tiering.total_loss import rehearse, restore
 
 QUOTA = "remote.log.manager.copy.max.bytes.per.second"
 RARE_TAIL_BACKUPS = SHORT_INTERVALS | {"yeoul.backup.enable": "true", "yeoul.tier.backup.interval.ms": 3_600_000}
@@ -66,7 +66,8 @@ def erasure(cluster):
     cluster.kill()
     (cluster.store.path / tail_backup).write_bytes(unfiltered)
     with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as topic.cluster:
-        restore(topic.cluster)
+        # A restore point omits a paused tier.
+        restore(topic.cluster, "--newest")
         same(holders(topic.check_records(), in_tail_backup), [tail_backup])
 
 
@@ -94,7 +95,7 @@ def pending_erasures(cluster):
 def throttled(cluster):
     """tail backups pass a throttled upload, an open transaction and a new leader, and an erasure does not wait for the quota"""
     def is_restorable():
-        return restore(cluster, "--dry-run")[1].get((topic.name, 0), 0) > max(topic.expected)
+        return restore(cluster, "--dry-run", "--newest")[1].get((topic.name, 0), 0) > max(topic.expected)
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", f"{QUOTA}=1000")
     topic = History(cluster, "throttled")
     offset, secret = add_secret(topic)
@@ -170,11 +171,14 @@ def compacted_copy(cluster):
     overwrite("before")
     cluster.yeoul("configs", "--alter", "--topic", topic.name, "--delete-config", "yeoul.backup.enable")
     cluster.until(lambda: "a full copy has replaced" in topic.leader().log.read_text(), "the first copy passes the gap")
+    cluster.until(lambda: rehearse(cluster)[0], "the end of the first copy causes a restore point")
     erased, outdated = overwrite("private"), overwrite("public")
     check(holders(topic, erased) and holders(topic, outdated), "the cleaner has not waited for the upload")
     cluster.yeoul("erase", "--topic", topic.name, "--key", "private", "--execute", "--wait")
     same(holders(topic, erased), [])
     topic.configure({"max.compaction.lag.ms": 1_000})
+    # The full copy waits for a restore point. A new topic causes one before the interval ends.
+    History(cluster, "new")
     cluster.until(lambda: not holders(topic, outdated), "a full copy drops the old value")
     topic.configure({"cleanup.policy": "delete", "segment.index.bytes": 1 << 20})
     topic.send(producer, 3)

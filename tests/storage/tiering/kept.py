@@ -7,7 +7,7 @@ from tests.harness.erasures import erase_offsets, receipt
 from tests.replication.cluster.topics import expect
 from tests.storage.tiering.backups import add_secret, holders, tier_of
 from tests.storage.tiering.recovery import restore, single_node
-from tests.storage.tiering.restores import follow_steps, wait_for_copy
+from tests.storage.tiering.restores import commands_of, follow_steps, wait_for_copy
 from tests.storage.tiering.tiers import History
 
 PROTECTION = "yeoul.deletion.protection"
@@ -107,8 +107,8 @@ def lost_after_deletion(cluster):
     cluster.kill()
     with single_node(cluster, "new") as new:
         report = restore(new, cluster.store, "--config", "retention.ms=-1")
-        same(len(report["steps"]), 1)
-        check("--config retention.ms=-1" in report["steps"][0]["commands"][0], "the kept copy's records can expire")
+        same(len(commands_of(report)), 1)
+        check("--config retention.ms=-1" in commands_of(report)[0], "the kept copy's records can expire")
         check("--as" in new.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", code=1).stderr, "the refusal lacks the remedy")
         for _ in range(2):
             follow_steps(report, new.home)

@@ -11,7 +11,7 @@ from tests.harness.erasures import erase_offsets
 from tests.replication.cluster.topics import expect
 from tests.replication.cluster.transactions import RawProducer
 from tests.storage.tiering.loads import BACKED_UP, elect_empty_replicas, unusable
-from tests.storage.tiering.recovery import ONLY_TAIL_BACKUPS, commit, committed, wait_for_backup
+from tests.storage.tiering.recovery import ONLY_TAIL_BACKUPS, commit, committed, restore, single_node, wait_for_backup
 from tests.storage.tiering.tiers import History
 
 
@@ -22,6 +22,14 @@ def lose_disk(cluster):
 
 def fetch_offsets(cluster):
     return cluster[1].ask("OffsetFetch", 8, {"groups": [{"group_id": "billing", "topics": None}]})["groups"][0]
+
+
+def wait_for_offsets(cluster, *topics):
+    """Lost offsets and kept copies use the coordinator's own file, which can follow the restore point."""
+    def is_stored():
+        files = [cluster.store.read(key) for key in cluster.store.keys() if "/groups-" in key and "#" not in key]
+        return any(all(topic.encode() in file for topic in topics) for file in files)
+    cluster.until(is_stored, f"the coordinator has stored the offsets in {topics}")
 
 
 def damaged_records(cluster):
@@ -77,11 +85,12 @@ def tiered_tail(cluster):
 
 
 def group_offsets(cluster):
-    """lost group offsets return up to the end of the copy, and leave newer commits"""
+    """lost group offsets return up to the end of the copy, leave newer commits, and reach the next restore point"""
     offsets = {"inside": 3, "beyond": 9, "newer": 4}
     for name, offset in offsets.items():
         commit(cluster, History(cluster, name, configs=BACKED_UP).add(5).name, offset)
     wait_for_backup(cluster, groups=1, ends=dict.fromkeys(offsets, 5))
+    wait_for_offsets(cluster, *offsets)
     lose_disk(cluster)
     with unusable(cluster.store):
         elect_empty_replicas(cluster)
@@ -91,13 +100,19 @@ def group_offsets(cluster):
             consumer.commit(offsets=[TopicPartition("inside", 0, 1)], asynchronous=False)
     cluster.until(lambda: committed(cluster, "inside") == (3, "note"), "the offset returns")
     same([committed(cluster, name)[0] for name in offsets], [3, 5, 1])
+    cluster.wait_for_point()
     wait_for_backup(cluster, groups=2)
+    cluster.kill()
+    with single_node(cluster, "new") as new:
+        restore(new, cluster.store)
+        same([committed(new, name)[0] for name in offsets], [3, 5, 1])
 
 
 def guarded_offsets(cluster):
     """lost offsets also return to a group that is reserved, and that has a member already"""
     commit(cluster, History(cluster, "orders", configs=BACKED_UP).add(5).name, 3)
     wait_for_backup(cluster, groups=1, ends={"orders": 5})
+    wait_for_offsets(cluster, "orders")
     cluster.create_topic("idle", partitions=1, configs={"yeoul.backup.enable": "false"})
     cluster.yeoul("configs", "--alter", "--group", "billing", "--add-config", "yeoul.group.owner=shop,yeoul.group.allowed.client.ids=rdkafka")
     lose_disk(cluster)
@@ -120,7 +135,7 @@ def kept_offsets(cluster):
         commit(cluster, "inside", 3)
         commit(cluster, "beyond", 9)
         expect(fetch_offsets(cluster))
-    wait_for_backup(cluster, groups=1)
+    wait_for_offsets(cluster, "inside", "beyond")
     for topic in topics:
         cluster.yeoul("topics", "--delete", "--topic", topic.name)
         cluster.until(lambda: topic.objects("/groups/0"), "the copy has the offsets")

@@ -164,7 +164,7 @@ def new_store(cluster):
         wait_for_status(cluster, "yeoul storage claim")
     start = topic.offset(EARLIEST_LOCAL)
     with single_node(cluster, "spare") as spare:
-        restore(spare, old, "--backup", next(old.path.glob("*/backup/*")).name)
+        restore(spare, old, "--newest", "--backup", next(old.path.glob("*/backup/*")).name)
         older = {it.offset(): it.value() for it in read_committed(spare.bootstrap, topic.name) if it.offset() < start}
         same(older, {offset: topic.expected[offset] for offset in range(start)})
     topic.configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})

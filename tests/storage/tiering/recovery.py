@@ -14,7 +14,7 @@ from tests.harness.erasures import files_below
 from tests.harness.isolation import check_none_hangs
 from tests.replication.cluster.topics import EARLIEST, LATEST
 from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, Directory, History, TieredCluster
-from tests.storage.tiering.total_loss import AUTHORIZER, billing
+from tests.storage.tiering.total_loss import AUTHORIZER, billing, check_too_early, is_consistent
 from tests.storage.tiering.uploads import wait_for_adoption
 
 ONLY_TAIL_BACKUPS = {"local.retention.ms": -2, "segment.index.bytes": 1 << 20}
@@ -33,8 +33,8 @@ def wait_for_backup(cluster, *flags, **expected):
         try:
             report = restore(cluster, cluster.store, "--dry-run", *flags)
         except Failure as failure:
-            return check("has no backup" in str(failure), str(failure))
-        return all(report[key] == value for key, value in expected.items())
+            return check_too_early(failure)
+        return is_consistent(report) and all(report[key] == value for key, value in expected.items())
     cluster.until(is_stored, f"the backup has {expected}")
 
 
@@ -69,6 +69,8 @@ def rehearsal(cluster):
     cluster.yeoul("configs", "--alter", "--client", "shop", "--add-config", "producer_byte_rate=12345")
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "message.max.bytes=54321")
     cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--topic", "other")
+    # A later point would fail the repetitions.
+    cluster.wait_for_point()
     wait_for_backup(cluster, ends={"old": 210, "recent": 25}, groups=1, acls=1)
     # This default would delete the restored records at once.
     with single_node(cluster, "new", {"log.retention.ms": 1_000}) as new:
@@ -130,7 +132,7 @@ def second_loss(cluster):
     saved = shutil.copytree(folder, Path(cluster.home, "saved"), ignore=shutil.ignore_patterns("pieces"))
     cluster.yeoul("erase", "--topic", "history", "--key", "k7", "--execute")
     secret = history.expected.pop(7)
-    wait_for_backup(cluster, erasures=1)
+    wait_for_backup(cluster, ends={"history": 200}, erasures=1)
     cluster.kill()
     shutil.rmtree(folder)
     shutil.copytree(saved, folder)

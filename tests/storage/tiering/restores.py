@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from tests.harness.broker import yeoul_binary
-from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
 from tests.harness.erasures import erase_offsets, files_below, receipt
 from tests.harness.isolation import check_none_hangs, read_committed
@@ -28,18 +28,33 @@ def wait_for_copy(cluster, *topics, **expected):
     ends = {(topic.name, 0): topic.offset(LATEST) for topic in topics}
 
     def is_stored():
-        try:
-            report, found = total_loss.restore(cluster, "--dry-run", "--accept-loss")
-        except Failure as failure:
-            return check("has no backup" in str(failure), str(failure))
-        return all(found.get(key, -1) >= end for key, end in ends.items()) and all(report[key] == value for key, value in expected.items())
+        report, found = total_loss.rehearse(cluster, "--accept-loss")
+        return report and all(found.get(key, -1) >= end for key, end in ends.items()) and all(report[key] == value for key, value in expected.items())
+    cluster.wait_for_point()
     wait_until(is_stored, SECONDS_MAX, f"the backup has {ends} and {expected}", pause=0.5)
+
+
+def wait_for_omission(cluster, partition):
+    """Waits until the restore point lacks exactly this partition."""
+    cluster.wait_for_point()
+    cluster.until(lambda: restore(cluster, cluster.store, "--dry-run", "--accept-loss")["off_moment"] == [partition], f"the point omits {partition}")
+
+
+def commands_of(report):
+    return [command for step in report["steps"] for command in step["commands"]]
+
+
+def check_needs_no_reset(report):
+    """The restore has reached one moment. Of its steps, only the one for Kafka Streams concerns applications."""
+    check(report["moment_ms"] and total_loss.is_consistent(report), f"the restore has not reached one moment: {report}")
+    check("state.dir" in report["steps"][0]["text"], f"the steps are {report['steps']}")
+    same(commands_of(report), [])
 
 
 def follow_steps(report, folder):
     """Runs the printed commands of Yeoul in a shell."""
     environment = os.environ | {"PATH": f"{Path(yeoul_binary()).resolve().parent}:{os.environ['PATH']}"}
-    for command in (command for step in report["steps"] for command in step["commands"] if command.startswith("yeoul ")):
+    for command in (command for command in commands_of(report) if command.startswith("yeoul ")):
         done = subprocess.run(["bash", "-c", command], cwd=folder, env=environment, capture_output=True, text=True, timeout=SECONDS_MAX)
         check(done.returncode == 0, f"{command}: {done.stdout}{done.stderr}")
 
@@ -75,7 +90,8 @@ def compacted(cluster):
     with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store) as new:
         stock.cluster = orders.cluster = new
         report, _ = total_loss.restore(new)
-        same((state_of(stock), len(expected), committed(new, "orders")[0], report["steps"]), (expected, 99, 50, []))
+        same((state_of(stock), len(expected), committed(new, "orders")[0]), (expected, 99, 50))
+        check_needs_no_reset(report)
         check_none_hangs(new, "stock")
         orders.add().check_records()
         (erasure_id,) = erase_offsets(orders.leader(), "orders", [0])
@@ -88,13 +104,12 @@ def compacted(cluster):
 
 def recreated(cluster):
     """the printed steps replace a topic that a client has created, set the passwords, and stay done after a repetition"""
-    orders, state = History(cluster, "new.orders", configs=UNTIERED).add(), History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
-    cluster.create_topic("connect-offsets", partitions=1, configs=COMPACTED)
+    orders = History(cluster, "new.orders", configs=UNTIERED).add()
     cluster.yeoul("configs", "--alter", "--user", "the shop", "--add-config", "SCRAM-SHA-512=[password=secret]")
     # The new cluster rejects the ACL, so its restore never becomes final.
     cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--topic", "other")
     commit(cluster, orders.name, 50)
-    wait_for_copy(cluster, orders, state, groups=1, acls=1)
+    wait_for_copy(cluster, orders, groups=1, acls=1)
     cluster.kill()
     with single_node(cluster, "new", BACKUP | {"auto.create.topics.enable": "true"}) as new:
         orders.cluster = new
@@ -106,12 +121,12 @@ def recreated(cluster):
         check("early" in Path(new.home, "new.orders.txt").read_text(), "the new record was not saved")
         report = restore(new, cluster.store)
         same(committed(new, orders.check_records().name)[0], 50)
-        check("/connectors/NAME/offsets" in str(report["steps"]), str(report))
         follow_steps(report, new.home)
         check("SCRAM-SHA-512" in new.yeoul("configs", "--describe", "--user", "the shop").stdout, "the user has no password")
+        commit(new, orders.name, 0)
         restore(new, cluster.store)
         same(committed(new, orders.name)[0], 0)
-        same(new.yeoul("topics", "--list", "--exclude-internal").stdout.split(), ["connect-offsets", "new-orders", "new.orders"])
+        same(new.yeoul("topics", "--list", "--exclude-internal").stdout.split(), ["new-orders", "new.orders"])
 
 
 def early_offsets(cluster):
@@ -134,7 +149,7 @@ def early_offsets(cluster):
         same(committed(new, "orders"), (50, "note"))
         check("invoicer" in new.yeoul("configs", "--describe", "--group", "billing").stdout, "the reservation is missing")
         wait_for_copy(cluster, orders.add(1))
-        check("orders-0 from offset 200" in str(restore(new, cluster.store, code=1)["problems"]), "the new record passes for restored")
+        check("the restore point of topic `orders`" in str(restore(new, cluster.store, code=1)["problems"]), "the new record passes for restored")
 
 
 def changed_source(cluster):
@@ -157,7 +172,7 @@ def changed_source(cluster):
 
 
 def streams_protocol(cluster):
-    """the offsets of a streams group return with its state, the printed reset works, and a member can join"""
+    """the offsets of a streams group return with its state, and a member can join without a reset"""
     def heartbeat(fields):
         cluster[1].ask("FindCoordinator", 3, {"key": "billing"})
         cluster.until(lambda: not cluster[1].ask(HEARTBEAT, 0, fields)["error_code"], "the coordinator accepts the heartbeat")
@@ -172,25 +187,23 @@ def streams_protocol(cluster):
     report = restore(cluster, cluster.store)
     state.check_records()
     same(committed(cluster, "orders")[0], 50)
-    follow_steps(report, cluster.home)
+    check_needs_no_reset(report)
     heartbeat(join)
-    same(committed(cluster, "orders")[0], 0)
+    same(committed(cluster, "orders")[0], 50)
 
 
 def lost_state(cluster):
-    """a topic without a copy fails the command, and a group that seems to lack its state gets its offsets and a warning"""
+    """a topic without a copy fails the command, the groups get their offsets, and a step warns of the lost state"""
     orders = History(cluster, "orders").add()
     History(cluster, "billing-sums-changelog", configs=COMPACTED).add()
     commit(cluster, "orders", 50)
-    wait_for_copy(cluster, orders, topics=2)
-    cluster.until(lambda: "group `billing`" in str(restore(cluster, cluster.store, "--dry-run", code=1)["warnings"]), "the backup has the group")
+    wait_for_copy(cluster, orders, topics=2, groups=1)
     cluster.lose_all_disks()
     for _ in range(2):
         same(len(restore(cluster, cluster.store, code=1)["losses"]), 1)
     report = restore(cluster, cluster.store, "--accept-loss")
-    same(committed(cluster, "orders")[0], 50)
-    follow_steps(report, cluster.home)
-    same(committed(cluster, orders.check_records().name)[0], 0)
+    same(committed(cluster, orders.check_records().name)[0], 50)
+    check("had no copy also needs a reset" in str(report["steps"]), str(report))
 
 
 def unfinished(cluster):
@@ -200,7 +213,7 @@ def unfinished(cluster):
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", "remote.log.manager.copy.max.bytes.per.second=1000")
     stock.configure(BACKUP)
     cluster.until(lambda: stock.objects(".manifest"), "the copy begins")
-    wait_for_copy(cluster, topics=1)
+    wait_for_omission(cluster, "stock-0")
     cluster.lose_all_disks()
     report = restore(cluster, cluster.store, code=1)
     check("first copy is unfinished" in str(report["problems"]) and not report["topics"], str(report))

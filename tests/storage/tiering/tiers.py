@@ -5,6 +5,7 @@ import contextlib
 import json
 import re
 import subprocess
+import time
 import uuid
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from tests.harness.clusters import SECONDS_MAX, Cluster
 from tests.harness.erasures import files_below
 from tests.harness.isolation import read_committed
 from tests.harness.object_stores import Link
-from tests.operations.console.web import add_console
+from tests.operations.console.web import Browser, add_console
 from tests.replication.cluster.topics import LATEST, Topic, expect
 
 EARLIEST_LOCAL, LATEST_TIERED = -4, -5
@@ -78,6 +79,20 @@ class TieredCluster(Cluster):
         self.until(self.is_barred, "the cluster is barred")
         self.yeoul("storage", "claim", "--execute")
         return self
+
+    def metrics(self, name):
+        """The values of a metric on the running brokers that have it."""
+        lines = [line for node in self.running_brokers() for line in Browser(node).get("/metrics").body.decode().splitlines()]
+        return [float(line.split()[-1]) for line in lines if line.startswith(name)]
+
+    def wait_for_point(self):
+        """Waits for a round that begins after this call. The restore point of an idle cluster stays the same from then on."""
+        begin = time.monotonic()
+
+        def is_younger():
+            waited = time.monotonic() - begin
+            return any(age < waited for age in self.metrics("yeoul_backup_point_age_seconds"))
+        self.until(is_younger, "a new round for a restore point succeeds")
 
     def lose_all_disks(self):
         """Kills all nodes, and starts an empty cluster with the same id, addresses and settings."""

@@ -91,7 +91,9 @@ class Shop:
         with tempfile.TemporaryDirectory(dir=self.cluster.home) as home:
             restored = Shop(single_node(self.cluster, home), self.expected)
             with restored.cluster:
-                restore(restored.cluster, self.cluster.store)
+                report = restore(restored.cluster, self.cluster.store)
+                has_point = any("/point." in key for key in self.cluster.store.keys())
+                same((bool(report["moment_ms"]), "no restore point" in str(report["warnings"])), (has_point, not has_point))
                 restored.check_topics()
                 restored.write("z", "z")
                 restored.check_topics()
