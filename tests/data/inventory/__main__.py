@@ -152,7 +152,7 @@ def main():
         suite.step("a service that sells one item too many exits with 1", notices,
                    "reservations/Reservations.java", "<= stock.available()", "<= stock.available() + 1", "differs from the reference", "lake")
     if "restore" in areas:
-        suite.step("kappa loses all nodes under load, and has the exact stock after the steps that the restore prints", total_loss)
+        suite.step("kappa loses all nodes under load, and has the exact stock of the restored orders without a replay", total_loss)
     return suite.end()
 
 

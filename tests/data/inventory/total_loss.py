@@ -1,4 +1,4 @@
-"""Kappa and the reservation service lose all three nodes under load. The test follows the steps that the restore prints."""
+"""Kappa and the reservation service lose all three nodes under load. After the restore, both continue without a replay."""
 
 import contextlib
 import importlib
@@ -13,11 +13,10 @@ from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED
 from tests.harness.isolation import read_committed
 from tests.storage.tiering.recovery import restore
-from tests.storage.tiering.restores import PROPERTIES, follow_steps
+from tests.storage.tiering.restores import PROPERTIES, check_needs_no_reset
 from tests.storage.tiering.tiers import Directory, TieredCluster
 
 REQUESTS, HISTORY, PORTION = 100_000, 2_000, 100
-OUTPUTS = {"events": "retention.ms=-1", "answers-1": "cleanup.policy=compact"}
 
 
 def example(module):
@@ -62,16 +61,12 @@ def total_loss():
         nodes = cleanup.enter_context(TieredCluster(home / "nodes", [COMBINED] * 3, Directory(home, "store"), properties))
         shop = start_shop(nodes, home, cleanup)
         lose_under_load(nodes, shop)
-        report = restore(nodes, nodes.store)
-        same(str(report["steps"]).count("streams-application-reset"), 2)
-        # The first step has no commands, because only the operator knows the outputs.
-        (kappa,) = shop.architectures
+        check_needs_no_reset(restore(nodes, nodes.store))
         shutil.rmtree(home / "kafka-streams")
-        for name, setting in OUTPUTS.items():
-            nodes.yeoul("topics", "--delete", "--topic", shop.cluster.name(name))
-            shop.cluster.create_topic(name, setting)
+        # The database has totals from after the moment. Without its group, the sink copies the compacted answers again.
+        (kappa,) = shop.architectures
         kappa.database.run("truncate kappa.results")
-        follow_steps(report, home)
+        nodes.yeoul("consumer-groups", "--delete", "--group", f"{shop.cluster.name('kappa-1')}-sink")
         shop.service.start()
         kappa.job.start()
         parse = example("runner.cluster").parse
@@ -81,4 +76,5 @@ def total_loss():
         result = f"{len(restored):,} of {shop.sent:,} requests have returned"
         shop.events, shop.sent = example("reference").decisions(restored), len(restored)
         shop.compare("after the restore")
+        shop.check_decisions()
         return result

@@ -24,7 +24,7 @@ from tests.replication.faults.disks import Disk
 from tests.replication.faults.kafka_bugs import retry_after_crash
 from tests.replication.faults.network import Network
 from tests.replication.faults.sample_histories import check_samples
-from tests.replication.faults.upgrading import UpgradeWorkload
+from tests.replication.faults.upgrading import UpgradeWorkload, check_first_point
 from tests.replication.faults.workload import Workload
 
 SECONDS = int(os.environ.get("FAULT_SECONDS", "0"))
@@ -60,6 +60,8 @@ def restart(suite, home, part="restart", program=None):
 def upgrade(suite, home):
     program = rolling.old_program()
     restart(suite, tempfile.mkdtemp(dir=home), "upgrade", program)
+    suite.step("upgrade: a backup without a restore point returns with a warning, and points begin with the last upgraded broker",
+               check_first_point, tempfile.mkdtemp(dir=home), program)
     workload = UpgradeWorkload(home, program)
     run_workload(suite, "upgrade with a store", workload, "transactions, the tier and the backup continue", workload.roll)
     suite.step("upgrade with a store: a restore has exactly the committed records", workload.check_restore)

@@ -12,8 +12,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, W
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, kept, last_copy, loads, lost_offsets,
-    operation, owners, private_network, readers, recovery, replicas, reports, restores,
+    backups, deletions, downloads, kept, last_copy, loads, lost_offsets, moments,
+    operation, owners, points, private_network, readers, recovery, replicas, reports, restores,
     starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
@@ -27,8 +27,18 @@ LAYOUTS = {
     "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
     "erasure": Layout([backups.erasure, kept.mistaken_deletion], SINGLE),
     "restore": Layout([restores.compacted], SINGLE, properties=restores.PROPERTIES),
+    "one moment": Layout([moments.service], SINGLE, properties=restores.PROPERTIES),
 }
 LONG_LAYOUTS = {
+    "one moment, cluster": Layout([moments.repeated_losses], THREE, properties=restores.PROPERTIES),
+    "one moment, share group": Layout([moments.share_group], THREE, properties=restores.PROPERTIES),
+    "one moment, streams": Layout([moments.streams], THREE, properties=moments.STREAMS_PROPERTIES),
+    "one moment, streams group": Layout([moments.streams_group], THREE, properties=moments.STREAMS_PROPERTIES),
+    "one moment, connect": Layout([moments.connectors], THREE, properties=moments.CONNECT_PROPERTIES),
+    "points, delayed": Layout([points.delayed], [BROKER, BROKER, CONTROLLER], properties=restores.PROPERTIES),
+    "points, omitted": Layout([points.omitted], SINGLE, properties=restores.PROPERTIES),
+    "points, bounded": Layout([points.bounded], SINGLE),
+    "points, newly tiered": Layout([points.newly_tiered], SINGLE, properties=restores.PROPERTIES),
     "restore, S3 cluster": Layout([restores.compacted], THREE, SeaweedFs, restores.PROPERTIES),
     "restore, witness": Layout([restores.compacted], WITH_WITNESS, properties=restores.PROPERTIES),
     "restore, default timing": Layout([restores.under_load], THREE, properties=restores.BACKUP),

@@ -1,0 +1,133 @@
+"""The age and the number of the restore points, and a restore that does not end at one."""
+
+import json
+import subprocess
+
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import check, same
+from tests.harness.clusters import SECONDS_MAX
+from tests.operations.console.web import Browser
+from tests.storage.tiering.recovery import READ_ONLY, restore, single_node, wait_for_backup
+from tests.storage.tiering.restores import BACKUP, UNTIERED, check_needs_no_reset, commands_of, wait_for_copy, wait_for_omission
+from tests.storage.tiering.tiers import TIERED, History
+
+AGE = "yeoul_backup_point_age_seconds"
+
+
+def backup(cluster, *flags):
+    """The output of `yeoul backup`, whatever its exit code."""
+    command = [yeoul_binary(), "backup", "--bootstrap-server", cluster[1].bootstrap, *flags]
+    return subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX).stdout
+
+
+def wait_for_status(cluster, **expected):
+    """Waits until `yeoul backup` knows the point's age, and has these fields."""
+    def matches():
+        report = json.loads(backup(cluster, "--output", "json") or "{}")
+        point = (report.get("backup") or {}).get("point")
+        return point and point["ageMs"] is not None and expected.items() <= point.items()
+    cluster.until(matches, f"the restore point has an age and {expected}")
+
+
+def wait_for_texts(cluster, *texts):
+    """Waits until `yeoul backup` and the console show each text."""
+    def console():
+        return " ".join(it.text for it in Browser(cluster[1]).get("/").page.all("p", id="restore-point"))
+    cluster.until(lambda: all(map(backup(cluster).__contains__, texts)), f"yeoul backup says {texts}")
+    cluster.until(lambda: all(map(console().__contains__, texts)), f"the console says {texts}")
+
+
+def stored_points(cluster):
+    return sorted(key for key in cluster.store.keys() if "/point." in key and "#" not in key)
+
+
+def delayed(cluster):
+    """the command, the console and the metrics name a partition that delays the point, and only --newest keeps the later records"""
+    orders, stuck = History(cluster, "orders", [1], UNTIERED).add(10), History(cluster, "stuck", [2], UNTIERED).add(10)
+    wait_for_copy(cluster, orders, stuck)
+    wait_for_status(cluster, isPartial=False, delayedBy=None)
+    wait_for_texts(cluster, "The restore point is ")
+
+    cluster[2].kill()
+    wait_for_status(cluster, isPartial=False, delayedBy=["stuck", 0])
+    wait_for_texts(cluster, "The restore point is ", "Partition 0 of stuck delays it.")
+    same(cluster.metrics('yeoul_backup_point_delayed{topic="stuck",partition="0"}'), [1])
+    cluster.until(lambda: cluster.metrics(AGE)[0] > 5, "the age grows")
+
+    earlier = dict(orders.expected)
+    later = orders.add(10).expected
+    wait_for_backup(cluster, "--newest", ends={"orders": 20, "stuck": 10})
+    with single_node(cluster, "moment") as orders.cluster:
+        check_needs_no_reset(restore(orders.cluster, cluster.store))
+        orders.expected = earlier
+        orders.check_records()
+    with single_node(cluster, "newest") as orders.cluster:
+        report = restore(orders.cluster, cluster.store, "--newest")
+        check("a transaction can be partial" in str(report["warnings"]) and not report["moment_ms"], str(report))
+        orders.expected = later
+        orders.check_records()
+
+    cluster.start()
+    wait_for_backup(cluster, ends={"orders": 20, "stuck": 10})
+    wait_for_status(cluster, isPartial=False, delayedBy=None)
+
+
+def omitted(cluster):
+    """a restore names a partition that cannot return to the moment, restores all the same, and exits with 1"""
+    orders, paused = History(cluster, "orders", configs=UNTIERED).add(10), History(cluster, "paused").add(10)
+    wait_for_copy(cluster, orders, paused)
+    paused.configure(READ_ONLY)
+    wait_for_omission(cluster, "paused-0")
+    wait_for_status(cluster, isPartial=True, delayedBy=["paused", 0])
+    wait_for_texts(cluster, "a restore cannot reach one moment")
+    same(cluster.metrics("yeoul_backup_point_partial"), [1])
+    cluster.kill()
+
+    with single_node(cluster, "new") as new:
+        done = new.yeoul("storage", "restore", "--from", cluster.store.url, code=1)
+        check("Z, except for paused-0\n" in done.stdout and "cannot return to one moment" in done.stderr, f"{done.stdout}{done.stderr}")
+        for topic in (orders, paused):
+            topic.cluster = new
+            topic.check_records()
+        same(restore(new, cluster.store, code=1)["off_moment"], ["paused-0"])
+        report = restore(new, cluster.store, "--accept-data-loss")
+        check("streams-application-reset" in str(commands_of(report)), f"the steps are {report['steps']}")
+
+
+def bounded(cluster):
+    """a cluster without a backup holds no request, an idle one stores no point, and a busy one keeps two"""
+    orders = History(cluster, "orders", configs=UNTIERED).add(10).check_records()
+    same((cluster.metrics("yeoul_backup_hold_seconds"), stored_points(cluster)), ([], []))
+
+    orders.configure(BACKUP)
+    seen = set()
+    while len(seen) < 5:
+        wait_for_copy(cluster, orders.add(1))
+        seen.update(stored_points(cluster))
+    same(len(cluster.metrics("yeoul_backup_hold_seconds")), 1)
+    cluster.until(lambda: len(stored_points(cluster)) == 2, "two points remain")
+
+    before = stored_points(cluster)
+    for _ in range(3):
+        cluster.wait_for_point()
+    same(stored_points(cluster), before)
+
+
+def newly_tiered(cluster):
+    """later points do not displace the backup of a topic that becomes tiered"""
+    orders = History(cluster, "orders", configs=UNTIERED).add()
+    wait_for_copy(cluster, orders)
+    former = dict(orders.expected)
+    orders.configure(TIERED)
+    cluster.wait_for_point()
+    # The store keeps two points.
+    for _ in range(3):
+        wait_for_copy(cluster, orders.add(10))
+    cluster.kill()
+
+    with single_node(cluster, "new") as orders.cluster:
+        restore(orders.cluster, cluster.store)
+        orders.check_records()
+        orders.cluster.yeoul("storage", "restore", "--from", cluster.store.url, "--topic", "orders", "--as", "former")
+        orders.name, orders.expected = "former", former
+        orders.check_records()
