@@ -34,9 +34,10 @@ SEGMENT_BYTES = max(1 << 20, int(SCALE * (1 << 30)))
 class Stream:
     """During the block, librdkafka sends records to all partitions with acks=all. A latency starts at the record's scheduled time."""
 
-    def __init__(self, cluster, topic, partitions=PARTITIONS):
+    def __init__(self, cluster, topic, partitions=PARTITIONS, records_per_second=RECORDS_PER_SECOND):
         self.producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0})
         self.topic, self.partitions, self.latencies, self.errors = topic, partitions, {}, []
+        self.records_per_second = records_per_second
         self.thread, self.has_ended = threading.Thread(target=self.run), False
 
     def __enter__(self):
@@ -52,8 +53,8 @@ class Stream:
     def run(self):
         number = 0
         while not self.has_ended:
-            due = self.begin + number / RECORDS_PER_SECOND
-            if time.time() >= due:
+            now = time.time()
+            while (due := self.begin + number / self.records_per_second) <= now:
                 self.send(number, due)
                 number += 1
             self.producer.poll(0.001)
@@ -66,8 +67,8 @@ class Stream:
 
     def sorted_latencies(self, start, seconds):
         """Waits for the records that are due in this period, and returns their latencies in seconds."""
-        first = int((start - self.begin) * RECORDS_PER_SECOND)
-        numbers = range(first, first + int(seconds * RECORDS_PER_SECOND) + 1)
+        first = int((start - self.begin) * self.records_per_second)
+        numbers = range(first, first + int(seconds * self.records_per_second) + 1)
         wait_until(lambda: all(number in self.latencies for number in reversed(numbers)), SECONDS_MAX, "the records are acknowledged", pause=0.1)
         same(self.errors, [])
         return sorted(self.latencies[number] for number in numbers)
