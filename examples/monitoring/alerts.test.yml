@@ -559,6 +559,46 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'yeoul_backup_point_age_seconds{job="shop",instance="a:9095"}', values: 300x9 301x50}
+    alert_rule_test:
+      - {alertname: YeoulRestorePointLate, eval_time: 10m}
+      - alertname: YeoulRestorePointLate
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "The restore point of shop is more than 5 minutes old"
+              description: "A restore would return to that time. `yeoul backup` names the partition that delays the next point."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_backup_point_partial{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulRestorePointPartial, eval_time: 24m}
+      - alertname: YeoulRestorePointPartial
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "The restore point of shop omits a partition"
+              description: "A restore cannot reach one moment, so applications could repeat or skip work. `yeoul backup` names the partition."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_backup_lag_seconds{job="shop",instance="b:9095"}', values: 0x60}
+      - {series: 'yeoul_backup_point_age_seconds{job="shop",instance="a:9095"}', values: 20x9 stale}
+    alert_rule_test:
+      - {alertname: YeoulRestorePointUnknown, eval_time: 24m}
+      - alertname: YeoulRestorePointUnknown
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "No broker of shop knows the age of the restore point"
+              description: "No round for a restore point has succeeded since a restart, or an older broker runs. Run `yeoul backup`."
+
+  - interval: 1m
+    input_series:
       - {series: 'yeoul_taken_over{job="shop",instance="a:9095"}', values: 0x9 1x50}
     alert_rule_test:
       - {alertname: YeoulTakenOver, eval_time: 14m}

@@ -166,6 +166,31 @@ groups:
           summary: "{{ $labels.instance }} does not know the age of its backup"
           description: "A partition waits for the store, loads its copy, or has not finished its first copy. Run `yeoul status`."
 
+      # After 10 minutes, the rounds omit the partition that delays them, and the age falls again.
+      - alert: YeoulRestorePointLate
+        expr: max by (job) (yeoul_backup_point_age_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The restore point of {{ $labels.job }} is more than 5 minutes old"
+          description: "A restore would return to that time. `yeoul backup` names the partition that delays the next point."
+
+      - alert: YeoulRestorePointPartial
+        expr: max by (job) (yeoul_backup_point_partial) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The restore point of {{ $labels.job }} omits a partition"
+          description: "A restore cannot reach one moment, so applications could repeat or skip work. `yeoul backup` names the partition."
+
+      - alert: YeoulRestorePointUnknown
+        expr: max by (job) (yeoul_backup_lag_seconds) unless max by (job) (yeoul_backup_point_age_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No broker of {{ $labels.job }} knows the age of the restore point"
+          description: "No round for a restore point has succeeded since a restart, or an older broker runs. Run `yeoul backup`."
+
       - alert: YeoulControllerIsNoVoter
         expr: yeoul_controller_observing > 0
         for: 5m

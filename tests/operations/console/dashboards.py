@@ -27,7 +27,7 @@ VARIABLES = {"$job": "yeoul", "$instance": ".*", "$__rate_interval": "1m"}
 TARGET_LABELS = {"job", "instance"}
 GROUPING = re.compile(r"\b(?:by|on|group_left) \(([^)]*)\)")
 SELECTOR = re.compile(r"\b([a-z]\w*)\b(?!\()(?:\{([^}]*)\})?")
-KEYWORDS = {"and", "or", "sum", "max", "min", "count"}
+KEYWORDS = {"and", "or", "unless", "sum", "max", "min", "count"}
 
 
 def promtool(*words):
@@ -149,7 +149,7 @@ def names_exist(broker):
     wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'
     check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:
-        # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` checks those of the backup.
+        # Only a cluster with a witness has these metrics: `witness.py` checks them. `loads.py` and `points.py` check those of the backup.
         # The suite `lake` checks those of the lake.
         unknown = [name for name in unknown_names(expression, labels, metrics) if not name.startswith(("yeoul_witness_", "yeoul_backup_", "yeoul_lake_"))]
         check(not unknown, f"the broker does not have {unknown}, in {expression}")
