@@ -10,7 +10,7 @@ use host::threads::uptime;
 use protocol::records::{BatchHeader, Batches, Record, records, verify};
 use tracing::trace;
 
-use crate::world::now_ms;
+use crate::world::{STARTED_MS, now_ms};
 
 /// The processes take turns, so the clock of a broker can be ahead of the clock of its observer.
 const CLOCK_LEAD_MS: i64 = 100;
@@ -28,6 +28,13 @@ pub struct Known {
     pub header: BatchHeader,
     pub record: Record,
     seen_at: Duration,
+}
+
+impl Known {
+    /// Returns the time at which a client has first seen the record, by a correct wall clock.
+    pub fn seen_ms(&self) -> i64 {
+        STARTED_MS + self.seen_at.as_millis() as i64
+    }
 }
 
 /// Offsets that a replica lacks.
@@ -138,6 +145,11 @@ impl History {
     pub fn expired_below_ms(&self) -> i64 {
         let latest_ms = now_ms() + self.skew_ms_max.get() + CLOCK_LEAD_MS;
         self.cleanup.retention_ms.map_or(i64::MIN, |retention_ms| latest_ms - retention_ms)
+    }
+
+    /// Returns the earliest time of the clients at which the clock of a broker can have shown a time.
+    pub fn earliest_ms(&self, broker_ms: i64) -> i64 {
+        broker_ms - self.skew_ms_max.get() - CLOCK_LEAD_MS
     }
 
     /// Adds the leader of an epoch, unless it is -1.

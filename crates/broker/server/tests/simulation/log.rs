@@ -4,7 +4,6 @@ use std::sync::mpsc::{Sender, channel};
 use std::{fmt, io};
 
 use host::threads::uptime;
-use tracing::Level;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -41,8 +40,14 @@ impl io::Write for Lines {
 
 /// Returns the warnings and the errors that all nodes log during a part of a simulation.
 pub fn warnings_during(part: impl FnOnce()) -> Vec<String> {
+    lines_during("warn", part)
+}
+
+/// Returns the lines that a filter selects. It has the syntax of `RUST_LOG`.
+pub fn lines_during(filter: &str, part: impl FnOnce()) -> Vec<String> {
     let (sender, lines) = channel();
-    let log = tracing_subscriber::fmt().with_timer(TimeAndThread).with_max_level(Level::WARN).with_ansi(false);
+    let filter = EnvFilter::new(filter);
+    let log = tracing_subscriber::fmt().with_timer(TimeAndThread).with_env_filter(filter).with_ansi(false);
     tracing::subscriber::with_default(log.with_writer(move || Lines(sender.clone())).finish(), part);
     lines.try_iter().collect()
 }

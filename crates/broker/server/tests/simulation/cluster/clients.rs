@@ -38,6 +38,7 @@ use super::outcomes::{Outcomes, TransactionReader};
 use super::schemas::Schemas;
 use super::share_group::ShareGroup;
 use super::tiers::{self, Tiers};
+use super::timeline::Timeline;
 use super::unclean::{UNCLEAN_TOPIC, UncleanTopic};
 use super::{CLIENTS, administrator, backups, directories, reassignments, transactions, voters};
 use crate::clients::{PARTITIONS, TOPIC};
@@ -70,6 +71,7 @@ pub enum Phase {
 pub struct Clients {
     pub history: History,
     pub outcomes: Outcomes,
+    pub timeline: Timeline,
     /// The numbers of the transactions that have sent TxnOffsetCommit.
     pub transactions_with_offsets: RefCell<BTreeSet<usize>>,
     /// The time at which a broker answered NOT_LEADER_OR_FOLLOWER, by the value of the record without idempotence.
@@ -99,6 +101,7 @@ impl Clients {
         Clients {
             history: History::new(layout.features.cleanup),
             outcomes: Outcomes::default(),
+            timeline: Timeline::default(),
             transactions_with_offsets: RefCell::default(),
             refusals: RefCell::default(),
             phase: Cell::new(Phase::Faults),

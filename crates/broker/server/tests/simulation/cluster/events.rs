@@ -76,6 +76,8 @@ pub enum Event {
     CompactedBackup,
     OpenTransactionInBackup,
     OffsetsInBackup,
+    TransactionInPoint,
+    ShareStartInPoint,
     InterruptedLoad,
     LookupDuringFaults,
     PendingLookup,

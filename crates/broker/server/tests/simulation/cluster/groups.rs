@@ -13,6 +13,7 @@ use tracing::debug;
 
 use super::connections::{Connections, succeeded};
 use super::events::Event;
+use super::timeline::Write;
 use crate::clients::{GROUP, PARTITIONS, commit, fetch_offset};
 
 /// The member id of each partition's owner, by generation and partition.
@@ -66,10 +67,13 @@ impl Groups {
         }
     }
 
-    async fn commit_offset(&self, connections: &mut Connections<'_>) {
+    pub async fn commit_offset(&self, connections: &mut Connections<'_>) {
+        let timeline = &connections.clients.timeline;
         let offset = self.commits.get();
         let request = OffsetCommitRequest { group_id: offset.to_string(), ..commit(offset) };
+        timeline.send(Write::OffsetCommit(offset));
         connections.retry(async |connections| succeeded("OffsetCommit", send(connections, &request).await?)).await;
+        timeline.acknowledge(Write::OffsetCommit(offset));
         debug!(offset, "a group receives an acknowledgement of its commit");
         self.commits.set(offset + 1);
     }

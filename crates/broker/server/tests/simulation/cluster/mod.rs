@@ -38,6 +38,7 @@ mod stored;
 mod tests;
 mod tiers;
 mod time_jumps;
+mod timeline;
 mod transactions;
 mod unclean;
 mod voters;

@@ -57,8 +57,14 @@ impl<'a> Script<'a> {
 
     /// Creates a topic with one partition.
     pub fn create_topic(&mut self, topic: CreatableTopic, replicas: &[i32]) {
-        let leader = replicas[0];
-        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }];
+        self.create_assigned_topic(topic, vec![replicas.to_vec()]);
+    }
+
+    /// Creates a topic with the replicas of each partition.
+    pub fn create_assigned_topic(&mut self, topic: CreatableTopic, replicas: Vec<Vec<i32>>) {
+        let leader = replicas[0][0];
+        let assignment = |(partition_index, broker_ids)| CreatableReplicaAssignment { partition_index, broker_ids };
+        let assignments = (0..).zip(replicas).map(assignment).collect();
         let request =
             CreateTopicsRequest { topics: vec![CreatableTopic { assignments, ..topic }], ..Default::default() };
         let response = self.retry(async move |connections| connections.request(leader, &request, 7).await);

@@ -20,6 +20,7 @@ use super::clients::{Clients, Phase};
 use super::connections::{Connections, Leader, accepted, succeeded};
 use super::events::Event;
 use super::outcomes::transaction_number;
+use super::timeline::Write;
 use crate::clients::TOPIC;
 use crate::history::{Gap, records_of, verified_batches};
 use crate::world::now_ms;
@@ -204,11 +205,16 @@ impl Member<'_> {
         let answer =
             if may_repeat { clients.any_of(&[Some(ACCEPT), Some(ACCEPT), Some(RELEASE), None]) } else { Some(ACCEPT) };
         let Some(answer) = answer.filter(|_| !acquired.is_empty()) else { return Some(()) };
+        let offsets = Vec::from_iter(acquired.iter().flat_map(|range| range.first_offset..=range.last_offset));
+        if answer == ACCEPT {
+            for offset in &offsets {
+                clients.timeline.send(Write::Acceptance(partition, *offset));
+            }
+        }
         self.acknowledge(connections, id, target, acquired, answer).await?;
         if answer == ACCEPT {
             let epoch = connections.epoch_of(id, partition).await?;
-            let offsets = acquired.iter().flat_map(|range| range.first_offset..=range.last_offset);
-            self.group.accepted.borrow_mut().extend(offsets.map(|offset| ((partition, offset), epoch)));
+            self.group.accepted.borrow_mut().extend(offsets.into_iter().map(|offset| ((partition, offset), epoch)));
             clients.events.add(Event::AcceptedShareRecord);
         }
         Some(())

@@ -9,11 +9,12 @@ use protocol::messages::{
 };
 use tracing::debug;
 
-use super::clients::{Clients, send_request};
+use super::clients::{Clients, Phase, send_request};
 use super::connections::{Connections, succeeded};
 use super::events::Event;
 use super::groups::stable_offset;
 use super::outcomes::record_value;
+use super::timeline::Write;
 use crate::clients::{PARTITIONS, TOPIC};
 use crate::support::produce;
 
@@ -65,10 +66,41 @@ pub async fn run(mut connections: Connections<'_>, transactional_id: &'static st
     }
 }
 
+/// Commits one transaction after another, until the phase of the faults has ended.
+pub async fn commit_without_pauses(mut connections: Connections<'_>, transactional_id: &'static str) {
+    let mut producer = Producer::start(&mut connections, transactional_id).await;
+    while connections.clients.phase.get() == Phase::Faults {
+        producer = commit_everywhere(&mut connections, producer, || {}).await;
+    }
+}
+
+/// Commits a transaction with an offset, and with a record in each partition. Returns the producer of the next one.
+pub async fn commit_everywhere(
+    connections: &mut Connections<'_>,
+    producer: Producer,
+    before_end: impl FnOnce(),
+) -> Producer {
+    const UNFENCED: &str = "no fault fences the producer";
+    let clients = connections.clients;
+    let number = clients.outcomes.begin(false);
+    let mut transaction = Transaction { clients, producer, number, is_version_1: false, sequences: Default::default() };
+
+    // The tests choose their slow links for this order.
+    transaction.produce(connections, 0).await.expect(UNFENCED);
+    transaction.commit_offset(connections).await.expect(UNFENCED);
+    for partition in 1..PARTITIONS {
+        transaction.produce(connections, partition).await.expect(UNFENCED);
+    }
+
+    before_end();
+    transaction.end(connections, true).await.expect(UNFENCED)
+}
+
 /// Checks that exactly the committed transactions have committed their offsets.
 pub async fn check_offsets(connections: &mut Connections<'_>) {
     let clients = connections.clients;
-    for number in clients.transactions_with_offsets.take() {
+    let numbers = clients.transactions_with_offsets.borrow().clone();
+    for number in numbers {
         let is_committed = stable_offset(connections, group_id(number)).await == number as i64;
         clients.outcomes.add(number, is_committed, "OffsetFetch");
         clients.events.add(if is_committed { Event::CommittedOffsets } else { Event::AbortedOffsets });
@@ -76,7 +108,7 @@ pub async fn check_offsets(connections: &mut Connections<'_>) {
 }
 
 /// Each transaction has its own group, because a later commit would hide its outcome.
-fn group_id(number: usize) -> String {
+pub fn group_id(number: usize) -> String {
     format!("transaction-{number}")
 }
 
@@ -242,9 +274,13 @@ impl Transaction<'_> {
         };
         if committed {
             outcomes.request_commit(self.number);
+            self.clients.timeline.send(Write::TransactionCommit(self.number));
         }
         let ended = connections.retry(attempt).await;
         debug!(self.number, committed, ?ended, "a transaction ends");
+        if ended.is_ok() && committed {
+            self.clients.timeline.acknowledge(Write::TransactionCommit(self.number));
+        }
         if ended.is_ok() {
             outcomes.add(self.number, committed, "EndTxn");
             self.clients

@@ -3,6 +3,7 @@
 
 mod holdings;
 mod moment;
+mod points;
 mod restore;
 mod tests;
 
@@ -23,7 +24,7 @@ use crate::history::Known;
 use crate::world::now_ms;
 use holdings::Holdings;
 pub use moment::Moment;
-use moment::PartitionCopy;
+use moment::{PartitionCopy, Target};
 
 pub const ENABLE: &str = "yeoul.backup.enable";
 const MOMENT_INTERVAL_MS: i64 = 300;
@@ -77,13 +78,14 @@ impl Cluster<'_> {
         }
     }
 
-    /// Waits until a restore would return all records that the clients know now.
+    /// Waits until a restore would return to a moment with all records that the clients know now.
     pub(super) fn await_backup(&mut self) {
         let ends = Vec::from_iter((0..PARTITIONS).map(|partition| self.clients.history.end_offset(partition)));
-        let is_complete = |it: &&PartitionCopy| it.topic == TOPIC && it.end >= ends[it.number as usize];
+        let is_complete =
+            |it: &&PartitionCopy| it.topic == TOPIC && it.is_at_moment && it.end >= ends[it.number as usize];
         for _ in 0..super::RECOVERY_MAX.as_secs() {
             let moment = Moment::now(self.clients);
-            if moment.restore().copies.iter().filter(is_complete).count() == ends.len() {
+            if moment.restore_to(Target::Point).copies.iter().filter(is_complete).count() == ends.len() {
                 return self.moments.push(moment);
             }
             self.run_for(Duration::from_secs(1));
@@ -94,8 +96,9 @@ impl Cluster<'_> {
     /// Needs the outcomes of all transactions, so it comes last.
     pub(super) fn check_backups(&self) {
         self.check_moments();
+        self.check_points();
         let index = self.clients.any_of(&[self.moments.len() - 1, self.below(self.moments.len())]);
-        self.restore_backup(&self.moments[index]);
+        self.restore_backup(&self.moments[index], self.clients.any_of(&[Target::Point, Target::Newest]));
     }
 
     fn check_moments(&self) {

@@ -9,7 +9,7 @@ use host::Host;
 use host::sim::SeededRandom;
 use metadata::{Image, Topic};
 use protocol::Uuid;
-use protocol::messages::{RestoredPartition, TierGroup, TierManifest};
+use protocol::messages::{RestoredPartition, TierGroup, TierManifest, TierPoint};
 use tier::backup::{BackupName, Subject};
 use tier::{Folder, ManifestName};
 use yeoul_tools::{OfflineRestore, RestoreArgs};
@@ -19,6 +19,7 @@ use super::super::bucket::Bucket;
 use super::super::clients::Clients;
 use super::super::stored::StoredLog;
 use super::super::unclean::UNCLEAN_TOPIC;
+use super::points::EVENTS_TOPIC;
 use crate::clients::TOPIC;
 use crate::support::CLUSTER_ID;
 use crate::world::{STARTED_MS, now_ms};
@@ -39,12 +40,23 @@ pub struct Moment {
     pub uploading_topics: BTreeSet<Arc<str>>,
 }
 
+/// Where the restored records end.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Target {
+    /// At the newest point, as without a flag.
+    Point,
+    /// As with `--newest`.
+    Newest,
+}
+
 /// The result of a restore.
 #[derive(Default)]
 pub struct Restored {
     pub image: Image,
     /// The partitions of the checked topics. A restore refuses a topic whose first copy is unfinished.
     pub copies: Vec<PartitionCopy>,
+    pub point: Option<TierPoint>,
+    /// For [`Target::Newest`], the offsets in the coordinators' own backups.
     pub groups: Vec<TierGroup>,
     /// The subjects that have a schema.
     pub subjects: BTreeSet<String>,
@@ -56,7 +68,9 @@ pub struct PartitionCopy {
     pub topic_id: Uuid,
     pub number: i32,
     pub log: StoredLog,
-    /// Where the tail backups begin.
+    /// Whether the restore reports that the records end at the point.
+    pub is_at_moment: bool,
+    /// Where the tail backups begin, or the objects beyond the last stable offset of the point.
     pub objects_end: i64,
     /// Where the markers of the restore begin.
     pub end: i64,
@@ -83,10 +97,20 @@ impl Moment {
         (self.time_ms - STARTED_MS) as f64 / 1000.0
     }
 
-    /// Keeps the newest records. Takes no simulated time. Fails at any damage, because no fault damages the store.
+    /// Returns the names of the points, the oldest first.
+    pub fn points(&self) -> BTreeSet<BackupName> {
+        self.objects.keys().filter_map(|key| BackupName::parse(key)).filter(|it| it.subject == Subject::Point).collect()
+    }
+
+    /// Keeps the newest records.
     pub fn restore(&self) -> Restored {
+        self.restore_to(Target::Newest)
+    }
+
+    /// Takes no simulated time. Fails at any damage, because no fault damages the store.
+    pub fn restore_to(&self, target: Target) -> Restored {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime starts");
-        runtime.block_on(self.read())
+        runtime.block_on(self.read(target))
     }
 
     /// A cluster that has returned from a snapshot has several backups. The operator chooses the newest.
@@ -96,25 +120,31 @@ impl Moment {
         key.rsplit('/').nth(1)
     }
 
-    async fn read(&self) -> Restored {
+    async fn read(&self, target: Target) -> Restored {
         let Some(id) = self.backup_id() else { return Restored::default() };
         let title = format!("a restore at {}", self.seconds());
         let bucket = Bucket::default();
         bucket.state().objects = self.objects.clone();
         let host = Host { random: Arc::new(SeededRandom::new(0)), ..Host::real() };
-        let command = CommandLine::parse_from(["restore", "--from", "s3://simulated", "--backup", id, "--newest"]);
+        let flag = (target == Target::Newest).then_some("--newest");
+        let arguments = ["restore", "--from", "s3://simulated", "--backup", id].into_iter().chain(flag);
+        let command = CommandLine::parse_from(arguments);
         let restore = OfflineRestore::open(&host, bucket.operator(), &command.args).await.expect(&title);
         let image = restore.image().clone();
 
-        let (groups, damage) = restore.groups().await.expect(&title);
+        let (groups, damage) = match target {
+            Target::Point => restore.offsets().await.expect(&title),
+            Target::Newest => restore.groups().await.expect(&title),
+        };
         assert!(damage.is_empty(), "{title} finds {damage:?}");
         let (schemas, damage) = restore.schemas().await.expect(&title);
         assert!(damage.is_empty(), "{title} finds {damage:?}");
         let subjects = schemas.iter().flat_map(|it| &it.records).filter_map(|it| subject_of(&it.key)).collect();
 
         let mut copies = Vec::new();
-        for name in [TOPIC, KEYS_TOPIC, UNCLEAN_TOPIC] {
-            let Some(topic) = image.topics.by_name(name).filter(|it| image.tiers.is_backed_up(it.id)) else { continue };
+        for name in [TOPIC, KEYS_TOPIC, UNCLEAN_TOPIC, EVENTS_TOPIC] {
+            let topic = image.topics.by_name(name).filter(|it| image.tiers.generation(it.id).is_some());
+            let Some(topic) = topic else { continue };
             let mut partitions = Vec::new();
             for (number, _) in topic.partitions() {
                 partitions.extend(self.copy(&restore, name, topic, number).await);
@@ -124,7 +154,7 @@ impl Moment {
             }
         }
         assert!(bucket.state().objects == self.objects, "{title} changes its source");
-        Restored { image, copies, groups, subjects }
+        Restored { image, copies, point: restore.point().cloned(), groups, subjects }
     }
 
     /// Returns `None` if the first copy is unfinished.
@@ -139,7 +169,8 @@ impl Moment {
         let bucket = Bucket::default();
         let store = bucket.operator();
         let folder = Folder::new(CLUSTER_ID, topic.id, 0, number);
-        let (partition, end, _, damage) = restore.copy(topic, number, (&*store, folder.clone())).await.expect(&title);
+        let (partition, end, is_at_moment, damage) =
+            restore.copy(topic, number, (&*store, folder.clone())).await.expect(&title);
         assert!(damage.iter().all(|it| it.starts_with("the first copy is unfinished")), "{title}: {damage:?}");
         if !damage.is_empty() {
             return None;
@@ -156,7 +187,17 @@ impl Moment {
         let tail = manifest.objects.last().filter(|it| it.name == manifest_name.object(it.base_offset).to_string());
         let objects_end = tail.map_or(end, |it| it.base_offset);
         let files = stored.into_iter().filter_map(|(key, it)| Some((folder.file(&key)?.to_owned(), it))).collect();
-        Some(PartitionCopy { topic: name, topic_id: topic.id, number, log, objects_end, end, partition, files })
+        Some(PartitionCopy {
+            topic: name,
+            topic_id: topic.id,
+            number,
+            log,
+            is_at_moment,
+            objects_end,
+            end,
+            partition,
+            files,
+        })
     }
 }
 

@@ -25,7 +25,7 @@ use super::super::lookups::get;
 use super::super::node::ip;
 use super::super::{CLIENTS, Cluster};
 use super::ENABLE;
-use super::moment::{Moment, PartitionCopy, Restored};
+use super::moment::{Moment, PartitionCopy, Restored, Target};
 use crate::history::verified_batches;
 use crate::support::{CLUSTER_ID, fetch, produce};
 use crate::world::now_ms;
@@ -34,9 +34,9 @@ const FAULTS: [Fault; 6] =
     [Fault::PowerFailure, Fault::PowerFailureOfAll, Fault::Kill, Fault::Restart, Fault::FullDisk, Fault::StoreOutage];
 
 impl Cluster<'_> {
-    pub(super) fn restore_backup(&self, moment: &Moment) {
-        info!(moment = moment.seconds(), "a new cluster restores the backup");
-        let Restored { image, copies, .. } = moment.restore();
+    pub(super) fn restore_backup(&self, moment: &Moment, target: Target) {
+        info!(moment = moment.seconds(), ?target, "a new cluster restores the backup");
+        let Restored { image, copies, .. } = moment.restore_to(target);
         let mut layout = if self.layout.witness.is_some() { Layout::with_witness() } else { Layout::of(1..=1, 1..=3) };
         layout.features = self.layout.features.clone();
         let clients = Clients::new(layout, self.random.next_u64());
