@@ -33,7 +33,8 @@ use crate::log::lines_during;
 use crate::support::produce;
 
 /// A broker with this distance from the caretaker holds and reads later than the others, but in time.
-const FAR: Duration = Duration::from_millis(50);
+/// The others hold for twice this time.
+const FAR: Duration = Duration::from_millis(35);
 const PRODUCERS: &[&str] = &["first", "second", "third"];
 const LOG_OF_ROUNDS: &str = "server::points=debug";
 const HOLD: &str = "the hold for a restore point has ended";
@@ -173,11 +174,11 @@ fn a_former_leader_and_a_former_coordinator_contribute_to_no_point() {
 }
 
 #[test]
-fn a_round_fails_if_a_hold_expires_before_its_read() {
+fn a_round_fails_if_a_hold_expires_before_its_release() {
     attack(layout(), |script| {
         script.spread_over_brokers();
-        // A hold lasts as long as the slowest message of two steps, so a constant latency would fail the first one.
-        let link = Link { jitter: Duration::from_millis(200), ..Link::default() };
+        // Some rounds must succeed, and in others this broker must read after the end of its own hold.
+        let link = Link { jitter: Duration::from_millis(150), ..Link::default() };
         script.cluster.network.set_link(ip(CARETAKER), ip(4), link);
         let lines = lines_during(LOG_OF_ROUNDS, || script.run_load(&[], 5));
 
