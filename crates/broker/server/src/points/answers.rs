@@ -152,8 +152,8 @@ async fn read(broker: &Arc<Broker>, number: i64) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// All brokers have read by now. After an earlier release, a coordinator could complete a commit, and admit a running
-/// write of the producer's next transaction on a broker that has not read yet. A restore would commit that write too.
+/// All brokers have read by now. After an earlier release, this broker's answer to a running request could have an
+/// effect on a broker that has not read yet.
 fn release(broker: &Broker, number: i64) -> Result<(), &'static str> {
     let mut member = broker.points.member.lock();
     member.round(number)?;

@@ -50,7 +50,12 @@ impl Verification {
 
     /// Asks the coordinator about all partitions with one request.
     pub(crate) async fn run(&self, broker: &Arc<Broker>, partitions: &Partitions) -> Verdict {
-        Verdict(self.ask(broker, self.request(partitions)).await.and_then(errors_by_partition))
+        let response = self.ask(broker, self.request(partitions)).await;
+
+        // A restore point can have read the coordinator before it has admitted this transaction.
+        // A restore would then commit the write with the producer's previous transaction.
+        broker.partitions.tier.rounds.hold.pass().await;
+        Verdict(response.and_then(errors_by_partition))
     }
 
     async fn ask(

@@ -90,6 +90,29 @@ fn a_decided_commit_does_not_include_the_next_transaction_of_its_producer() {
     });
 }
 
+/// The outcome of a marker can pass the hold just before it begins. So a coordinator can admit the producer's next
+/// transaction after its read.
+#[test]
+fn a_write_that_its_coordinator_admits_during_a_hold_waits_for_the_release() {
+    attack(layout(), |script| {
+        script.spread_over_brokers();
+        script.set_latency(CARETAKER, 4, FAR);
+        script.set_latency(5, 3, Duration::from_millis(40));
+        script.run_load(PRODUCERS, 8);
+
+        // A slow plain write reveals a hold. The margins cover the network and the flush.
+        let known = script.cluster.clients.history.known.borrow();
+        let plain = known.iter().filter(|((partition, _), it)| *partition != 1 && !it.header.is_transactional());
+        let waits = plain.map(|(_, it)| it.record.timestamp + 15..it.seen_ms() - 15);
+        let holds = Vec::from_iter(waits.filter(|it| it.end - it.start > 20));
+        assert!(holds.len() >= 4, "{holds:?}");
+
+        for ((_, offset), write) in known.iter().filter(|((partition, _), _)| *partition == 0) {
+            assert!(!holds.iter().any(|it| it.contains(&write.seen_ms())), "offset {offset} lands during a hold");
+        }
+    });
+}
+
 /// Waits for a point in which only broker 4 lacks the markers of a commit: for a record, and for the offset.
 fn withhold_markers(script: &mut Script<'_>) {
     script.spread_over_brokers();
