@@ -27,6 +27,8 @@ const PATIENCE: Duration = Duration::from_millis(PATIENCE_MS.unsigned_abs());
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A reply can have all offsets of a broker.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this wait for the records, a round confirms the leaders again. A shutdown must not need its quorum that long.
+const TRUST_MAX: Duration = LAST_TIME_MAX;
 /// The time for the rounds of a shutdown, and the pause between them.
 const LAST_TIME_MAX: Duration = Duration::from_secs(5);
 const LAST_PAUSE_MS: u64 = 100;
@@ -206,7 +208,7 @@ impl<'a> Caretaker<'a> {
         round.send(Step::Release).await?;
 
         // A former leader can have answered, or a new partition can have records already.
-        confirm_metadata(node, &broker.membership).await.map_err(|it| Obstacle::lasting(it.reason))?;
+        round.confirm().await?;
         let confirmed = node.quorum.image();
         if point::leaders(&confirmed.image) != round.leaders {
             return Err(Obstacle::brief("the partitions or their leaders have changed"));
@@ -309,6 +311,11 @@ impl<'a> Round<'a> {
         Ok(replies)
     }
 
+    /// Returns when this broker's metadata has each change that was committed before the call.
+    async fn confirm(&self) -> Result<(), Obstacle> {
+        confirm_metadata(&self.broker.node, &self.broker.membership).await.map_err(|it| Obstacle::lasting(it.reason))
+    }
+
     /// Waits until the store has the records of all cuts. Waits only for `grace` if the point may omit the rest.
     async fn collect(&mut self, grace: Duration) -> Result<(), Obstacle> {
         let begun = Instant::now();
@@ -332,6 +339,13 @@ impl<'a> Round<'a> {
                 Err(obstacle) if Instant::now() >= self.overdue_at => return Err(obstacle),
                 Err(obstacle) if is_late => self.broker.points.findings.lock().delaying = obstacle.partition,
                 _ => {}
+            }
+
+            // A former leader that has not heard of its successor would wait for ever, and so would all later rounds.
+            if begun.elapsed() >= TRUST_MAX {
+                self.confirm().await?;
+                let current = point::leaders(&self.broker.node.quorum.image().image);
+                self.require(|id, it| current.get(id) != Some(it), Obstacle::brief("its leader has changed"))?;
             }
         }
     }

@@ -227,7 +227,7 @@ fn a_point_waits_for_the_commit_of_a_record_that_only_its_leader_has() {
 }
 
 #[test]
-fn no_point_has_an_uncommitted_record_that_the_next_leader_replaces() {
+fn an_uncommitted_record_that_the_next_leader_replaces_neither_enters_nor_blocks_a_point() {
     attack(layout(), |script| {
         let clients = script.cluster.clients;
         script.create_checked_topic(vec![vec![3, 4, 5]]);
@@ -242,8 +242,28 @@ fn no_point_has_an_uncommitted_record_that_the_next_leader_replaces() {
         script.write_checked(4, 0, -1);
         assert_eq!(clients.history.end_offset(0), lost_offset + 1);
 
-        script.cluster.run_for(ROUNDS);
-        script.heal();
+        script.await_history();
+    });
+}
+
+#[test]
+fn a_former_caretaker_that_waits_for_a_former_leader_does_not_block_its_successor() {
+    attack(layout(), |script| {
+        let clients = script.cluster.clients;
+        script.create_checked_topic(vec![vec![3, 4, 5]]);
+        // This topic makes the next caretaker a member of the round that waits.
+        script.create_events(&[BACKED_UP], &[4]);
+        script.write_checked(3, 0, -1);
+        script.await_history();
+
+        for id in [CONTROLLER, 4, 5] {
+            script.cluster.disconnect(3, id, Duration::MAX);
+        }
+        script.produce_at(3, ProduceRequest { acks: 1, ..produce(TOPIC, 0, clients.small_batch()) });
+        script.cluster.run_for(Duration::from_millis(500));
+        script.cluster.disconnect(CARETAKER, CONTROLLER, Duration::MAX);
+
+        script.write_checked(4, 0, -1);
         script.await_history();
     });
 }
