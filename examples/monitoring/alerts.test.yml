@@ -595,7 +595,7 @@ tests:
           - exp_labels: {severity: warning, job: shop}
             exp_annotations:
               summary: "No broker of shop knows the age of the restore point"
-              description: "No round for a restore point has succeeded since a restart, or an older broker runs. Run `yeoul backup`."
+              description: "The store has no restore point, or fails, or an older broker runs. Run `yeoul backup`."
 
   - interval: 1m
     input_series:

@@ -167,6 +167,7 @@ groups:
           description: "A partition waits for the store, loads its copy, or has not finished its first copy. Run `yeoul status`."
 
       # After 10 minutes, the rounds omit the partition that delays them, and the age falls again.
+      # Keep the limit above twice `yeoul.tier.backup.interval.ms`.
       - alert: YeoulRestorePointLate
         expr: max by (job) (yeoul_backup_point_age_seconds) > 300
         for: 1m
@@ -189,7 +190,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No broker of {{ $labels.job }} knows the age of the restore point"
-          description: "No round for a restore point has succeeded since a restart, or an older broker runs. Run `yeoul backup`."
+          description: "The store has no restore point, or fails, or an older broker runs. Run `yeoul backup`."
 
       - alert: YeoulControllerIsNoVoter
         expr: yeoul_controller_observing > 0

@@ -24,7 +24,7 @@ def wait_for_status(cluster, **expected):
     """Waits until `yeoul backup` knows the point's age, and has these fields."""
     def matches():
         report = json.loads(backup(cluster, "--output", "json") or "{}")
-        point = (report.get("backup") or {}).get("point")
+        point = report.get("point")
         return point and point["ageMs"] is not None and expected.items() <= point.items()
     cluster.until(matches, f"the restore point has an age and {expected}")
 
@@ -54,6 +54,11 @@ def delayed(cluster):
     same(cluster.metrics('yeoul_backup_point_delayed{topic="stuck",partition="0"}'), [1])
     cluster.until(lambda: cluster.metrics(AGE)[0] > 5, "the age grows")
 
+    # A restarted caretaker takes the age from the store, but gives no verdict.
+    cluster[1].stop()
+    cluster[1].start()
+    wait_for_status(cluster, isLate=None, delayedBy=["stuck", 0])
+
     earlier = dict(orders.expected)
     later = orders.add(10).expected
     wait_for_backup(cluster, "--newest", ends={"orders": 20, "stuck": 10})
@@ -69,7 +74,7 @@ def delayed(cluster):
 
     cluster.start()
     wait_for_backup(cluster, ends={"orders": 20, "stuck": 10})
-    wait_for_status(cluster, isPartial=False, delayedBy=None)
+    wait_for_status(cluster, isLate=False, isPartial=False, delayedBy=None)
 
 
 def omitted(cluster):

@@ -190,12 +190,14 @@ fn render(cx: &Context, view: &Overview) -> Page {
                 @if brokers == 1 || groups == 0 { (topics_section(cx, &view.recent_topics)) }
                 @if let Some(first) = view.recent_topics.first().filter(|_| is_trial) { (first_run::next_steps(cx, &first.topic)) }
                 (brokers::witness_section(cx))
-                @if let Some(backup) = cx.loaded_sample().and_then(|sample| sample.backup()) {
+                @if let Some(point) = cx.loaded_sample().and_then(|sample| sample.point()) {
                     section {
                         h2 { (t!(cx, "Backup")) }
-                        p #backup data-live { (advice::sentence(cx, "", &backup.summary())) }
+                        @if let Some(backup) = cx.loaded_sample().and_then(|sample| sample.backup()) {
+                            p #backup data-live { (advice::sentence(cx, "", &backup.summary())) }
+                        }
                         p #restore-point data-live {
-                            @for sentence in backup.point_summary() { (advice::sentence(cx, "", &sentence)) " " }
+                            @for sentence in point.summary() { (advice::sentence(cx, "", &sentence)) " " }
                         }
                     }
                 }

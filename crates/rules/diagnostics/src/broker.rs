@@ -54,8 +54,11 @@ pub struct Condition {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PointStatus {
-    /// A restore returns the cluster as it was this long ago. `None` until the broker has seen a successful round.
+    /// A restore returns the cluster as it was this long ago. `None` if the broker knows no point.
     pub age_ms: Option<i64>,
+    /// Whether the rounds are overdue. `None` until the broker has seen a successful round: until then, the age comes
+    /// from a wall clock, which can be wrong.
+    pub is_late: Option<bool>,
     /// Whether the point omits a partition, so that a restore cannot reach one moment.
     pub is_partial: bool,
     /// The topic and the number of a partition that delays the next point, or that the point omits.

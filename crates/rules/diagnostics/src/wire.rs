@@ -294,7 +294,7 @@ structures! {
     Drops { group, topic_id, messages, last_ms }
     WitnessDisk { partitions, stored_bytes, room_bytes }
     Condition { failed_checks, has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error; point }
-    PointStatus { age_ms, is_partial, delayed_by }
+    PointStatus { age_ms, is_late, is_partial, delayed_by }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage; full_tables }
     FullTable { name, setting, bytes_max, principal }

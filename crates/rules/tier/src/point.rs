@@ -79,6 +79,11 @@ pub fn wait_max_ms(interval_ms: i64) -> i64 {
     interval_ms.saturating_mul(2).saturating_add(PATIENCE_MS + MARGIN_MS)
 }
 
+/// Whether the rounds are overdue. A healthy cluster's point is at most two intervals old.
+pub fn is_late(age_ms: i64, interval_ms: i64) -> bool {
+    age_ms > interval_ms.saturating_mul(2).max(PATIENCE_MS)
+}
+
 /// Returns the epochs for a cut. They identify the records from `objects_end` on, and the last record.
 ///
 /// The leader's own epoch is always among them, because its tail backup can continue beyond the cut.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use config::keys::topic::{REMOTE_LOG_COPY_DISABLE, YEOUL_BACKUP_ENABLE};
 use config::{BrokerConfig, Listener};
 use diagnostics::advice::{BackupStatus, Check, Command, node_ids, printable, sized};
-use diagnostics::{Disk, DiskState, LogExtent, Partition, Problem, Sample, Topic};
+use diagnostics::{Disk, DiskState, LogExtent, Partition, PointStatus, Problem, Sample, Topic};
 use metadata::Image;
 
 use super::inspection::{authenticates, has_tls};
@@ -202,14 +202,7 @@ impl Checklist<'_> {
         if !tier::point::are_known(self.image) {
             return self.passed_if_all_answer("backup");
         }
-        let Some((age_ms, is_partial)) = self.sample.point().and_then(|it| Some((it.age_ms?, it.is_partial))) else {
-            return unknown("backup", "there is no restore point yet");
-        };
-        if is_partial || age_ms > BackupStatus::LATE_MS {
-            let fix = format!("Follow the steps for this problem in:\n  {}", Command::new("status", self.connection));
-            return failed("backup", "the restore point is late, or omits a partition", &fix);
-        }
-        self.passed_if_all_answer("backup")
+        flaw_of_point(&self.sample.point().unwrap_or_default()).unwrap_or_else(|| self.passed_if_all_answer("backup"))
     }
 
     fn is_paused(&self, topic: &Topic) -> bool {
@@ -282,6 +275,18 @@ fn has_current_copy(log: Option<LogExtent>) -> bool {
     log.and_then(|log| log.backup_lag_ms).is_some_and(|lag_ms| lag_ms <= BackupStatus::LATE_MS)
 }
 
+/// Returns `None` if a restore can reach a recent moment.
+fn flaw_of_point(point: &PointStatus) -> Option<Check> {
+    let fix = "A point needs the store, a majority of the controllers, and a working leader for each partition.\n\
+        Start each node that is down, and wait for the first copies. The brokers log why a point is late.";
+    match point.is_late {
+        _ if point.is_partial => Some(failed("backup", "the restore point omits a partition", fix)),
+        Some(true) => Some(failed("backup", "the restore point is late", fix)),
+        Some(false) => None,
+        None => Some(unknown("backup", "no broker reports a new restore point")),
+    }
+}
+
 /// The values of a finding follow in parentheses, so that the command can translate the rest.
 fn on_nodes(finding: &str, ids: &[i32]) -> String {
     format!("{finding} (node {})", node_ids(ids))
@@ -317,6 +322,17 @@ mod tests {
         let aged = |backup_lag_ms| Some(LogExtent { backup_lag_ms, ..Default::default() });
         let logs = [aged(Some(BackupStatus::LATE_MS)), aged(Some(BackupStatus::LATE_MS + 1)), aged(None), None];
         assert_eq!(logs.map(has_current_copy), [true, false, false, false]);
+    }
+
+    #[test]
+    fn only_a_complete_point_of_a_recent_round_passes_and_each_failure_has_its_steps() {
+        let flaw = |is_late, is_partial| {
+            let check = flaw_of_point(&PointStatus { age_ms: Some(0), is_late, is_partial, delayed_by: None })?;
+            Some((check.passes, check.fix.iter().any(|line| line.starts_with("Start each node"))))
+        };
+        assert_eq!(flaw(Some(false), false), None);
+        assert_eq!(flaw(None, false), Some((None, false)));
+        assert_eq!([flaw(Some(true), false), flaw(Some(false), true)], [Some((Some(false), true)); 2]);
     }
 
     #[test]

@@ -51,6 +51,8 @@ struct Findings {
     omitted: Option<PartitionId>,
     /// A partition that delays the next point.
     delaying: Option<PartitionId>,
+    /// The time in the newest point, while the rounds fail. A restarted broker has no other source for its age.
+    stored_ms: Option<i64>,
 }
 
 /// The steps of a round, with their numbers in a `TierRoundQuestion`.
@@ -106,10 +108,14 @@ pub(crate) fn status(broker: &Broker) -> Option<PointStatus> {
         return None;
     }
 
-    let Findings { omitted, delaying } = *broker.points.findings.lock();
+    let Findings { omitted, delaying, stored_ms } = *broker.points.findings.lock();
     let name = |(topic_id, number): PartitionId| Some((image.topics.by_id(topic_id)?.name.to_string(), number));
+    let measured_ms = broker.points.moment().map(|moment| moment.elapsed().as_millis() as i64);
+    let estimated_ms = stored_ms.map(|ms| broker.node.host.clock.now_ms().saturating_sub(ms)).filter(|ms| *ms >= 0);
+    let interval_ms = broker.node.config().tier.backup_interval_ms.cast_signed();
     Some(PointStatus {
-        age_ms: broker.points.moment().map(|moment| moment.elapsed().as_millis() as i64),
+        age_ms: measured_ms.or(estimated_ms),
+        is_late: measured_ms.map(|age_ms| point::is_late(age_ms, interval_ms)),
         is_partial: omitted.is_some(),
         delayed_by: delaying.or(omitted).and_then(name),
     })

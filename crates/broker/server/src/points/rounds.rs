@@ -137,7 +137,7 @@ impl<'a> Caretaker<'a> {
                 continue;
             };
 
-            broker.points.findings.lock().delaying = obstacle.partition;
+            self.note_failure(&obstacle);
             let reason = obstacle.describe(&node.published().image);
             tracing::debug!(reason, "a round for a restore point has failed");
             if !has_warned && self.trying_since.is_some_and(|since| since.elapsed() >= PATIENCE / 10) {
@@ -146,6 +146,13 @@ impl<'a> Caretaker<'a> {
             }
             sleep(RETRY_PAUSE.min(interval)).await;
         }
+    }
+
+    fn note_failure(&self, obstacle: &Obstacle) {
+        let (key, newest) = &self.newest;
+        let mut findings = self.broker.points.findings.lock();
+        findings.delaying = obstacle.partition;
+        findings.stored_ms = (!key.is_empty()).then_some(newest.time_ms);
     }
 
     async fn take_point(&mut self) -> Result<(), Obstacle> {
@@ -185,7 +192,7 @@ impl<'a> Caretaker<'a> {
         if name.is_none_or(|name| folder.key(name) != self.newest.0) {
             let newest = backup::newest::<TierPoint>(node, folder, Subject::Point).await?;
             self.newest = newest.map(|(name, point)| (folder.key(name), point)).unwrap_or_default();
-            // A new caretaker knows the age of this point already, and must not report it as complete.
+            // A new caretaker can know the age of this point already, and must not report it as complete.
             let omitted = point::first_omitted(&node.published().image, &self.newest.1);
             broker.points.findings.lock().omitted = omitted;
 
@@ -225,7 +232,7 @@ impl<'a> Caretaker<'a> {
             node.await_published(confirmed.offset).await.map_err(|_| Obstacle::lasting("the broker is stopping"))?;
             self.store(folder, round.number, TierPoint { time_ms, ..point }).await?;
         }
-        *broker.points.findings.lock() = Findings { omitted, delaying: None };
+        *broker.points.findings.lock() = Findings { omitted, ..Default::default() };
         Ok(())
     }
 

@@ -15,9 +15,6 @@ pub struct BackupStatus {
     pub unknown_partitions: usize,
     /// The store has all messages that were committed this long ago. `None` if any partition is unknown.
     pub lag_ms: Option<i64>,
-    /// `None` if no broker reports it, or if the viewer may not describe the cluster.
-    #[serde(default)]
-    pub point: Option<PointStatus>,
 }
 
 impl BackupStatus {
@@ -31,7 +28,6 @@ impl BackupStatus {
             partitions: lags.len(),
             unknown_partitions: lags.iter().filter(|lag_ms| lag_ms.is_none()).count(),
             lag_ms: lags.iter().try_fold(0, |max: i64, lag_ms| Some(max.max((*lag_ms)?))),
-            point: None,
         })
     }
 
@@ -47,17 +43,18 @@ impl BackupStatus {
             ),
         }
     }
+}
 
+impl PointStatus {
     /// Returns the age of the restore point, and the partition that delays it.
-    pub fn point_summary(&self) -> Vec<Sentence> {
-        let point = self.point.clone().unwrap_or_default();
-        let age = match point.age_ms {
+    pub fn summary(&self) -> Vec<Sentence> {
+        let age = match self.age_ms {
             Some(ms) => say!("The restore point is {time} old.", time = Value::Duration(ms.max(1000))),
             None => say!("The age of the restore point is unknown."),
         };
-        let omission = point.is_partial.then(|| say!("It omits a partition, so a restore cannot reach one moment."));
-        let delay = point.delayed_by.map(|(topic, partition)| {
-            say!("Partition {partition} of {topic} delays it.", partition = number(partition), topic = name(&topic))
+        let omission = self.is_partial.then(|| say!("It omits a partition, so a restore cannot reach one moment."));
+        let delay = self.delayed_by.as_ref().map(|(topic, partition)| {
+            say!("Partition {partition} of {topic} delays it.", partition = number(*partition), topic = name(topic))
         });
         [age].into_iter().chain(omission).chain(delay).collect()
     }
@@ -66,13 +63,13 @@ impl BackupStatus {
 impl Sample {
     /// Returns `None` if no topic is backed up.
     pub fn backup(&self) -> Option<BackupStatus> {
-        let status = BackupStatus::of(self.backup_lags().map(|(_, lag_ms)| lag_ms))?;
-        Some(BackupStatus { point: self.point().cloned(), ..status })
+        BackupStatus::of(self.backup_lags().map(|(_, lag_ms)| lag_ms))
     }
 
-    /// Returns the newest restore point, if a broker reports it.
-    pub fn point(&self) -> Option<&PointStatus> {
-        self.brokers.iter().find_map(|broker| broker.condition.point.as_ref())
+    /// Returns the newest restore point. `None` if no broker reports one, and no topic is backed up.
+    pub fn point(&self) -> Option<PointStatus> {
+        let reported = self.brokers.iter().find_map(|broker| broker.condition.point.clone());
+        reported.or_else(|| self.backup_lags().next().map(|_| PointStatus::default()))
     }
 
     pub(crate) fn late_backup(&self) -> Option<Problem> {

@@ -8,8 +8,8 @@ use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{BackupStatus, Command, Phrase, ReportedStep, printable};
 use crate::problem::is_absent;
 use crate::{
-    Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Topic, Witness,
-    WitnessState,
+    Broker, BrokerState, Condition, Fault, Partition, PointStatus, Problem, Quorum, ReplicaFault, Sample, Severity,
+    Topic, Witness, WitnessState,
 };
 
 const PROBLEMS_MAX: usize = 100;
@@ -35,6 +35,9 @@ pub struct StatusReport {
     pub witness: Option<WitnessStatus>,
     /// `None` if no topic is backed up.
     pub backup: Option<BackupStatus>,
+    /// `None` if no broker reports a restore point, and no topic is backed up.
+    #[serde(default)]
+    pub point: Option<PointStatus>,
     /// The number of partitions.
     pub partitions: usize,
     /// The partitions with a leader and all replicas in sync.
@@ -171,6 +174,7 @@ impl Sample {
             nodes: ids.into_iter().map(node).collect(),
             witness: self.witness.as_ref().map(|witness| self.witness_status(witness)),
             backup: self.backup(),
+            point: self.point(),
             partitions: self.totals.health.partitions,
             partitions_in_sync: self.totals.health.in_sync,
             partitions_without_spare: self

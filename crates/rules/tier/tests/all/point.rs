@@ -89,6 +89,12 @@ fn a_round_reads_the_coordinators_but_no_first_copy_and_no_excluded_topic() {
 }
 
 #[test]
+fn a_point_is_late_after_ten_minutes_but_never_within_two_intervals() {
+    assert_eq!([600_000, 600_001].map(|age_ms| point::is_late(age_ms, 50_000)), [false, true]);
+    assert_eq!([7_200_000, 7_200_001].map(|age_ms| point::is_late(age_ms, 3_600_000)), [false, true]);
+}
+
+#[test]
 fn only_a_decided_commit_moves_the_offset_of_a_group() {
     let pending = |id: &str, producer_id| TierPendingOffset { group_id: id.into(), producer_id, offset: offset(8) };
     let groups = vec![group("decided", 3), group("open", 3)];

@@ -1,6 +1,7 @@
 //! `yeoul backup`: the part of the status that concerns the backup, and the related commands.
 
-use diagnostics::advice::{BackupStatus, Check, StatusReport};
+use diagnostics::PointStatus;
+use diagnostics::advice::{Check, StatusReport};
 use serde_json::json;
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
@@ -36,13 +37,16 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
             .await
             .map_err(|failure| Failure::failed(format!("{}\n\n{related}", failure.into_reason())))?;
         let passes = report.checks.iter().all(|check| check.passes == Some(true));
-        let age = report.backup.as_ref().map(ages);
+        let age = report.backup.as_ref().map(|backup| backup.summary().to_string());
         let text = format!(
-            "{}\n{}\n{related}",
+            "{}\n{}{}\n{related}",
             verdict(&report.checks, age),
+            report.point.as_ref().map(point_line).unwrap_or_default(),
             text::checklist(&report.checks, Language::English)
         );
-        args.form.output.print(text, &json!({ "backup": report.backup, "checks": report.checks }))?;
+        args.form
+            .output
+            .print(text, &json!({ "backup": report.backup, "point": report.point, "checks": report.checks }))?;
         if passes { Ok(()) } else { Err(Failure::Reported) }
     })
 }
@@ -54,10 +58,8 @@ async fn state(brokers: &Brokers) -> Result<StatusReport, Failure> {
     if report.checks.len() == CHECKS.len() { Ok(report) } else { Err(without_checklist(brokers)) }
 }
 
-/// Returns the age of the copies, and that of the restore point in a second line.
-fn ages(backup: &BackupStatus) -> String {
-    let point = Vec::from_iter(backup.point_summary().iter().map(ToString::to_string));
-    format!("{}\n{}", backup.summary(), point.join(" "))
+fn point_line(point: &PointStatus) -> String {
+    Vec::from_iter(point.summary().iter().map(ToString::to_string)).join(" ") + "\n"
 }
 
 /// `age` covers only the backed-up topics that the caller may describe, so it is no verdict.

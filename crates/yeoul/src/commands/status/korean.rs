@@ -44,8 +44,17 @@ pub const TEXTS: &[(&str, &str)] = &[
         "백업이 없는 토픽이 있어 디스크를 모두 잃으면 레코드가 유실됩니다",
     ),
     ("the store fails, or the backup is late", "저장소에 장애가 있거나 백업이 늦습니다"),
-    ("there is no restore point yet", "아직 복원 지점이 없습니다"),
-    ("the restore point is late, or omits a partition", "복원 지점이 늦거나 빠진 파티션이 있습니다"),
+    ("no broker reports a new restore point", "새 복원 지점을 보고하는 브로커가 없습니다"),
+    ("the restore point is late", "복원 지점이 늦습니다"),
+    ("the restore point omits a partition", "복원 지점에 빠진 파티션이 있습니다"),
+    (
+        "A point needs the store, a majority of the controllers, and a working leader for each partition.",
+        "복원 지점을 만들려면 저장소, 과반수의 컨트롤러, 파티션마다 동작하는 리더가 필요합니다.",
+    ),
+    (
+        "Start each node that is down, and wait for the first copies. The brokers log why a point is late.",
+        "멈춘 노드를 모두 시작하고 첫 복사가 끝나기를 기다리세요. 복원 지점이 늦는 이유는 브로커 로그에 있습니다.",
+    ),
     ("there are no topics yet", "아직 토픽이 없습니다"),
     ("its age is unknown", "백업 시점을 알 수 없습니다"),
     (

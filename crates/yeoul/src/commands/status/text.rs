@@ -26,11 +26,10 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
         let lines = Vec::from_iter(witness.summary.iter().map(|line| language.say(line, &witness.phrases)));
         text += &format!("\n{}\n", lines.join("\n  "));
     }
-    if let Some(backup) = &report.backup {
-        text += "\n";
-        for sentence in [backup.summary()].into_iter().chain(backup.point_summary()) {
-            text += &format!("{}\n", language.say(&sentence.to_string(), Phrase::of(&sentence).as_slice()));
-        }
+    let ages = report.backup.iter().map(|it| it.summary()).chain(report.point.iter().flat_map(|it| it.summary()));
+    let ages = Vec::from_iter(ages.map(|it| language.say(&it.to_string(), Phrase::of(&it).as_slice())));
+    if !ages.is_empty() {
+        text += &format!("\n{}\n", ages.join("\n"));
     }
     text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {
@@ -39,7 +38,8 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
     if report.problems.is_empty() {
         let is_complete = report.clients_work.is_some()
             && report.nodes.iter().all(|node| node.state == NodeState::Running)
-            && report.backup.as_ref().is_none_or(|it| it.lag_ms.is_some());
+            && report.backup.as_ref().is_none_or(|it| it.lag_ms.is_some())
+            && report.point.as_ref().is_none_or(|it| it.is_late != Some(true) && !it.is_partial);
         text += &format!("\n{}.\n", say(if is_complete { "No problems" } else { "No known problems" }));
     }
     if has_checklist && !report.checks.is_empty() {

@@ -50,7 +50,7 @@ pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
         .collect()
 }
 
-/// Only the caretaker of the store reports the newest point, and only after a successful round.
+/// Only the caretaker of the store reports the newest point.
 fn of_points(broker: &Broker) -> Vec<Family> {
     let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);
     let mut families = Vec::new();

@@ -1,6 +1,7 @@
 //! Nodes that are dead, silent or faulty, and the report of `yeoul status`.
 
 use super::*;
+use crate::PointStatus;
 use crate::advice::{NodeState, StatusReport};
 
 /// Returns a quorum of these voters, led by the first.
@@ -196,6 +197,24 @@ fn the_backup_is_as_old_as_its_oldest_partition_and_unknown_if_any_is_unknown() 
     assert!(text(&cluster.sample()).contains("The backup of backed-up is 15"));
     cluster.silent.insert(1);
     assert_eq!(lag_ms(&mut cluster), None);
+}
+
+#[test]
+fn the_report_names_the_partition_that_delays_the_point_also_if_no_topic_is_backed_up() {
+    let mut cluster = healthy();
+    assert_eq!(report(&cluster.sample()).point, None);
+
+    let point = PointStatus { age_ms: Some(90_000), delayed_by: Some(("a".to_owned(), 2)), ..Default::default() };
+    cluster.broker(2).condition.point = Some(point);
+    let report = report(&cluster.sample());
+    assert_eq!(report.backup, None);
+    assert_eq!(report.point.unwrap().summary()[1].to_string(), "Partition 2 of a delays it.");
+}
+
+#[test]
+fn the_point_of_a_backup_is_unknown_if_no_broker_reports_it() {
+    let point = Cluster::new().with_topic("backed-up", &[0]).sample().point().unwrap();
+    assert_eq!((point.age_ms, point.is_late), (None, None));
 }
 
 #[test]
