@@ -45,7 +45,7 @@ def commands_of(report):
 
 
 def check_needs_no_reset(report):
-    """The restore has reached one moment. Of its steps, only the one for Kafka Streams concerns applications."""
+    """The restore has reached one moment. No step has a command for an application."""
     check(report["moment_ms"] and total_loss.is_consistent(report), f"the restore has not reached one moment: {report}")
     check("state.dir" in report["steps"][0]["text"], f"the steps are {report['steps']}")
     same(commands_of(report), [])

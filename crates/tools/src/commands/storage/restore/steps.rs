@@ -28,7 +28,10 @@ pub(super) fn for_applications(is_at_moment: bool, flags: &str) -> Vec<Step> {
     let state = "Delete `state.dir` on each instance of Kafka Streams, because its local state is newer than the \
         restored topics. An application whose internal topics had no copy also needs a reset.";
     let lake = "Tables of the lake keep the rows of later records. For clean tables, give the lake a new --location.";
-    let mut steps = vec![step(state, [])];
+    let outside = "Only the cluster is restored. Rewind the file of offsets of each standalone worker of Kafka \
+        Connect, or it skips rows. Databases that consumers fill can have the effects of lost records, so fill \
+        them again.";
+    let mut steps = vec![step(state, []), step(outside, [])];
     if !is_at_moment {
         let streams = "The cluster is not at one moment, so Kafka Streams can count wrongly. Reset each affected \
             application. That repeats all its output, so first delete and create its output topics.";
@@ -115,7 +118,13 @@ mod tests {
         let [exact, inexact] = [true, false].map(|is_at_moment| for_applications(is_at_moment, ""));
         assert!(exact[0].text.contains("`state.dir`") && inexact[0].text.contains("`state.dir`"));
         assert!(exact.iter().all(|it| it.commands.is_empty()));
-        assert!(inexact[1].commands[0].starts_with("yeoul streams-application-reset"));
+        assert!(inexact[2].commands[0].starts_with("yeoul streams-application-reset"));
+    }
+
+    #[test]
+    fn also_a_restore_to_one_moment_names_the_newer_state_outside_the_cluster() {
+        let steps = for_applications(true, "");
+        assert!(steps.iter().any(|it| it.text.contains("standalone worker") && it.text.contains("Databases")));
     }
 
     #[test]
