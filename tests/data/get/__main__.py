@@ -24,7 +24,7 @@ LATE_IMPORTS = [values.late_among_many, values.late_beside_invalid, values.late_
 AREAS = {
     "basics": (1, add_registry, [values.default_partitioner, values.transactions, corrections.follows_the_key]),
     "values": (1, add_registry, [values.missing_setting, values.unusual_bytes, values.growth, values.conflicts, values.compaction,
-                                 values.retention,
+                                 values.retention, values.uncovered_value,
                                  values.erasure, values.erased_record, values.lookalikes, values.many_headers, values.quota]),
     "schemas": (1, add_registry, [values.serializers, values.encodings, values.hostile_keys, values.late_schema, values.deleted_schema,
                                   values.deleted_subject, values.short_keys_without_schema, values.long_keys, values.late_first_schema,

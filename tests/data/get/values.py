@@ -170,6 +170,27 @@ def retention(cluster):
         same([text_of(stock.answer(key)) for key in ("young", "old")], ["1", expected])
 
 
+def uncovered_value(cluster):
+    """neither DeleteRecords nor a longer retention uncovers the older value of a deleted key"""
+    stock = Stock(cluster, "uncovered", LOOKUPS | {"cleanup.policy": "compact,delete", "retention.ms": 3_600_000}, partitions=2)
+    stock.write({"young": "1", "pen": "1"}, partition=0)
+    stock.write({"expired": "1"}, partition=0, timestamp=int(time.time() - 7200) * 1000)
+    stock.write({"pen": None}, partition=1)
+
+    refused = stock.run("delete-records", "--topic", stock.name, "--partition", "1", "--before-offset", "1")
+    check("PolicyViolation" in refused.stdout and "lookups" in refused.stderr, refused)
+    stock.expect({"pen": None})
+
+    def alter(setting):
+        stock.run("configs", "--alter", "--topic", stock.name, "--add-config", setting)
+
+    alter("retention.ms=-1")
+    stock.expect_failure("expired", 503, "yeoul.get.expired.ms=0")
+    stock.expect({"young": "1"})
+    alter("yeoul.get.expired.ms=0")
+    stock.expect({"expired": "1"})
+
+
 def compaction(cluster):
     """no key disappears while the cleaner removes its older records, and no deleted key returns from another partition"""
     settings = {"segment.ms": 50, "min.cleanable.dirty.ratio": 0, "delete.retention.ms": 0}

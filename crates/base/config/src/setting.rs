@@ -178,11 +178,16 @@ impl Setting {
 
     /// Whether the brokers keep their own state in the setting. See `docs/internals/decisions/topic-settings.md`.
     pub fn is_state(&self) -> bool {
-        use crate::keys::topic::{
-            YEOUL_GROWTH_ENDS, YEOUL_GROWTH_STEPS, YEOUL_REGISTRY_HIGHEST_ID, YEOUL_RESTORE_ORIGINS,
-        };
-        [YEOUL_GROWTH_STEPS.name, YEOUL_GROWTH_ENDS.name, YEOUL_REGISTRY_HIGHEST_ID.name, YEOUL_RESTORE_ORIGINS.name]
-            .contains(&self.name)
+        use crate::keys::topic;
+
+        let names = [
+            topic::YEOUL_GET_EXPIRED_MS.name,
+            topic::YEOUL_GROWTH_ENDS.name,
+            topic::YEOUL_GROWTH_STEPS.name,
+            topic::YEOUL_REGISTRY_HIGHEST_ID.name,
+            topic::YEOUL_RESTORE_ORIGINS.name,
+        ];
+        names.contains(&self.name)
     }
 
     /// Whether the value is hidden in responses and logs.

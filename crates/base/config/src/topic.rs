@@ -57,7 +57,7 @@ pub struct TopicConfig {
     /// `retention.bytes` of a partition; `None` for no limit. A topic with lookups has none: a full partition would
     /// delete a key's tombstone, while another partition keeps an older value.
     pub retention_bytes: Option<u64>,
-    /// `retention.ms`; `None` for no limit.
+    /// `retention.ms`; `None` for no limit. A topic with lookups has [its own](own_retention_ms), or none.
     pub retention_ms: Option<i64>,
     /// `segment.bytes`.
     pub segment_bytes: u32,
@@ -71,6 +71,8 @@ pub struct TopicConfig {
     pub acks_flush: bool,
     /// `yeoul.get.enable`.
     pub has_lookups: bool,
+    /// `yeoul.get.expired.ms`, since 1970. A former retention can have deleted the records before it.
+    pub expired_ms: i64,
     /// The settings that apply while the topic is tiered.
     pub tier: TopicTier,
     /// `yeoul.key.schema.validation`, `confluent.key.schema.validation`, `confluent.key.subject.name.strategy`:
@@ -125,6 +127,9 @@ impl TopicConfig {
     pub fn resolve(broker: &BrokerConfig, overrides: &Overrides) -> TopicConfig {
         let topic = Resolver { layers: broker.values(), overrides };
         let has_lookups = topic.get(YEOUL_GET_ENABLE);
+        let retention_ms =
+            if has_lookups { own_retention_ms(overrides) } else { Some(topic.get(RETENTION_MS)).filter(|ms| *ms >= 0) };
+
         TopicConfig {
             cleanup_policy: topic.cleanup_policy(),
             compression_type: topic.compression_type(),
@@ -146,13 +151,14 @@ impl TopicConfig {
             min_compaction_lag_ms: topic.get(MIN_COMPACTION_LAG_MS),
             min_insync_replicas: topic.get(MIN_INSYNC_REPLICAS),
             retention_bytes: if has_lookups { None } else { u64::try_from(topic.get(RETENTION_BYTES)).ok() },
-            retention_ms: Some(topic.get(RETENTION_MS)).filter(|ms| *ms >= 0),
+            retention_ms,
             segment_bytes: topic.size(SEGMENT_BYTES),
             segment_index_bytes: topic.size(SEGMENT_INDEX_BYTES),
             segment_jitter_ms: topic.get(SEGMENT_JITTER_MS),
             segment_ms: topic.get(SEGMENT_MS),
             acks_flush: topic.get(YEOUL_ACKS_FLUSH),
             has_lookups,
+            expired_ms: topic.get(YEOUL_GET_EXPIRED_MS),
             tier: TopicTier::read(&topic),
             key_validation: topic.validation(
                 YEOUL_KEY_SCHEMA_VALIDATION,
@@ -213,6 +219,30 @@ pub fn validate_upsert_table(is_partitioned: bool, has_external_maintenance: boo
         return Ok(());
     };
     Err(format!("yeoul.table.mode=upsert does not work with {conflict}. Remove one of the two settings."))
+}
+
+/// Returns the age at which a topic's records expire by its own `cleanup.policy` and `retention.ms`, without defaults.
+///
+/// Lookups must know of each rise of the retention, and the controller sees no change of a default in a broker's file.
+pub fn own_retention_ms(overrides: &Overrides) -> Option<i64> {
+    let deletes = overrides.get(CLEANUP_POLICY.name)?.split(',').any(|word| word.trim() == "delete");
+    let retention_ms = i64::from_text(overrides.get(RETENTION_MS.name)?)?;
+    (deletes && retention_ms >= 0).then_some(retention_ms)
+}
+
+/// Returns the next value of `yeoul.get.expired.ms`, if this change of a topic's own settings needs one.
+///
+/// Each partition deletes at its own time. So a longer retention would uncover the older value of a key whose newest
+/// record has already left another partition.
+pub fn next_expired_ms(before: &Overrides, after: &Overrides, now_ms: i64) -> Option<i64> {
+    let has_lookups = after.get(YEOUL_GET_ENABLE.name).and_then(|text| bool::from_text(text)) == Some(true);
+    let former_ms = own_retention_ms(before)?;
+    if !has_lookups || own_retention_ms(after).is_some_and(|ms| ms <= former_ms) {
+        return None;
+    }
+
+    let stored_ms = after.get(YEOUL_GET_EXPIRED_MS.name).and_then(|text| i64::from_text(text)).unwrap_or(0);
+    Some(now_ms.saturating_sub(former_ms)).filter(|ms| *ms > stored_ms)
 }
 
 /// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's
@@ -352,6 +382,32 @@ mod tests {
             TopicConfig::resolve(&broker(&[("log.retention.bytes", "1000")]), &settings).retention_bytes
         };
         assert_eq!(["false", "true"].map(limit), [Some(1000), None]);
+    }
+
+    #[test]
+    fn a_topic_with_lookups_inherits_no_retention() {
+        let defaults = broker(&[("log.retention.ms", "7"), ("log.cleanup.policy", "compact,delete")]);
+        let retention = |own: &[(&str, &str)]| {
+            TopicConfig::resolve(&defaults, &overrides(&[own, &[("yeoul.get.enable", "true")]].concat())).retention_ms
+        };
+        let policy = ("cleanup.policy", "compact,delete");
+        let ms = ("retention.ms", "9");
+
+        assert_eq!([retention(&[policy]), retention(&[ms]), retention(&[policy, ms])], [None, None, Some(9)]);
+    }
+
+    #[test]
+    fn only_a_longer_retention_advances_the_time_of_the_expiry() {
+        let settings = |policy, ms, expired_ms| {
+            let own = [("cleanup.policy", policy), ("retention.ms", ms), ("yeoul.get.expired.ms", expired_ms)];
+            overrides(&[&own[..], &[("yeoul.get.enable", "true")]].concat())
+        };
+        let next = |after| next_expired_ms(&settings("compact,delete", "10", "0"), &after, 100);
+
+        let longer = ["9", "10", "11", "-1"].map(|ms| next(settings("compact,delete", ms, "0")));
+        assert_eq!(longer, [None, None, Some(90), Some(90)]);
+        assert_eq!(next(settings("compact", "10", "0")), Some(90));
+        assert_eq!(next(settings("compact", "10", "95")), None);
     }
 
     #[test]

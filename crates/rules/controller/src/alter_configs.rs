@@ -107,15 +107,16 @@ pub fn is_sasl_setting(key: &str) -> bool {
 }
 
 /// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings
-/// change.
+/// change. `now_ms` is the time since 1970.
 pub fn incremental_alter_configs(
     context: &mut Context<'_>,
     request: &IncrementalAlterConfigsRequest,
     listener: Listener,
+    now_ms: i64,
 ) -> Decision<IncrementalAlterConfigsResponse> {
     use incremental_alter_configs_response::AlterConfigsResourceResponse;
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::incremental).collect();
-    let (records, outcomes) = decide(context, &requested, listener);
+    let (records, outcomes) = decide(context, &requested, listener, now_ms);
     let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
         let (error, error_message) = error_fields(outcome);
         AlterConfigsResourceResponse {
@@ -135,10 +136,11 @@ pub fn alter_configs(
     context: &mut Context<'_>,
     request: &AlterConfigsRequest,
     listener: Listener,
+    now_ms: i64,
 ) -> Decision<AlterConfigsResponse> {
     use alter_configs_response::AlterConfigsResourceResponse;
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::replacing).collect();
-    let (records, outcomes) = decide(context, &requested, listener);
+    let (records, outcomes) = decide(context, &requested, listener, now_ms);
     let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
         let (error, error_message) = error_fields(outcome);
         AlterConfigsResourceResponse {
@@ -164,13 +166,14 @@ fn decide(
     context: &mut Context<'_>,
     requested: &[RequestedResource<'_>],
     listener: Listener,
+    now_ms: i64,
 ) -> (Vec<MetadataRecord>, Outcomes) {
     let mut records = Vec::new();
     let prechecks = precheck(context.image, context.config, requested, listener);
     let outcomes = requested.iter().zip(prechecks).map(|(resource, precheck)| match precheck {
         Precheck::Accepted => Ok(()),
         Precheck::Rejected(refusal) => Err(refusal),
-        Precheck::Undecided => of_resource(context, resource).map(|more| records.extend(more)),
+        Precheck::Undecided => of_resource(context, resource, now_ms).map(|more| records.extend(more)),
     });
     let outcomes: Outcomes = outcomes.collect();
     if context.image.features.elr_enabled() {
@@ -223,11 +226,15 @@ fn precheck(
 }
 
 /// Returns the records for one resource.
-fn of_resource(context: &mut Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
+fn of_resource(
+    context: &mut Context<'_>,
+    requested: &RequestedResource<'_>,
+    now_ms: i64,
+) -> Result<Vec<MetadataRecord>, Refusal> {
     let records = change::records(&context.image.configs, requested)?;
     crate::protection::check_change(context.image, &requested.resource, &records)?;
-    let tier = validate::check(context, &requested.resource, &records)?;
-    Ok(records.into_iter().map(Into::into).chain(tier).collect())
+    let further = validate::check(context, &requested.resource, &records, now_ms)?;
+    Ok(records.into_iter().map(Into::into).chain(further).collect())
 }
 
 /// Checks the type of a resource as the controller does.

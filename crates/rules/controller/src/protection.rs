@@ -32,6 +32,13 @@ pub fn is_protected(image: &Image, topic: &str) -> bool {
     image.configs.of_topic(topic).get(YEOUL_DELETION_PROTECTION) == Some(true)
 }
 
+/// Whether lookups join several partitions of a topic. DeleteRecords must then answer `POLICY_VIOLATION`, because it
+/// could remove the newest record of a key, and uncover an older value in another partition.
+pub fn joins_partitions(image: &Image, topic: &str) -> bool {
+    let has_lookups = image.configs.of_topic(topic).get(YEOUL_GET_ENABLE) == Some(true);
+    has_lookups && image.topics.by_name(topic).is_some_and(|topic| topic.partition_count() > 1)
+}
+
 /// Refuses to delete a protected topic. `shown_name` is its name in the message.
 pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> Result<(), Refusal> {
     match image.configs.of_topic(&topic.name).get(YEOUL_DELETION_PROTECTION) {

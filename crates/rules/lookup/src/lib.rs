@@ -11,7 +11,7 @@ mod table;
 
 pub use budget::{Budget, start_awaits_loads};
 pub use index::{Ends, Index, Scanned, Span, Write};
-pub use round::{Obstacle, View, add_record, drop_expired, is_pending, response};
+pub use round::{Obstacle, View, add_record, check_former_retention, drop_expired, is_pending, response};
 pub use table::{KeyHash, OFFSET_END};
 
 #[cfg(test)]

@@ -126,6 +126,18 @@ pub fn drop_expired(finding: &mut RoundFinding, expired_below_ms: i64, partition
     Ok(())
 }
 
+/// Fails for a value from before `yeoul.get.expired.ms`: a former retention can have deleted a newer record of its key.
+pub fn check_former_retention(finding: &RoundFinding, expired_ms: i64) -> Result<(), Obstacle> {
+    let Some(winner) = finding.records.first() else { return Ok(()) };
+    if expired_ms == 0 || winner.value.is_none() || winner.timestamp >= expired_ms {
+        return Ok(());
+    }
+
+    let reason = "its record had expired before the retention rose, so another partition can have deleted a newer one. \
+                  Write the key again. If each key has always had one partition, set yeoul.get.expired.ms=0 instead";
+    Err(Obstacle { reason: reason.to_owned(), is_lasting: true })
+}
+
 /// Returns the winner of a finding, and the other partitions of the key. Two tombstones do not conflict.
 pub fn response(finding: RoundFinding, pending: bool) -> GetValueResponse {
     let mut records = finding.records.into_iter();

@@ -293,3 +293,15 @@ fn a_value_expires_with_the_retention_and_needs_a_timestamp_beside_other_partiti
     assert_eq!([99, 100, -1].map(|timestamp| remaining(timestamp, 1)), [Some(0), Some(1), Some(1)]);
     assert_eq!([99, 100, -1].map(|timestamp| remaining(timestamp, 2)), [Some(0), Some(1), None]);
 }
+
+#[test]
+fn a_value_that_a_former_retention_had_expired_is_unknown() {
+    let is_known = |timestamp, value: Option<&'static str>, expired_ms| {
+        let record = ValueRecord { timestamp, value: value.map(Into::into), ..Default::default() };
+        check_former_retention(&RoundFinding { records: vec![record], ..Default::default() }, expired_ms).is_ok()
+    };
+
+    assert_eq!([-1, 99, 100].map(|timestamp| is_known(timestamp, Some("1"), 100)), [false, false, true]);
+    assert!(is_known(99, None, 100));
+    assert!(is_known(-1, Some("1"), 0));
+}

@@ -7,12 +7,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use client::{ByPartition, TopicPartition};
+use protocol::ErrorCode;
 use serde_json::{Value, json};
 
 use super::HELP;
 use crate::connection::{Brokers, block_on};
 use crate::java::exceptions;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Form, Output};
 
@@ -69,6 +70,11 @@ impl DeleteRecordsArgs {
     }
 }
 
+/// The response has no message, so this names each cause of `POLICY_VIOLATION`.
+const POLICIES: &str = "A topic refuses the deletion if it is protected, if it is only compacted, or if it has lookups \
+    and several partitions. `yeoul configs --describe --topic TOPIC` shows its settings. To delete one key of a \
+    compacted topic, write a tombstone.";
+
 async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) -> Result<(), Failure> {
     let mut cluster = args.brokers.connect().await?;
     let mut out = io::stdout().lock();
@@ -85,6 +91,11 @@ async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) ->
                 writeln!(out, "{line}")?;
             }
         }
+    }
+
+    let mut errors = outcome.values().filter_map(|result| result.as_ref().err());
+    if errors.any(|error| error.code() == Some(ErrorCode::PolicyViolation)) {
+        say(format_args!("{POLICIES}"));
     }
     Ok(())
 }
@@ -112,7 +123,6 @@ fn json(outcome: &ByPartition<i64>) -> Value {
 #[cfg(test)]
 mod tests {
     use client::ClientError;
-    use protocol::ErrorCode;
 
     use super::*;
 

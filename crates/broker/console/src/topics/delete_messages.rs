@@ -91,6 +91,13 @@ fn check_topic(cx: &Context, topic: &Topic) -> Result<()> {
             t!(cx, "You cannot delete messages of an internal topic."),
         ));
     }
+    if cx.inspector().joins_partitions(&topic.name) {
+        let text = t!(
+            cx,
+            "This topic has lookups, and a deletion could uncover the older value of a key in another partition. Produce a tombstone for a key, or lower `retention.ms`."
+        );
+        return Err(Error::kafka(ErrorCode::PolicyViolation, text));
+    }
     let policy = config::TopicConfig::resolve(&cx.inspector().config(), &overrides(&cx.inspector().image(), topic))
         .cleanup_policy;
     if policy.compact && !policy.delete {

@@ -130,6 +130,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("{groups} and {n} more", "{groups} 외 {n}개"),
     ("You cannot delete messages of an internal topic.", "내부 토픽의 메시지는 삭제할 수 없습니다."),
     (
+        "This topic has lookups, and a deletion could uncover the older value of a key in another partition. Produce a tombstone for a key, or lower `retention.ms`.",
+        "키 조회를 켠 토픽입니다. 메시지를 삭제하면 다른 파티션에 남은 이전 값이 드러날 수 있습니다. 키에 툼스톤을 보내거나 `retention.ms`를 줄이세요.",
+    ),
+    (
         "This topic is only compacted. Add `delete` to its `cleanup.policy` first, or produce a tombstone for a key.",
         "이 토픽은 컴팩션만 사용합니다. 먼저 `cleanup.policy`에 `delete`를 추가하거나, 지울 키의 툼스톤을 보내세요.",
     ),

@@ -74,13 +74,12 @@ impl Lookup<'_> {
 
         let node = &self.broker.node;
         let settings = topic_settings(&newest_metadata(node), &node.config(), &topic.name);
-        if settings.cleanup_policy.delete
-            && let Some(retention_ms) = settings.retention_ms
-        {
+        if let Some(retention_ms) = settings.retention_ms {
             let expired_below_ms = node.host.clock.now_ms().saturating_sub(retention_ms);
             lookup::drop_expired(&mut finding, expired_below_ms, topic.partition_count())
                 .map_err(|obstacle| self.give_up(&obstacle))?;
         }
+        lookup::check_former_retention(&finding, settings.expired_ms).map_err(|obstacle| self.give_up(&obstacle))?;
 
         self.broker.lookups.answered.fetch_add(1, Ordering::Relaxed);
         Ok(lookup::response(finding, pending))
@@ -176,7 +175,10 @@ fn how_to_enable(node: &Node, newest: &CommittedImage, topic: &Topic) -> String 
         )
     };
     if topic_settings(newest, &node.config(), name).cleanup_policy.compact {
-        format!("The setting deletes nothing. To add it, {}", command(""))
+        format!(
+            "The setting deletes nothing, and ends each retention but the topic's own retention.ms. To add it, {}",
+            command("")
+        )
     } else if newest.image.configs.of_topic(name).get(REMOTE_STORAGE_ENABLE) == Some(true) {
         format!("Lookups need compaction, which a tiered topic cannot have. So {second_topic}")
     } else if Growth::of(&newest.image, topic).is_some() {

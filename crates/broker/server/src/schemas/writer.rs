@@ -192,7 +192,7 @@ pub(super) async fn save_id(node: &Node, id: i32) -> Result<(), Unavailable> {
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![topic], validate_only: false };
     let changed = node.change_or_ask(&request, |context| {
-        controller::incremental_alter_configs(context, &request, Listener::Controller)
+        controller::incremental_alter_configs(context, &request, Listener::Controller, node.host.clock.now_ms())
     });
     let result = changed.await.map_err(Unavailable::now)?.responses.pop().ok_or(ErrorCode::UnknownServerError)?;
     match result.error_code.into() {

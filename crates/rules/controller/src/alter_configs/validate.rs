@@ -3,12 +3,13 @@
 use authorizer::Hosts;
 use config::keys::broker::MIN_INSYNC_REPLICAS;
 use config::keys::group::{ERRORS_DEADLETTERQUEUE_TOPIC_NAME, YEOUL_GROUP_ALLOWED_HOSTS, YEOUL_GROUP_OWNER};
+use config::keys::topic::YEOUL_GET_EXPIRED_MS;
 use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
 use protocol::messages::{ConfigRecord, MetadataRecord};
 
-use crate::create_topics::frees_schema_ids;
+use crate::create_topics::{config_record, frees_schema_ids};
 use crate::topic_name::validate_topic_name;
 use crate::{Context, Refusal, backups, tiers};
 
@@ -18,17 +19,19 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records.
-/// Returns further records if they switch tiering on or off.
+/// Returns further records if they switch tiering on or off, or lengthen the retention of a topic with lookups.
 pub(super) fn check(
     context: &mut Context<'_>,
     resource: &ConfigResource,
     records: &[ConfigRecord],
+    now_ms: i64,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     for record in records.iter() {
         check_record(context, resource, record)?;
     }
     let stored = context.image.configs.of(resource).filter(|(name, _)| !is_obsolete(resource, name));
-    let mut settings: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let before: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let mut settings = before.clone();
     for record in records {
         match &record.value {
             Some(value) => drop(settings.insert(record.name.clone(), value.clone())),
@@ -44,7 +47,13 @@ pub(super) fn check(
     let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);
     let Some(topic) = topic else { return Ok(Vec::new()) };
     let switch = tiers::switch(context, &topic.name, &settings)?;
-    Ok(switch.map(|is_tiered| tiers::switch_records(context, topic.id, is_tiered)).unwrap_or_default())
+    let mut further = switch.map(|is_tiered| tiers::switch_records(context, topic.id, is_tiered)).unwrap_or_default();
+    if topic.partition_count() > 1
+        && let Some(expired_ms) = config::next_expired_ms(&before, &settings, now_ms)
+    {
+        further.push(config_record(&topic.name, YEOUL_GET_EXPIRED_MS.to_string(), expired_ms.to_string()));
+    }
+    Ok(further)
 }
 
 /// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9.

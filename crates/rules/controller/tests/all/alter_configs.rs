@@ -50,7 +50,7 @@ fn alter(
     resources: Vec<incremental::AlterConfigsResource>,
 ) -> Vec<(i16, String)> {
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    let response = cluster.run(|context| incremental_alter_configs(context, &request, listener));
+    let response = cluster.run(|context| incremental_alter_configs(context, &request, listener, 0));
     let result = response.responses.into_iter();
     result.map(|answer| (answer.error_code, answer.error_message.unwrap_or_default())).collect()
 }
@@ -293,7 +293,7 @@ fn a_request_with_validate_only_changes_nothing() {
     let before = cluster.image().clone();
     let resources = vec![resource(TOPIC, "t1", &[("retention.ms", SET, Some("7"))])];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: true };
-    let response = cluster.run(|context| incremental_alter_configs(context, &request, Listener::Broker));
+    let response = cluster.run(|context| incremental_alter_configs(context, &request, Listener::Broker, 0));
     assert_eq!(response.responses[0].error_code, 0);
     assert_eq!(*cluster.image(), before);
 }
@@ -319,7 +319,7 @@ fn the_older_api_replaces_all_settings_of_a_resource() {
             configs: configs.iter().map(config).collect(),
         }];
         let request = AlterConfigsRequest { resources, ..Default::default() };
-        let answer = cluster.run(|context| alter_configs(context, &request, Listener::Broker)).responses.remove(0);
+        let answer = cluster.run(|context| alter_configs(context, &request, Listener::Broker, 0)).responses.remove(0);
         let kept = |name| value(&cluster, of, name);
         (answer.error_code, answer.error_message.unwrap_or_default(), kept("retention.ms"), kept("segment.bytes"))
     };
@@ -334,7 +334,7 @@ fn the_older_api_replaces_all_settings_of_a_resource() {
         let resources =
             vec![legacy::AlterConfigsResource { resource_type: BROKER, resource_name: String::new(), configs }];
         let request = AlterConfigsRequest { resources, ..Default::default() };
-        cluster.run(|context| alter_configs(context, &request, Listener::Broker)).responses.remove(0).error_message
+        cluster.run(|context| alter_configs(context, &request, Listener::Broker, 0)).responses.remove(0).error_message
     };
     assert_eq!(
         replace(Vec::new()).as_deref(),
@@ -352,7 +352,7 @@ fn a_change_of_min_insync_replicas_clears_the_eligible_leader_replicas() {
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
     let mut random = || 0;
     let mut context = controller::Context { image: cluster.image(), config: &cluster.config, random: &mut random };
-    let records = incremental_alter_configs(&mut context, &request, Listener::Broker).records;
+    let records = incremental_alter_configs(&mut context, &request, Listener::Broker, 0).records;
     let cleared: Vec<&str> = records
         .iter()
         .filter_map(|record| match record {

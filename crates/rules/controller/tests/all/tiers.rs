@@ -68,7 +68,7 @@ fn alter(cluster: &mut TestCluster, name: &str, settings: &str) -> String {
     let ResourceType(resource_type) = if name.is_empty() { ResourceType::BROKER } else { ResourceType::TOPIC };
     let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    let mut response = cluster.run(|context| incremental_alter_configs(context, &request, Listener::Broker));
+    let mut response = cluster.run(|context| incremental_alter_configs(context, &request, Listener::Broker, 0));
     response.responses.remove(0).error_message.unwrap_or_default()
 }
 

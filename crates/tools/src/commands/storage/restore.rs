@@ -300,7 +300,7 @@ impl<'a> Restore<'a> {
     fn topic_request(&self, topic: &Topic) -> RestoreTierRequest {
         let mut request = self.source.request(topic);
         if let Some(ms) = self.args.retention_ms {
-            retention::raise(&mut request.settings, ms);
+            retention::raise(&mut request, ms, self.source.backup.time_ms);
         }
         request
     }

@@ -29,7 +29,9 @@ impl Forwardable for AlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterConfigsResponse, ChangeError> {
         let response = broker
             .node
-            .change_for(call.requester(broker), |context, _| controller::alter_configs(context, self, call.listener))
+            .change_for(call.requester(broker), |context, _| {
+                controller::alter_configs(context, self, call.listener, broker.node.host.clock.now_ms())
+            })
             .await?;
         warn_unsupported_in(self, &response);
         Ok(response)

@@ -26,7 +26,7 @@ impl Forwardable for IncrementalAlterConfigsRequest {
         let response = broker
             .node
             .change_for(call.requester(broker), |context, _| {
-                controller::incremental_alter_configs(context, self, call.listener)
+                controller::incremental_alter_configs(context, self, call.listener, broker.node.host.clock.now_ms())
             })
             .await?;
         carry_out(broker, self, &response);

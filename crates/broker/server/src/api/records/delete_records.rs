@@ -94,11 +94,12 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = partition?;
-    if controller::is_protected(&broker.node.published().image, topic) {
+    let image = &broker.node.published().image;
+    if controller::is_protected(image, topic) || controller::joins_partitions(image, topic) {
         return Err(ErrorCode::PolicyViolation);
     }
     let offset = partition.log.requested_start(offset).map_err(|error| error.code())?;
-    if broker.node.published().image.tiers.is_tiered(partition.topic_id) {
+    if image.tiers.is_tiered(partition.topic_id) {
         return Ok(Submitted::Tiered(partition, offset));
     }
     delete_locally(&partition, offset).map(|flush| Submitted::Local(partition, offset, flush))

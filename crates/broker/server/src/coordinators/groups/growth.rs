@@ -154,7 +154,7 @@ async fn store(broker: &Broker, topic: &Topic, ends: String) -> Result<(), Strin
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     let sent = broker.node.change_or_ask(&request, |context| {
-        controller::incremental_alter_configs(context, &request, Listener::Controller)
+        controller::incremental_alter_configs(context, &request, Listener::Controller, broker.node.host.clock.now_ms())
     });
     let response = broker.node.applied(sent.await.map_err(|error| error.to_string())?).await;
     if let Some(failed) = response.responses.into_iter().find(|result| result.error_code != 0) {

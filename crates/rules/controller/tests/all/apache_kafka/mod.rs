@@ -99,7 +99,7 @@ fn request(
         }
         "IncrementalAlterConfigs" => {
             let context = &mut Context { image: context.image, config: context.config, random: &mut || 0 };
-            compare(words, |request| incremental_alter_configs(context, request, Listener::Controller))
+            compare(words, |request| incremental_alter_configs(context, request, Listener::Controller, 0))
         }
         other => Err(format!("unknown action {other}").into()),
     }

@@ -108,7 +108,7 @@ impl Shell {
         let resources =
             vec![AlterConfigsResource { resource_type: ResourceType::TOPIC.0, resource_name: "t".into(), configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        let response = self.run(|_, context, _| incremental_alter_configs(context, &request, Listener::Controller));
+        let response = self.run(|_, context, _| incremental_alter_configs(context, &request, Listener::Controller, 0));
         assert_eq!(response.responses[0].error_code, 0);
     }
 

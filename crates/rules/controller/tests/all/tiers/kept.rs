@@ -90,7 +90,7 @@ fn only_an_explicit_false_ends_the_protection() {
         configs: Vec::new(),
     };
     let request = AlterConfigsRequest { resources: vec![empty], validate_only: false };
-    assert_eq!(cluster.run(|context| alter_configs(context, &request, Listener::Broker)).responses[0].error_code, 0);
+    assert_eq!(cluster.run(|context| alter_configs(context, &request, Listener::Broker, 0)).responses[0].error_code, 0);
     assert_eq!(delete(cluster), ErrorCode::PolicyViolation);
     assert_eq!(alter(cluster, "t", "yeoul.deletion.protection=false retention.ms=1"), "");
     assert_eq!(delete(cluster), ErrorCode::None);

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use config::keys::topic::{CLEANUP_POLICY, RETENTION_MS};
-use protocol::messages::{RestoredSetting, TierObject};
+use config::Overrides;
+use config::keys::topic::{CLEANUP_POLICY, RETENTION_MS, YEOUL_GET_EXPIRED_MS};
+use protocol::messages::{RestoreTierRequest, RestoredSetting, TierObject};
 
 use super::report::PartitionEnd;
+use super::schemas::setting;
 use super::steps::listed;
 
 /// Parses the value of `--config`.
@@ -26,11 +28,23 @@ pub(super) fn of(settings: &[RestoredSetting]) -> Option<i64> {
 }
 
 /// Applies `--config`. It never shortens a retention, because one value serves all topics of a cluster.
-pub(super) fn raise(settings: &mut Vec<RestoredSetting>, wanted_ms: i64) {
-    if of(settings).is_some_and(|ms| wanted_ms < 0 || wanted_ms > ms) {
-        let name = RETENTION_MS.name.into();
-        settings.push(RestoredSetting { name, value: wanted_ms.to_string(), is_inherited: false });
+pub(super) fn raise(request: &mut RestoreTierRequest, wanted_ms: i64, now_ms: i64) {
+    let settings = &mut request.settings;
+    if !of(settings).is_some_and(|ms| wanted_ms < 0 || wanted_ms > ms) {
+        return;
     }
+
+    let before = own(settings);
+    settings.push(setting(RETENTION_MS, wanted_ms));
+    if request.partitions.len() > 1
+        && let Some(expired_ms) = config::next_expired_ms(&before, &own(settings), now_ms)
+    {
+        settings.push(setting(YEOUL_GET_EXPIRED_MS, expired_ms));
+    }
+}
+
+fn own(settings: &[RestoredSetting]) -> Overrides {
+    settings.iter().filter(|it| !it.is_inherited).map(|it| (it.name.clone(), it.value.clone())).collect()
 }
 
 /// Retention deletes whole segments, from the oldest one on. So the first object with a timestamp decides.
@@ -58,13 +72,29 @@ mod tests {
 
     fn raised(policy: &str, own_ms: &str, wanted_ms: i64) -> Option<i64> {
         let pairs = [("retention.ms", "1"), ("cleanup.policy", policy), ("retention.ms", own_ms)];
-        let mut settings = Vec::from(pairs.map(|(name, value)| RestoredSetting {
+        let settings = Vec::from(pairs.map(|(name, value)| RestoredSetting {
             name: name.into(),
             value: value.into(),
             is_inherited: false,
         }));
-        raise(&mut settings, wanted_ms);
-        of(&settings)
+        let mut request = RestoreTierRequest { settings, ..Default::default() };
+        raise(&mut request, wanted_ms, 0);
+        of(&request.settings)
+    }
+
+    #[test]
+    fn the_flag_tells_the_lookups_what_had_expired() {
+        let settings = vec![
+            setting(CLEANUP_POLICY, "compact,delete"),
+            setting(RETENTION_MS, 10),
+            setting("yeoul.get.enable", true),
+        ];
+        let mut request =
+            RestoreTierRequest { settings, partitions: vec![Default::default(); 2], ..Default::default() };
+
+        raise(&mut request, -1, 100);
+
+        assert_eq!(request.settings.last(), Some(&setting(YEOUL_GET_EXPIRED_MS, 90)));
     }
 
     #[test]

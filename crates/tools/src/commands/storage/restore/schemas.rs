@@ -51,7 +51,7 @@ impl Restore<'_> {
     }
 }
 
-fn setting(name: impl ToString, value: impl ToString) -> RestoredSetting {
+pub(super) fn setting(name: impl ToString, value: impl ToString) -> RestoredSetting {
     RestoredSetting { name: name.to_string(), value: value.to_string(), is_inherited: false }
 }
 

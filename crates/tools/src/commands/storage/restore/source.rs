@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::Origin;
 use config::keys::topic::{
     FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS, RETENTION_BYTES, RETENTION_MS,
-    YEOUL_BACKUP_ENABLE, YEOUL_GROWTH_ENDS, YEOUL_RESTORE_ORIGINS,
+    YEOUL_BACKUP_ENABLE, YEOUL_GET_ENABLE, YEOUL_GROWTH_ENDS, YEOUL_RESTORE_ORIGINS,
 };
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
@@ -255,7 +255,10 @@ impl Source {
             own.map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false });
         let inherited =
             [(RETENTION_MS.name, self.backup.retention_ms), (RETENTION_BYTES.name, self.backup.retention_bytes)];
-        let inherited = inherited.map(|(name, value)| RestoredSetting {
+        // The retention would become the topic's own, and so begin to apply to a topic with lookups.
+        let has_lookups = self.image.configs.of_topic(&topic.name).get(YEOUL_GET_ENABLE) == Some(true);
+        let inherited = if has_lookups { &[][..] } else { &inherited };
+        let inherited = inherited.iter().map(|&(name, value)| RestoredSetting {
             name: name.into(),
             value: value.to_string(),
             is_inherited: true,
@@ -270,14 +273,7 @@ impl Source {
         let backup =
             RestoredSetting { name: YEOUL_BACKUP_ENABLE.name.into(), value: "true".into(), is_inherited: true };
         let backup = self.image.tiers.is_backed_up(topic.id).then_some(backup);
-        inherited
-            .into_iter()
-            .chain(compaction)
-            .chain(backup)
-            .chain(own)
-            .chain(sources)
-            .chain(self.origins(topic))
-            .collect()
+        inherited.chain(compaction).chain(backup).chain(own).chain(sources).chain(self.origins(topic)).collect()
     }
 
     /// Returns the setting that adds this source to a topic's origins. `None` for a topic without a copy.
