@@ -84,13 +84,14 @@ def fast_clock(cluster):
     """a correction and a tombstone of the console bring no older value back if the producers' clocks are ahead"""
     stock = Stock(cluster, "ahead")
     ahead_ms = int(time.time() * 1000) + 600_000
-    stock.write({"pen": "old", "cap": "old"}, partition=3, timestamp=ahead_ms)
+    stock.write({"pen": "old", "cap": "old", "ink": "old"}, partition=3, timestamp=ahead_ms)
     stock.write({"pen": "new", "cap": "new"}, partition=1, timestamp=ahead_ms + 1)
     stock.run("produce", stock.name, "--key", "pen", lines="corrected")
+    stock.run("produce", stock.name, "--key", "ink", "--key-schema", "none", "--partitioner", "0", lines="corrected")
     url = f"http://127.0.0.1:{cluster[1].http_port}/api/v1/topics/{stock.name}/messages"
     tombstone = urllib.request.Request(url, json.dumps({"key": "cap"}).encode(), {"Content-Type": "application/json"})
     urllib.request.urlopen(tombstone, timeout=SECONDS_MAX).close()
-    stock.expect({"pen": "corrected", "cap": None})
+    stock.expect({"pen": "corrected", "cap": None, "ink": "corrected"})
 
 
 def old_key(cluster):

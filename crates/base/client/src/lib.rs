@@ -41,7 +41,7 @@ pub use consumer::{
 };
 pub use error::ClientError;
 pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};
-pub use placement::{KeySample, Placement};
+pub use placement::{KeySample, Placement, outranking_timestamp};
 pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
     TransactionOptions, TransactionRefusal, TransactionalProducer,

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol::messages::GetValueResponse;
+
 use crate::{Partitioner, partition_for_key};
 
 /// What some records of a topic say about the partition of one key.
@@ -81,6 +83,12 @@ impl KeySample {
         };
         if is_explained { Placement::Inferred(partition) } else { Placement::Guessed(partition) }
     }
+}
+
+/// Returns the earliest timestamp with which a record replaces a lookup's answer, in any partition. The later timestamp
+/// wins, and the clock of the key's last producer can be ahead.
+pub fn outranking_timestamp(answer: &GetValueResponse) -> i64 {
+    answer.record.as_ref().map_or(0, |record| record.timestamp.saturating_add(1))
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{
-    ClientError, Cluster, ConsumerOptions, ConsumerRecord, KeySample, OffsetSpec, Placement, partition_for_key,
+    ClientError, Cluster, ConsumerOptions, ConsumerRecord, KeySample, OffsetSpec, Placement, outranking_timestamp,
+    partition_for_key,
 };
 use columns::key::{Likeness, Selector};
 use config::keys::topic::YEOUL_GROWTH_STEPS;
@@ -72,19 +73,23 @@ pub async fn target(cluster: &mut Cluster, plan: &Plan, schemas: &mut Schemas, k
     let may_respell = plan.schemas[Part::Key as usize] == SchemaChoice::OfTopic;
     // The bytes of a known key need no schema, so this error can wait.
     let encoded = schemas.encode(plan, Part::Key, key.clone(), &[], 1).await;
+    let is_text = matches!(plan.key_type, FieldType::Text | FieldType::Json | FieldType::Schema);
+    let request = GetValueRequest { topic: plan.topic.to_string(), key: key.clone(), is_text, wait_ms: 0 };
     if !may_respell && (!plan.follows_key || encoded.is_err()) {
-        return Ok(Target::of_record(encoded?, &[]));
+        let mut target = Target::of_record(encoded?, &[]);
+        if let Ok(Ok(answer)) = timeout(PATIENCE, cluster.get_value(&request)).await {
+            target.timestamp_ms_min = outranking_timestamp(&answer);
+        }
+        return Ok(target);
     }
 
     let count = cluster.partitions(&plan.topic, true).await?.len() as i32;
     // After a growth with `--keep-key-order`, a record in the key's former partition would break the order.
     let steps = timeout(PATIENCE, cluster.topic_setting(&plan.topic, YEOUL_GROWTH_STEPS.name)).await;
     let has_moved = matches!(steps, Ok(Ok(steps)) if !steps.is_empty());
-    let is_text = matches!(plan.key_type, FieldType::Text | FieldType::Json | FieldType::Schema);
     let text = String::from_utf8_lossy(&key);
     let mut selector = if is_text { Selector::new(&text) } else { Selector::default() };
     selector.literals.extend(encoded.iter().map(|it| it.to_vec()));
-    let request = GetValueRequest { topic: plan.topic.to_string(), key: key.clone(), is_text, wait_ms: 0 };
     let mut evidence = Evidence {
         selector,
         sample: KeySample::new(count),
@@ -162,15 +167,7 @@ impl Evidence {
     /// Looks the key up. Reads a sample unless that decides the partition.
     async fn gather(&mut self, cluster: &mut Cluster, registry: &Client, request: &GetValueRequest, has_moved: bool) {
         match timeout(PATIENCE, cluster.get_value(request)).await {
-            Ok(Ok(GetValueResponse { record: Some(record), conflicts, .. })) => {
-                let headers =
-                    Vec::from_iter(record.headers.into_iter().map(|it| Header { key: it.key, value: it.value }));
-                let placement = Placement::Found { partition: record.partition, conflicts };
-                self.stored_keys.push(record.key.clone());
-                let timestamp_ms_min = record.timestamp.saturating_add(1);
-                let target = Target { timestamp_ms_min, ..Target::of_record(record.key, &headers) };
-                self.newest = Some((target, placement));
-            }
+            Ok(Ok(answer)) => self.add_answer(answer),
             Ok(Err(error)) if error.is_denied() => {
                 self.coverage = Err("this user may not read the topic to find out".to_owned());
                 return;
@@ -201,6 +198,16 @@ impl Evidence {
             let placement = own.place(&request.key, false);
             self.newest = targets.remove(&placement.partition()).zip(Some(placement));
         }
+    }
+
+    fn add_answer(&mut self, answer: GetValueResponse) {
+        let timestamp_ms_min = outranking_timestamp(&answer);
+        let Some(record) = answer.record else { return };
+
+        let headers = Vec::from_iter(record.headers.into_iter().map(|it| Header { key: it.key, value: it.value }));
+        let placement = Placement::Found { partition: record.partition, conflicts: answer.conflicts };
+        self.stored_keys.push(record.key.clone());
+        self.newest = Some((Target { timestamp_ms_min, ..Target::of_record(record.key, &headers) }, placement));
     }
 
     /// Returns the text or the bytes of each key, and shows the keys and their schemas to the selector.

@@ -29,7 +29,7 @@ use self::filter::Filter;
 pub(super) use self::found::{Excerpt, Found, Transaction};
 use self::found::{Extraction, coordinator_of};
 pub(crate) use self::lines::{MESSAGE_BYTES_MAX, read_lines};
-pub(super) use self::placement::place;
+pub(super) use self::placement::{KeyPlacement, place};
 use self::reading::{Position, Selection, Summary};
 pub(super) use self::rows::table_of_one;
 use self::scan::Direction;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::{KeySample, Placement};
+use client::{KeySample, Placement, outranking_timestamp};
 use columns::key::{Selector, escape};
 use formats::decoder::{Frame, Part};
 use metadata::Topic;
@@ -21,17 +21,24 @@ use crate::topics::header::is_compacted;
 /// Longer keys are no evidence.
 const KEY_BYTES_MAX: usize = 4 << 10;
 
+/// Where and when a new message replaces the messages of its key.
+pub(crate) struct KeyPlacement {
+    pub(crate) placement: Placement,
+    /// Whether a compacted topic has the key with other bytes, such as another schema id.
+    pub(crate) has_other_bytes: bool,
+    /// With it, the message outranks the key's messages in all partitions.
+    pub(crate) timestamp_ms: i64,
+}
+
 /// Finds the partition of an encoded key. `origin` is the partition of a known message with this key, of any age.
 /// `typed` is the key before its encoding, if that was a text.
-/// Also returns whether a compacted topic has the key with other bytes, such as another schema id, and a timestamp
-/// with which a new message outranks the key's messages in all partitions.
 pub(crate) async fn place(
     cx: &Context,
     topic: &Arc<Topic>,
     key: &Bytes,
     typed: Option<String>,
     origin: Option<i32>,
-) -> (Placement, bool, i64) {
+) -> KeyPlacement {
     let mut sample = KeySample::new(topic.partition_count().try_into().unwrap_or(i32::MAX));
     if let Some(partition) = origin
         && !has_moved_keys(cx, topic)
@@ -39,7 +46,7 @@ pub(crate) async fn place(
         sample.add_own(partition, i64::MIN, false);
     }
     if !cx.allows(Operation::Read, ResourceType::Topic, &topic.name) || key.len() > KEY_BYTES_MAX {
-        return (sample.place(key, false), false, cx.now_ms);
+        return KeyPlacement { placement: sample.place(key, false), has_other_bytes: false, timestamp_ms: cx.now_ms };
     }
 
     let wanted = typed.clone().map_or_else(|| key.clone(), Bytes::from);
@@ -47,7 +54,7 @@ pub(crate) async fn place(
     let answer = cx.inspector().get_value(cx.viewer(), request).await;
     let has_other_bytes = answer.record.as_ref().is_some_and(|record| record.key != *key);
     let is_absent = answer.error_code == 0 && answer.record.is_none() && !answer.pending;
-    let timestamp_ms = cx.now_ms.max(answer.record.as_ref().map_or(0, |record| record.timestamp.saturating_add(1)));
+    let timestamp_ms = cx.now_ms.max(outranking_timestamp(&answer));
     let (placement, has_other_bytes) = match answer.record {
         Some(record) if !has_moved_keys(cx, topic) => {
             (Placement::Found { partition: record.partition, conflicts: answer.conflicts }, has_other_bytes)
@@ -57,7 +64,7 @@ pub(crate) async fn place(
         }
         _ => by_messages(cx, topic, key, &typed.unwrap_or_else(|| escape(key)), sample, is_absent).await,
     };
-    (placement, has_other_bytes, timestamp_ms)
+    KeyPlacement { placement, has_other_bytes, timestamp_ms }
 }
 
 /// After a growth that keeps the order of keys, a message in a key's former partition would break that order.

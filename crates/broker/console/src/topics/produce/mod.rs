@@ -19,7 +19,7 @@ use self::draft::{Draft, Fields};
 use self::encoding::encoded;
 use super::header::{check_partition, find, find_previewed, parse_partition};
 use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
-use super::messages::{Encoding, computed_topic_hint, conflict_text, is_internal, place, read_one};
+use super::messages::{Encoding, KeyPlacement, computed_topic_hint, conflict_text, is_internal, place, read_one};
 use crate::prelude::*;
 
 /// The limit for the key, the value and the headers of a message that is produced again.
@@ -116,7 +116,8 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
     };
     let typed = draft.key_text();
     let draft = encoded(&cx, &topic, draft, [&key_schema, &value_schema]).await?;
-    let (partition, timestamp_ms, warning) = choose_partition(&cx, &topic, requested, None, &draft, typed).await?;
+    let Destination { partition, timestamp_ms, warning } =
+        choose_destination(&cx, &topic, requested, None, &draft, typed).await?;
     let offset = if dry_run { None } else { Some(produce(&cx, &topic, partition, timestamp_ms, &draft).await?) };
     Ok(ProducedMessage {
         topic: topic.name.to_string(),
@@ -162,21 +163,29 @@ async fn original(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }:
     Ok(found.into())
 }
 
-/// Returns the partition, the timestamp, and a warning if the key can have messages elsewhere.
+struct Destination {
+    partition: i32,
+    timestamp_ms: i64,
+    /// Says that the key can have messages elsewhere.
+    warning: Option<Markup>,
+}
+
 /// [`place`] explains the arguments.
-async fn choose_partition(
+async fn choose_destination(
     cx: &Context,
     topic: &Arc<Topic>,
     requested: Option<i32>,
     origin: Option<i32>,
     draft: &Draft,
     typed: Option<String>,
-) -> Result<(i32, i64, Option<Markup>)> {
+) -> Result<Destination> {
     let requested = requested.map(|partition| check_partition(cx, topic, partition)).transpose()?;
     let Some(key) = &draft.key else {
-        return Ok((requested.unwrap_or_else(|| any_led_partition(cx, topic)), cx.now_ms, None));
+        let partition = requested.unwrap_or_else(|| any_led_partition(cx, topic));
+        return Ok(Destination { partition, timestamp_ms: cx.now_ms, warning: None });
     };
-    let (placement, has_other_bytes, timestamp_ms) = place(cx, topic, key, typed, origin).await;
+
+    let KeyPlacement { placement, has_other_bytes, timestamp_ms } = place(cx, topic, key, typed, origin).await;
     let chosen = requested.unwrap_or(placement.partition());
     let warning = match placement {
         Placement::Found { partition, .. } if partition != chosen => {
@@ -201,9 +210,9 @@ async fn choose_partition(
             "The topic has this key with other bytes, such as a schema id, so compaction keeps both messages. **Correct value** in the key search keeps the bytes."
         );
         let warning = html! { (text) @if let Some(warning) = warning { " " (warning) } };
-        return Ok((chosen, timestamp_ms, Some(warning)));
+        return Ok(Destination { partition: chosen, timestamp_ms, warning: Some(warning) });
     }
-    Ok((chosen, timestamp_ms, warning))
+    Ok(Destination { partition: chosen, timestamp_ms, warning })
 }
 
 fn any_led_partition(cx: &Context, topic: &Topic) -> i32 {
@@ -355,7 +364,8 @@ async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_wit
     let typed = draft.key_text();
     let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
     let requested = parse_partition(cx, topic, Some(&form.partition))?;
-    let (partition, timestamp_ms, warning) = choose_partition(cx, topic, requested, origin, &draft, typed).await?;
+    let Destination { partition, timestamp_ms, warning } =
+        choose_destination(cx, topic, requested, origin, &draft, typed).await?;
     let warning = warning.map(|warning| html! { b { (t!(cx, "The message was not produced.")) } " " (warning) });
     if let Some(warning) = warning.filter(|warning| form.accepted != Some(plain(warning))) {
         return Err(Error::conflict(warning).field("accepted"));
