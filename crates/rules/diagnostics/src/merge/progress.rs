@@ -120,6 +120,9 @@ fn set_lags(read: &mut GroupTopic, topic: &Topic, before: Option<&GroupTopic>, e
                 estimate.map_or(Lag::Unknown { reason: Reason::NotMeasuredYet }, |ms| Lag::About { ms })
             }
         };
+        if is_beyond_end {
+            read.messages_behind = None;
+        }
     }
 }
 

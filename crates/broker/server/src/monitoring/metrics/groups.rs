@@ -259,7 +259,8 @@ fn lags(
         offsets.add(labels(), Value::whole(*offset));
         let own_end = broker.partition_by_name(topic, *number).ok().map(|led| led.log.high_watermark());
         let Some(end) = own_end.or_else(|| ends.of(topic, *number)) else { continue };
-        records.add(labels(), Value::whole(lag(*offset, end)));
+        let Some(lag) = lag(*offset, end) else { continue };
+        records.add(labels(), Value::whole(lag));
         let replica = ReplicaLog::find(
             &broker.node,
             &broker.log_dirs.directories,
@@ -281,8 +282,9 @@ fn lags(
 }
 
 /// Returns the lag as Kafka's tools count it: it includes records that were deleted before the group read them.
-fn lag(committed: i64, end: i64) -> i64 {
-    end.saturating_sub(committed).max(0)
+/// It is unknown for an offset beyond the end, because that group can have missed any number of records.
+fn lag(committed: i64, end: i64) -> Option<i64> {
+    Some(end.saturating_sub(committed)).filter(|lag| *lag >= 0)
 }
 
 fn age_seconds(written_ms: i64, now_ms: i64) -> f64 {
@@ -294,9 +296,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_ahead_of_the_log_or_of_the_clock_has_no_lag() {
-        assert_eq!(lag(10, 7), 0);
-        assert_eq!(lag(3, 7), 4);
+    fn a_group_ahead_of_the_log_has_an_unknown_lag_and_one_ahead_of_the_clock_has_none() {
+        assert_eq!([3, 7, 10].map(|committed| lag(committed, 7)), [Some(4), Some(0), None]);
         assert!(age_seconds(2_000, 1_000).abs() < f64::EPSILON);
         assert!((age_seconds(500, 2_000) - 1.5).abs() < f64::EPSILON);
     }

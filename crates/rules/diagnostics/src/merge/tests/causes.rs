@@ -215,6 +215,7 @@ fn the_first_report_does_not_approve_an_offset_beyond_the_end() {
     assert!(listed(&cluster.sample()).is_measuring);
     let group = listed(&cluster.after(5));
     assert_eq!((group.is_measuring, group.cause.as_deref()), (false, Some("offset beyond the end")));
+    assert_eq!((group.lag, group.lag_ms), (None, None));
 }
 
 #[test]
