@@ -20,8 +20,6 @@ use crate::update_features::obstacle_to_raising;
 /// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as
 /// `PREFIX*`. A refusal would stop a share group.
 const SOURCES_MAX: usize = 100;
-const DIRECT: &str = ConfigResource::DIRECT_SOURCE;
-const INDIRECT: &str = ConfigResource::INDIRECT_SOURCE;
 
 /// Decides a ConfirmErasure that [is a copy](ConfirmErasureRequest::is_copy). A repetition causes no record.
 ///
@@ -40,7 +38,11 @@ pub fn register_copy(
     let mut new = sources(image, &source);
     new.insert(&request.copy_source);
     new.retain(|name| !known.iter().any(|it| covers(it, name)) && *name != request.copy_target);
-    if image.configs.of(&target).any(|(name, value)| name == request.copy_source && value == INDIRECT) {
+    if image
+        .configs
+        .of(&target)
+        .any(|(name, value)| name == request.copy_source && value == ConfigResource::INDIRECT_SOURCE)
+    {
         new.insert(&request.copy_source);
     }
     let cannot_erase = || obstacle_to_raising(image, config, ERASURE_VERSION, "erase records").is_some();
@@ -49,9 +51,11 @@ pub fn register_copy(
     }
     let mut records = if !new.is_subset(&known) && known.union(&new).count() > SOURCES_MAX {
         let prefix = known.union(&new).copied().reduce(common_prefix).unwrap_or_default();
-        vec![record(&target, &format!("{prefix}*"), Some(DIRECT))]
+        vec![record(&target, &format!("{prefix}*"), Some(ConfigResource::DIRECT_SOURCE))]
     } else {
-        let value = |name: &str| if name == request.copy_source { DIRECT } else { INDIRECT };
+        let value = |name: &str| {
+            if name == request.copy_source { ConfigResource::DIRECT_SOURCE } else { ConfigResource::INDIRECT_SOURCE }
+        };
         new.into_iter().map(|name| record(&target, name, Some(value(name)))).collect()
     };
     // Each registration removes one of a deleted topic, so these cannot pile up.
@@ -70,11 +74,12 @@ pub(crate) fn import(request: &RestoreTierRequest) -> Vec<MetadataRecord> {
     let target = ConfigResource::copy(request.topic_id);
     // The prefixes come on top of the names.
     if names.len() > 2 * SOURCES_MAX || !names.iter().all(is_valid) {
-        return vec![record(&target, "*", Some(DIRECT))];
+        return vec![record(&target, "*", Some(ConfigResource::DIRECT_SOURCE))];
     }
 
     let direct = BTreeSet::from_iter(settings.filter(|it| !it.is_inherited).map(|it| it.value.as_str()));
-    let value = |name| if direct.contains(name) { DIRECT } else { INDIRECT };
+    let value =
+        |name| if direct.contains(name) { ConfigResource::DIRECT_SOURCE } else { ConfigResource::INDIRECT_SOURCE };
     names.into_iter().map(|name| record(&target, name, Some(value(name)))).collect()
 }
 

@@ -61,14 +61,14 @@ pub(super) fn run(host: &Host, args: &RestoreArgs, topic: &str, out: &mut impl W
         if !args.revive_erased {
             check_later_erasures(&found, target.as_ref()).await?;
         }
-        let unchanged = target.take_if(|_| args.dry_run);
+        let dry_run_target = target.take_if(|_| args.dry_run);
 
         let image = image_of(&found, name)?;
         // The other topics have continued, so the copy keeps its newest records.
         let source = Source { image, point: None, former_topic_id: Some(found.deletion.topic_id), ..found.backup };
         let restore = Restore::new(host, args, source, target);
         restore.report.borrow_mut().missing = vec!["the records after the last upload".to_owned()];
-        if let Some(target) = &unchanged {
+        if let Some(target) = &dry_run_target {
             restore.check_creation(target).await?;
         }
         let describe = || restore.progress();
