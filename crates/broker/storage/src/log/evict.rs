@@ -19,6 +19,7 @@ impl Log {
     /// logs, the end of the checkpoint is many seconds away.
     pub(crate) fn evict_unneeded(&self, is_one_of_many: bool) {
         self.evict_outside_window();
+
         if self.state.is_metadata_log() {
             let kept_bytes = METADATA_TAIL_BYTES.min(self.state.context.budget.bytes_max() / 4);
             let start = self.state.tail.read().start_of_newest(kept_bytes);

@@ -16,6 +16,7 @@ impl Log {
             self.segments.destage(&mut throttle.lock())?;
             self.flush()?;
             self.state.context.journal.note_checkpoint_step();
+
             // Before the flush, a segment writer whose own flush failed can have removed some of these records from the
             // segments. A truncation lowers the end.
             if self.is_deleted() || self.recovery_point() >= end.min(self.acknowledged_end()) {
@@ -29,6 +30,7 @@ impl Log {
         if self.segments.is_finished() && self.is_flushed() {
             return Ok(());
         }
+
         self.checkpoint_producers()?;
         self.segments.flush()
     }
@@ -40,15 +42,19 @@ impl Log {
         self.state.check_not_truncating()?;
         // A move opens these files again, as a log that does not know the swap.
         self.segments.complete_swap()?;
+
         if self.segments.count() == 0 {
             return self.segments.finish_empty();
         }
+
         self.roll_if_index_is_too_large()?;
         if self.segments.is_finished() {
             return Ok(());
         }
+
         self.flush()?;
         self.segments.finish_active()?;
+
         let writer = self.writer.lock();
         let snapshot = PendingSnapshot::at_checkpoint(self.log_end_offset(), &writer.producers);
         drop(writer);

@@ -184,6 +184,7 @@ impl Log {
                 self.mark_dirty();
             }
         }
+
         let end = self.high_watermark();
         if !self.state.offsets.note_announced(end) {
             if end < self.acknowledged_end() {
@@ -192,10 +193,12 @@ impl Log {
             }
             return;
         }
+
         if self.state.offsets.has_unstable() {
             // An append may have read the old high watermark while it held this lock.
             self.refresh_last_stable_offset();
         }
+
         self.mark_dirty();
         self.queue_watchers();
     }
@@ -340,7 +343,9 @@ impl Owner for Log {
         self.state.backlog.subtract_waiting(bytes);
         self.announce_high_watermark();
         self.mark_dirty();
-        if self.state.backlog.add_ready(bytes) >= DESTAGE_BYTES && self.state.backlog.destage.enter() {
+
+        let ready_bytes = self.state.backlog.add_ready(bytes);
+        if ready_bytes >= DESTAGE_BYTES && self.state.backlog.destage.enter() {
             self.state.context.work.add_ready(self.clone());
         }
     }
@@ -348,7 +353,9 @@ impl Owner for Log {
     fn start_at(self: Arc<Self>, offset: i64) {
         // Appends below this offset may be lost, or all records may be about to be removed.
         let is_broken = self.state.status.is_broken() || self.is_truncating();
-        self.state.raise_start(if is_broken { offset.min(self.durable_end_offset()) } else { offset });
+        let start = if is_broken { offset.min(self.durable_end_offset()) } else { offset };
+        self.state.raise_start(start);
+
         self.mark_dirty();
         self.queue_watchers();
         self.state.context.work.disk_may_have_space();

@@ -35,17 +35,21 @@ impl Log {
         writer.leadership.check(Role::Follower, leader_epoch)?;
         self.state.check_usable()?;
         self.state.check_disk_space()?;
-        let fetched = Fetched {
+
+        let facts = FetchFacts {
             is_empty: self.is_empty(),
             log_end_offset: self.log_end_offset(),
             leader_epoch,
             bytes_max: self.state.context.journal.records_bytes_max(),
         };
         let records = self.without_erased(records)?;
-        let (size, batches) = fetched.check(&records)?;
+        let (size, batches) = facts.check(&records)?;
         self.state.check_fits_journal(size)?;
+
         let now_ms = self.state.context.host.clock.now_ms();
-        Ok(self.append_final(&mut writer, records.slice(..size), &batches, &self.state.config.load(), now_ms)?)
+        let pending =
+            self.append_final(&mut writer, records.slice(..size), &batches, &self.state.config.load(), now_ms)?;
+        Ok(pending)
     }
 
     /// Returns whether the log has no batches, not even below the log start offset.
@@ -55,7 +59,7 @@ impl Log {
 }
 
 /// The facts that determine which fetched batches can be appended.
-struct Fetched {
+struct FetchFacts {
     is_empty: bool,
     log_end_offset: i64,
     leader_epoch: i32,
@@ -63,7 +67,7 @@ struct Fetched {
     bytes_max: usize,
 }
 
-impl Fetched {
+impl FetchFacts {
     /// Returns the batches to append and their size.
     fn check(&self, records: &[u8]) -> Result<(usize, Vec<CheckedBatch>), AppendError> {
         let mut size = 0;
@@ -77,11 +81,13 @@ impl Fetched {
             if size > 0 && size + bytes.len() > self.bytes_max {
                 break;
             }
+
             let header = verify(bytes)?.following(next_offset);
             if header.partition_leader_epoch > self.leader_epoch {
                 break;
             }
             check_follows(&header, next_offset, self.is_empty && checked.is_empty())?;
+
             checked.push(CheckedBatch::of(header, bytes)?);
             next_offset = header.next_offset();
             size += bytes.len();
@@ -98,11 +104,16 @@ pub(in crate::log) fn check_follows(header: &BatchHeader, next_offset: i64, is_f
         return Err(BatchError::InvalidRecord("the batch has too many offsets"));
     }
     let follows = header.base_offset >= next_offset || (is_first && header.last_offset() >= next_offset);
-    follows.then_some(()).ok_or(BatchError::InvalidRecord("the batch does not follow the end of the log"))
+    if !follows {
+        return Err(BatchError::InvalidRecord("the batch does not follow the end of the log"));
+    }
+    Ok(())
 }
 
 /// Checks an offset that the leader has sent.
 pub(in crate::log) fn check_offset(offset: i64) -> Result<(), BatchError> {
-    let is_valid = (0..=OFFSET_MAX).contains(&offset);
-    is_valid.then_some(()).ok_or(BatchError::InvalidRecord("the offset is negative or too large"))
+    if !(0..=OFFSET_MAX).contains(&offset) {
+        return Err(BatchError::InvalidRecord("the offset is negative or too large"));
+    }
+    Ok(())
 }

@@ -90,9 +90,12 @@ impl Log {
         if *frozen && !self.is_deleted() {
             return Err(AppendError::Frozen(records));
         }
+
+        // Validation can decompress, so it runs before `writer` is locked.
         let config = self.state.config.load();
         let checked = check(records, &info, &config, schemas)?;
         self.state.check_fits_journal(checked.bytes.len())?;
+
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Leader, info.leader_epoch)?;
         self.state.check_usable()?;
@@ -101,13 +104,16 @@ impl Log {
         if offset.is_some_and(|offset| offset != self.log_end_offset()) {
             return Err(AppendError::OtherEnd);
         }
+
         if let Some(duplicate) = writer.admit(&checked.batches, info.origin, self.local_log_start_offset())? {
             return Ok(self.answer_duplicate(duplicate));
         }
+
         let appended = self.append_checked(&mut writer, checked, &info, &config)?;
         let is_fetchable = self.make_fetchable(&writer, appended.last_offset + 1, &config);
         drop(writer);
         drop(frozen);
+
         if is_fetchable {
             self.watchers.call_followers();
         } else if config.ack_from_memory {
@@ -141,6 +147,7 @@ impl Log {
         let bytes = assign_offsets(bytes, &mut batches, base_offset, info.leader_epoch);
         let byte_count = bytes.len();
         let pending = self.append_final(writer, bytes, &batches, config, info.now_ms)?;
+
         let last_offset = batches.last().map_or(base_offset, |batch| batch.header.last_offset());
         self.counts.add(last_offset + 1 - base_offset, byte_count);
         let local_log_start_offset = self.local_log_start_offset();
@@ -160,6 +167,7 @@ impl Log {
         let offset = first.header.base_offset;
         let log_end_offset = self.log_end_offset();
         let route = self.choose_route(writer, log_end_offset, records.len())?;
+
         // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a
         // reader woken by the flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);
@@ -187,20 +195,22 @@ impl Log {
         now_ms: i64,
     ) {
         let mut end_offset = self.log_end_offset();
-        let add = |CheckedBatch { header, marker }: &CheckedBatch| {
+        let mut tail_batches = Vec::with_capacity(batches.len());
+        for CheckedBatch { header, marker } in batches {
             let bytes = records.split_to(header.size_in_bytes());
-            let batch = writer.tail_batch(end_offset, header, bytes, config, now_ms);
+            tail_batches.push(writer.tail_batch(end_offset, header, bytes, config, now_ms));
             end_offset = header.next_offset();
-            self.state.aborted.add(writer.producers.record(header, *marker));
+
+            let aborted = writer.producers.record(header, *marker);
+            self.state.aborted.add(aborted);
             self.state.note_epoch(header);
-            batch
-        };
-        let batches = batches.iter().map(add).collect();
+        }
+
         // The last stable offset must stop at a new transaction before another thread can find its batch.
         if writer.producers.first_unstable_offset().is_some() || self.state.offsets.has_unstable() {
             self.update_last_stable_offset(writer);
         }
-        self.state.push(batches);
+        self.state.push(tail_batches);
     }
 
     /// Returns when the appends that are changing the log at this moment have ended.
@@ -246,6 +256,7 @@ impl Writer {
             arrival: 0,
             bytes,
         };
+
         if rolls {
             let base_offset = batch.segment_base_offset();
             self.snapshots.reserve_exact(1);

@@ -31,6 +31,7 @@ impl PendingAppend {
         if let Some(outcome) = truncations.outcome(later_count, self.end_offset) {
             return Some(outcome);
         }
+
         // A segment writer can still write records that the journal has dropped.
         // Read the end last, because both writers raise it first.
         let is_dropped = self.log.state.status.is_broken() && !self.log.state.backlog.segment_write.get();
@@ -39,7 +40,7 @@ impl PendingAppend {
             return Some(Ok(()));
         }
         drop(truncations);
-        is_lost.then(|| Err(self.log.state.failure()))
+        if is_lost { Some(Err(self.log.state.failure())) } else { None }
     }
 
     /// Runs a callback with the [outcome](PendingAppend::outcome), possibly immediately. The callback must not block.

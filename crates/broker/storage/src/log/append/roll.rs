@@ -66,6 +66,7 @@ impl ActiveFacts {
         let facts = &mut self.facts;
         facts.first_timestamp.get_or_insert(batch.max_timestamp);
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
+
         if self.bytes_since_index > u64::from(config.index_interval_bytes) {
             facts.offset_entries += 1;
             // Only a larger timestamp gets an entry.
@@ -73,6 +74,7 @@ impl ActiveFacts {
             self.indexed_timestamp = self.max_timestamp;
             self.bytes_since_index = 0;
         }
+
         self.bytes_since_index += batch.size_in_bytes() as u64;
         facts.size += batch.size_in_bytes() as u64;
     }
@@ -88,6 +90,7 @@ impl Log {
             Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
             None => ActiveFacts::starting_at(self.state.tail.read().start_offset(), now_ms, jitter_seed),
         };
+
         let destaged_end = self.state.offsets.destaged_end();
         for batch in self.state.tail.read().since(destaged_end) {
             if batch.rolls {

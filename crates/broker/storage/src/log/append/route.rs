@@ -45,6 +45,7 @@ fn route(facts: RouteFacts) -> Route {
         assert!(facts.follows_journal, "neither the journal nor the segment can accept the next records");
         return Route::Journal;
     }
+
     let is_large = facts.waiting_bytes >= facts.large_bytes;
     let needs_segment = facts.is_queued || facts.acks_from_memory || !facts.follows_journal;
     if is_large || needs_segment { Route::Segment } else { Route::Journal }
@@ -101,6 +102,7 @@ impl Log {
             must_use_journal: self.state.must_use_journal(),
         };
         let route = route(facts);
+
         match route {
             Route::Journal => self.state.context.journal.admit(bytes, self.state.is_metadata_log())?,
             Route::Segment => {
@@ -136,6 +138,7 @@ impl Log {
             // The journal could resume now, and accept the append without its note.
             return Arc::clone(self).fail();
         }
+
         self.state.context.journal.submit_admitted(append);
         writer.routing.journaled_end = end_offset;
         writer.routing.noted_end = end_offset;
@@ -170,11 +173,16 @@ impl Log {
         if self.config().ack_from_memory || self.acknowledged_end() > self.durable_end_offset() {
             return true;
         }
+
         let mut writer = self.writer.lock();
         let is_submitted = self.ensure_note(&mut writer);
         let note = writer.routing.note.take();
         drop(writer);
-        is_submitted && note.is_none_or(|note| self.state.context.journal.wait_durable(note).is_ok())
+
+        if !is_submitted {
+            return false;
+        }
+        note.is_none_or(|note| self.state.context.journal.wait_durable(note).is_ok())
     }
 
     /// Returns a note of the records that recovery has flushed above the recovery point, if there are any.
@@ -183,7 +191,11 @@ impl Log {
         let flushed_end = self.state.offsets.flushed_end();
         // The journal identifies a log by its topic id.
         let has_id = !self.state.id.topic_id.is_zero();
-        (has_id && flushed_end > self.recovery_point()).then(|| self.entry(EntryKind::Flushed, flushed_end))
+        if has_id && flushed_end > self.recovery_point() {
+            Some(self.entry(EntryKind::Flushed, flushed_end))
+        } else {
+            None
+        }
     }
 
     /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer
@@ -195,6 +207,7 @@ impl Log {
             writer.routing.noted_end = writer.routing.noted_end.min(flushed_before);
         }
         self.ensure_note(&mut writer);
+
         let routing = &mut writer.routing;
         let tail = self.state.tail.read();
         let rest: usize = tail.since(self.state.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
@@ -204,14 +217,18 @@ impl Log {
         drop(tail);
         let rest_queued = rest.min(routing.queued_bytes);
         self.state.backlog.set_waiting(rest);
+
         let is_lost = routing.has_ended || self.is_deleted() || self.state.status.is_broken();
         let has_rest = rest_queued > 0 && !is_lost;
         let is_large = rest >= self.state.context.large_writes.threshold_bytes();
         let needs_segment = is_large || follows_cache || self.state.config.load().ack_from_memory;
         let continues = has_rest && is_written && needs_segment && !self.state.must_use_journal();
+
         let still_queued = if continues { rest_queued } else { 0 };
-        let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
+        let written = routing.queued_bytes - still_queued;
+        routing.queued_bytes = still_queued;
         self.state.context.journal.subtract_segment_bytes(written);
+
         if has_rest && !continues {
             self.journal_rest(&mut writer);
         }
@@ -245,6 +262,7 @@ impl Log {
         let flushed_before = self.state.offsets.flushed_end();
         let is_written = may_write && self.write_and_announce();
         let continues = self.end_segment_write(flushed_before, is_written);
+
         self.state.context.announcer.announce();
         self.evict_outside_window();
         self.state.context.sweep_tails_if_due();

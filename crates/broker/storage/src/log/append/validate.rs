@@ -47,6 +47,7 @@ pub(super) fn check(
         Origin::Client | Origin::Transaction(_) => check_client(records, info, config, schemas)?,
         Origin::Coordinator | Origin::Marker { .. } | Origin::Raft => check_internal(records)?,
     };
+
     let size = checked.bytes.len();
     let size_max = config.segment_bytes as usize;
     if info.origin != Origin::Raft {
@@ -61,7 +62,10 @@ pub(super) fn check(
 fn check_sizes(checked: &Checked, config: &LogConfig) -> Result<(), AppendError> {
     let size_max = config.batch_bytes_max as usize;
     let largest = checked.batches.iter().map(|batch| batch.header.size_in_bytes()).max().unwrap_or(0);
-    if largest > size_max { Err(AppendError::MessageTooLarge { size: largest, size_max }) } else { Ok(()) }
+    if largest > size_max {
+        return Err(AppendError::MessageTooLarge { size: largest, size_max });
+    }
+    Ok(())
 }
 
 fn check_client(
@@ -74,13 +78,16 @@ fn check_client(
     // The recompressed batch is checked again later.
     let size_max = config.batch_bytes_max as usize;
     if bytes.len() > size_max {
+        // A damaged batch gets the error for its damage, not for its size.
         verify(&bytes)?;
         return Err(AppendError::MessageTooLarge { size: bytes.len(), size_max });
     }
+
     let valid = validate_with_schemas(&bytes, &config.client_rules(), info.now_ms, schemas.as_deref_mut())?;
     if schemas.is_some_and(|check| !check.faults.is_empty()) {
         return Err(AppendError::UnknownSchema(bytes));
     }
+
     let mut bytes = recompress(bytes, &valid.header, config)?;
     set_max_timestamp(&mut bytes, config.timestamp_type, valid.max_timestamp);
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
@@ -108,6 +115,7 @@ fn rebuild(batch: &Bytes, header: &BatchHeader, wanted: Compressor) -> Result<By
     if header.is_transactional() {
         builder = builder.transactional();
     }
+
     for record in records(batch, *DECOMPRESSED_BYTES_MAX)? {
         let record = record?;
         builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
@@ -119,6 +127,7 @@ fn check_internal(bytes: BytesMut) -> Result<Checked, AppendError> {
     if bytes.is_empty() {
         return Err(BatchError::Short { needed: HEADER_BYTES, remaining: 0 }.into());
     }
+
     let mut batches = Vec::with_capacity(1);
     for batch in Batches::new(&bytes) {
         let (_, batch) = batch?;

@@ -20,12 +20,16 @@ impl EpochCheck<'_> {
         let start = self.log.local_log_start_offset();
         let end = self.log.log_end_offset();
         let epochs = self.log.epochs();
+
         let count = if self.match_checksum == Some(true) { CHECKED_EPOCHS_MAX } else { epochs.len() };
         let checked = epochs.iter().rev().take(count).chain(epochs.first());
         let boundaries = checked.map(|epoch| epoch.start_offset).filter(|offset| *offset > start);
+
         let last_epoch = self.log.segments.active().and_then(|active| active.known_last_epoch());
         let is_end_confirmed = last_epoch.is_some() && last_epoch == self.log.latest_epoch();
         let last = (!is_end_confirmed).then_some(end - 1);
+
+        // A wrong boundary shows in the batch before it, or in the batch after it.
         for offset in boundaries.flat_map(|offset| [offset - 1, offset]).chain(last) {
             if offset >= start && self.refutes_epochs(offset)? {
                 return self.rebuild_epochs();
@@ -62,6 +66,7 @@ impl EpochCheck<'_> {
     fn rebuild_epochs(&self) -> Result<(), StorageError> {
         let path = self.log.dir().join(leader_epochs::NAME);
         tracing::warn!(path = %path.display(), "the leader epoch file contradicts the log: the broker restores it from the log");
+
         let mut epochs = LeaderEpochs::default();
         let segments = self.log.segments.all();
         for segment in segments {
@@ -69,9 +74,13 @@ impl EpochCheck<'_> {
             segment.release_file();
         }
         epochs.truncate_from_start(self.log.local_log_start_offset());
+
         let stored = leader_epochs::store(self.log.segments.partition_dir().disk(), &path, &epochs);
         *self.log.state.epochs.write() = epochs;
         // On a full disk, the next flush or the next start does this again.
-        stored.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error.into()) })
+        match stored {
+            Err(error) if !error.is_disk_full() => Err(error.into()),
+            _ => Ok(()),
+        }
     }
 }

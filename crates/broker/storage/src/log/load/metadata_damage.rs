@@ -13,13 +13,18 @@ pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> R
     let disk = dir.disk();
     let flushed_end = files.flushed_end();
     let newest = files.entries.iter().filter_map(|entry| names::snapshot_in(&entry.name)).max();
-    let Some((snapshot_end, epoch)) = newest.filter(|_| flushed_end > 0) else { return Ok(()) };
+    let Some((snapshot_end, epoch)) = newest else { return Ok(()) };
+    if flushed_end <= 0 {
+        return Ok(());
+    }
+
     let segments = as_sealed(dir, &files.segments());
     let corrupt_ranges = corrupt_ranges_in(&segments, &stored_epochs(dir))?;
     // The journal restores the records from the flushed end on.
     let Some((damaged, range)) = corrupt_ranges.iter().rfind(|(_, range)| range.offsets.start < flushed_end) else {
         return Ok(());
     };
+
     let start = range.offsets.end.min(flushed_end);
     let keeps_rest = start == range.offsets.end;
     let valid_end = corrupt_ranges.last().map_or(start, |(_, last)| last.offsets.start);
@@ -28,10 +33,13 @@ pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> R
     if start > snapshot_end || !has_later_records || snapshot::load(disk, &snapshot_path).is_err() {
         return Ok(());
     }
+
     tracing::warn!(
         path = %damaged.path(names::LOG).display(), offset = range.offsets.start,
         "the metadata log is damaged. A snapshot replaces the damaged records, so nothing is lost. Check the disk"
     );
+
+    // Store the records behind the damage first. In the other order, a crash would lose them with their segment.
     if segments.iter().all(|segment| segment.base_offset() != start) {
         let rest_bytes = if keeps_rest { damaged.size() - range.positions.end } else { 0 };
         let rest = damaged.read(range.positions.end, rest_bytes as usize)?;
@@ -40,6 +48,7 @@ pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> R
     for segment in segments.iter().filter(|segment| segment.base_offset() < start) {
         segment.remove_files();
     }
+
     let io_error = |source| StorageError::io(&dir.path, source);
     disk.sync_dir(&dir.path).map_err(io_error)?;
     files.entries = disk.list(&dir.path).map_err(io_error)?;

@@ -112,10 +112,11 @@ impl LogFiles {
         let bases = self.segments();
         let is_orphan = move |base| bases.binary_search_by_key(&base, |(base, _)| *base).is_err();
         let is_leftover = move |name: &str| {
-            names::offset_in(name, names::INDEX_CHECKSUM).is_some_and(&is_orphan)
-                || names::offset_in(name, names::BASE_PRODUCER_SNAPSHOT)
-                    .is_some_and(|at| Some(at) != self.replay.fully_truncated_at)
-                || (name.contains(names::TRANSACTION_INDEX) && name.ends_with(names::TEMPORARY))
+            let is_orphan_checksum = names::offset_in(name, names::INDEX_CHECKSUM).is_some_and(&is_orphan);
+            let is_unneeded_snapshot = names::offset_in(name, names::BASE_PRODUCER_SNAPSHOT)
+                .is_some_and(|at| Some(at) != self.replay.fully_truncated_at);
+            let is_incomplete_index = name.contains(names::TRANSACTION_INDEX) && name.ends_with(names::TEMPORARY);
+            is_orphan_checksum || is_unneeded_snapshot || is_incomplete_index
         };
         self.entries.iter().filter(move |entry| is_leftover(&entry.name)).map(|entry| self.dir.join(&entry.name))
     }
@@ -139,6 +140,7 @@ fn load(
     // A producer can still retry a batch below the log start offset.
     let first_offset = bases.first().map_or(files.log_start, |(base, _)| files.log_start.min(*base));
     let snapshot_offset = snapshot.as_ref().map_or(first_offset, |(offset, _)| *offset);
+
     let mut loaded = Loaded {
         segments: LoadedSegments {
             list: Vec::with_capacity(bases.len()),
@@ -153,6 +155,7 @@ fn load(
         epochs_match_checksum,
         recovery: LogRecovery::default(),
     };
+
     let opener = Opener {
         partition_dir,
         config,
@@ -166,12 +169,18 @@ fn load(
     for (index, (base, size)) in bases.iter().enumerate() {
         let next_base = bases.get(index + 1).map(|(base, _)| *base);
         if files.clean {
-            loaded.segments.list.push(Arc::new(opener.open_clean(*base, *size, next_base)?));
-        } else if !opener.recover_into(&mut loaded, *base, *size, next_base, snapshot_offset)? {
+            let segment = opener.open_clean(*base, *size, next_base)?;
+            loaded.segments.list.push(Arc::new(segment));
+            continue;
+        }
+
+        let keeps_next = opener.recover_into(&mut loaded, *base, *size, next_base, snapshot_offset)?;
+        if !keeps_next {
             loaded.recovery.saved_bytes += opener.remove_from(&bases[index + 1..])?;
             break;
         }
     }
+
     opener.remove_last_gap(&mut loaded)?;
     Ok(loaded)
 }
@@ -186,6 +195,7 @@ fn load_epochs(
     let path = partition_dir.path.join(leader_epochs::NAME);
     let stored = leader_epochs::load(disk, &path);
     let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
+
     let mut epochs = match stored {
         Err(error @ FileError::Malformed { .. }) => {
             tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
@@ -197,6 +207,7 @@ fn load_epochs(
         Ok(_) if files.lacks_epochs() => epochs_in(partition_dir, bases)?,
         loaded => loaded?,
     };
+
     if !files.clean {
         // The file can contain epochs of truncated records.
         // The batches after the recovery point determine these epochs again.
@@ -218,6 +229,7 @@ fn load_snapshot(
     let at_most = if files.clean { i64::MAX } else { files.recovery_point.max(first_base) };
     let snapshots = files.snapshots();
     remove_snapshots_above(partition_dir, &snapshots, at_most);
+
     let within = first_base..=at_most;
     newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, bases), files.was_compacted)
 }
@@ -253,14 +265,13 @@ struct Opener<'a> {
 
 impl Opener<'_> {
     fn open_clean(&self, base: i64, size: u64, next_base: Option<i64>) -> Result<Segment, StorageError> {
-        Ok(match next_base {
-            Some(next_base) => Segment::sealed(self.partition_dir.clone(), base, size, next_base),
-            None => {
-                let end = self.flushed_batch_end();
-                let interval_bytes = self.config.index_interval_bytes;
-                Segment::open_ending_at(self.partition_dir.clone(), base, end, self.now_ms, interval_bytes)?
-            }
-        })
+        if let Some(next_base) = next_base {
+            return Ok(Segment::sealed(self.partition_dir.clone(), base, size, next_base));
+        }
+
+        let end = self.flushed_batch_end();
+        let interval_bytes = self.config.index_interval_bytes;
+        Ok(Segment::open_ending_at(self.partition_dir.clone(), base, end, self.now_ms, interval_bytes)?)
     }
 
     /// Returns the end of the last batch that is known to be flushed.
@@ -292,13 +303,18 @@ impl Opener<'_> {
         next_base: Option<i64>,
         snapshot_offset: i64,
     ) -> Result<bool, StorageError> {
-        if let Some(next_base) = next_base.filter(|next_base| *next_base <= self.verify_from) {
+        if let Some(next_base) = next_base
+            && next_base <= self.verify_from
+        {
             loaded.segments.list.push(Arc::new(Segment::sealed(self.partition_dir.clone(), base, size, next_base)));
             return Ok(true);
         }
+
         // A damaged leader epoch file must cast no doubt on a batch.
         let trusts_epochs = base > self.recovery_point || loaded.epochs_match_checksum == Some(true);
-        let on_disk = self.on_disk(next_base, if trusts_epochs { loaded.epochs.epoch_at(base - 1) } else { None });
+        let previous_epoch = if trusts_epochs { loaded.epochs.epoch_at(base - 1) } else { None };
+        let on_disk = self.on_disk(next_base, previous_epoch);
+
         let producers = &mut loaded.producers;
         let epochs = &mut loaded.epochs;
         let mut aborted = Vec::new();
@@ -319,6 +335,7 @@ impl Opener<'_> {
             self.config.index_interval_bytes,
             &mut verified,
         )?;
+
         if recovery.damaged_batches > 0 {
             let path = segment.path(names::LOG);
             tracing::error!(
@@ -328,15 +345,18 @@ impl Opener<'_> {
                  `yeoul scrub --bootstrap-server BROKER` repairs them from another replica"
             );
         }
+
         for entry in aborted {
             segment.append_aborted(entry);
         }
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
         loaded.recovery.saved_bytes += recovery.saved_bytes;
+
         let segment = Arc::new(segment);
         loaded.segments.list.push(segment.clone());
         loaded.segments.unsynced.push(segment);
+
         let Some(next_base) = next_base else { return Ok(true) };
         // Zeroes that were truncated after the last batch are no loss.
         let is_complete = loaded.segments.list.last().is_some_and(|segment| segment.next_offset() >= next_base);
@@ -367,8 +387,11 @@ impl Opener<'_> {
             let segment = Segment::sealed(self.partition_dir.clone(), *base, *size, *base);
             saved_bytes += segment.save_or_remove(self.replay.appends_from(*base))?;
         }
-        let synced = if bases.is_empty() { Ok(()) } else { self.partition_dir.disk().sync_dir(path) };
-        synced.map(|()| saved_bytes).map_err(|source| StorageError::io(path, source))
+
+        if !bases.is_empty() {
+            self.partition_dir.disk().sync_dir(path).map_err(|source| StorageError::io(path, source))?;
+        }
+        Ok(saved_bytes)
     }
 }
 
@@ -409,13 +432,16 @@ impl Log {
         files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
         let partition_dir = PartitionDir::of(&files.id, context.host.disk.clone(), files.dir.clone());
         let now_ms = context.host.clock.now_ms();
+
         if files.id.topic_id == protocol::Uuid::METADATA_TOPIC_ID {
             metadata_damage::remove(&mut files, &partition_dir)?;
         }
+
         // They do no harm if this fails.
         for path in files.leftovers() {
             let _ = partition_dir.disk().remove_file(&path);
         }
+
         let load = || load(&files, &partition_dir, &config, now_ms);
         let loaded = match load() {
             // No segment was removed yet, so the list of files is still right.
@@ -426,6 +452,7 @@ impl Log {
             }
             loaded => loaded?,
         };
+
         let mut recovery = loaded.recovery.clone();
         let files_start = files.log_start;
         let snapshots = files.snapshots();
@@ -433,13 +460,17 @@ impl Log {
         // A checkpoint limits the log start offset to the recovery point, so a lost recovery point must not start below
         // it.
         let flushed_min = if files.has_lost_recovery_point { files_start } else { 0 };
-        let first =
-            loaded.segments.list.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
+        let first = match loaded.segments.list.first() {
+            Some(first) if !files.knows_log_start => first.base_offset(),
+            _ => 0,
+        };
         let points = (files.recovery_point.max(flushed_min), files_start.max(first));
         let Loaded { producers_end, epochs_match_checksum, .. } = loaded;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
+
         log.segments.load_marks(&files.entries)?;
         log.state.status.set_half_loaded(files.entries.iter().any(|entry| entry.name == names::BACKUP_LOADING));
+
         let end = log.log_end_offset();
         // After an interrupted truncation, there can be snapshots with truncated records.
         let is_loaded = |offset: i64| files.clean || offset <= stored_recovery_point;
@@ -454,14 +485,17 @@ impl Log {
             // The next shutdown must store a new snapshot.
             log.segments.set_finished(false);
         }
+
         EpochCheck { log: &log, match_checksum: epochs_match_checksum }.run()?;
         if !files.clean {
             log.segments.flush_recovered(|offsets| files.replay.covers(offsets))?;
         }
+
         files.replay.apply(&log, files.recovery_point, &mut recovery)?;
         if !files.clean && (!log.is_flushed() || log.local_log_start_offset() > files_start) {
             log.mark_dirty();
         }
+
         log.segments.suspect_marked(&files.entries);
         log.segments.load_newest_timestamp();
         // A broker can have more partitions than file descriptors.
@@ -483,10 +517,13 @@ impl Log {
             Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
             None => ActiveFacts::starting_at(end, context.host.clock.now_ms(), jitter_seed),
         };
+
         let mut epochs = loaded.epochs;
         epochs.truncate_from_start(log_start);
         epochs.truncate_from_end(end);
-        let offsets = LogOffsets::new(log_start, if loaded.segments.finished { end } else { recovery_point }, end);
+        let recovery_point = if loaded.segments.finished { end } else { recovery_point };
+        let offsets = LogOffsets::new(log_start, recovery_point, end);
+
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -497,6 +534,7 @@ impl Log {
             routing: Routing::starting_at(end, offsets.recovery_point()),
             snapshots: Vec::new(),
         };
+
         let state = Arc::new(LogState {
             id,
             context,
@@ -527,7 +565,8 @@ impl Log {
         // A lost entry resets only an intact log. That reset would miss the directory, and take the disk offline.
         self.state.status.mark_broken();
         let journal = &self.state.context.journal;
-        journal.wait_durable(journal.submit(self.entry(EntryKind::Create, 0))?)?;
+        let lsn = journal.submit(self.entry(EntryKind::Create, 0))?;
+        journal.wait_durable(lsn)?;
         self.state.status.clear_broken();
         Ok(())
     }

@@ -91,6 +91,7 @@ impl Replay {
         let (kept, removed): (Vec<_>, Vec<_>) = std::mem::take(&mut self.appends).into_iter().partition(is_kept);
         self.appends = kept;
         self.truncated.extend(removed.into_iter().map(|(header, _)| header));
+
         self.flushed_end = self.flushed_end.min(offset);
         self.truncated_to = Some(self.truncated_to.map_or(offset, |end| end.min(offset)));
         self.start = self.start.filter(|start| *start <= offset);
@@ -126,6 +127,7 @@ impl Replay {
         let end = self.continued_end(log_end.max(self.start.unwrap_or_default()));
         let first = self.appends.iter().find(|(header, _)| header.last_offset() >= end);
         let next = first.map_or(self.flushed_end, |(header, _)| header.following(end).base_offset);
+
         // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
         let flushed_end = self.flushed_end.min(self.truncated_to.unwrap_or(i64::MAX));
         let was_truncated = end < stored_recovery_point.max(flushed_end) && end < next;
@@ -168,6 +170,16 @@ fn is_same(journalled: &BatchHeader, stored: &BatchHeader, is_inactive: bool) ->
         && (journalled.crc == stored.crc || is_compacted)
 }
 
+/// Whether the segments of a log match its journal entries.
+enum Comparison {
+    Matches,
+    /// Another program wrote to the segments.
+    Differs {
+        /// The offsets of the journal's records that the log lacks.
+        replaced: Option<Range<i64>>,
+    },
+}
+
 /// The replay itself.
 impl Replay {
     /// Appends the journal's batches that the segments lack. Repeating this changes nothing. If the segments do not
@@ -183,9 +195,11 @@ impl Replay {
             log.state.note_truncation(offset, log.state.context.journal.durable());
             log.segments.flush_truncation()?;
         }
-        let (is_known, replaced) = self.compare(log)?;
-        recovery.conflicts.extend(replaced.map(Conflict::Replaced));
-        if is_known {
+
+        let comparison = self.compare(log)?;
+        if let Comparison::Differs { replaced } = comparison {
+            recovery.conflicts.extend(replaced.map(Conflict::Replaced));
+        } else {
             // If the segments end earlier, the journal still contains the records in between.
             let lsn = log.state.context.journal.durable();
             let end = self.truncated_to.filter(|end| *end < log.log_end_offset());
@@ -195,6 +209,7 @@ impl Replay {
             } else if let Some(end) = end {
                 log.apply_truncation(&mut writer, end, lsn)?;
             }
+
             if let Some(offsets) = self.missing(log.log_end_offset(), stored_recovery_point) {
                 if self.refuses_gap {
                     let reason = format!("the records from offset {} on are damaged or missing", offsets.start).into();
@@ -202,10 +217,12 @@ impl Replay {
                 }
                 recovery.conflicts.push(Conflict::Missing(offsets));
             }
+
             for (header, bytes) in self.appends {
                 log.replay_batch(&mut writer, &header, bytes, recovery);
             }
         }
+
         if let Some(start) = self.start {
             log.state.raise_start(start.min(log.log_end_offset()));
         }
@@ -214,30 +231,32 @@ impl Replay {
     }
 
     /// Checks whether the segments match the journal. If another program wrote to the segments, its records start after
-    /// all that this broker wrote. So the last batch of the journal within the segments shows it. Also returns the
-    /// offsets of journal records that were replaced.
-    fn compare(&self, log: &Log) -> Result<(bool, Option<Range<i64>>), StorageError> {
+    /// all that this broker wrote. So the last batch of the journal within the segments shows it.
+    fn compare(&self, log: &Log) -> Result<Comparison, StorageError> {
         if self.appends.is_empty() && self.truncated.is_empty() {
-            return Ok((true, None));
+            return Ok(Comparison::Matches);
         }
+
         let end_offset = log.log_end_offset();
-        let Some(journalled) = self.last_below(end_offset) else { return Ok((true, None)) };
+        let Some(journalled) = self.last_below(end_offset) else { return Ok(Comparison::Matches) };
         let (stored, is_inactive) = match log.segments.valid_batch(journalled.last_offset().min(end_offset - 1)) {
             Ok(Some(found)) => found,
             Err(error) if !error.is_damaged_batch() => return Err(error),
             // Another program writes only valid batches.
-            _ => return Ok((true, None)),
+            _ => return Ok(Comparison::Matches),
         };
+
         // Compaction can have removed the batch. Then this is a later one.
         if stored.base_offset > journalled.last_offset() || self.contains(&stored, is_inactive) {
-            return Ok((true, None));
+            return Ok(Comparison::Matches);
         }
+
         let mut held = HashSet::default();
         let from = self.appends.first().map_or(0, |(first, _)| first.base_offset);
         log.for_each_batch(from.max(log.local_log_start_offset()), end_offset, &mut |header, _| {
             held.insert((header.last_offset(), header.crc));
         })?;
-        Ok((false, self.not_in(&held)))
+        Ok(Comparison::Differs { replaced: self.not_in(&held) })
     }
 }
 
@@ -246,17 +265,20 @@ impl Log {
         if header.last_offset() < self.log_end_offset() {
             return;
         }
+
         let header = &header.following(self.log_end_offset());
         let config = self.state.config.load();
         let now_ms = self.state.context.host.clock.now_ms();
         let marker = read_end_txn(&bytes).ok().flatten();
         let size = bytes.len();
+
         let batch = writer.tail_batch(self.log_end_offset(), header, bytes, &config, now_ms);
         self.state.push(vec![batch]);
         self.state.aborted.add(writer.producers.record(header, marker));
         self.state.epochs.write().assign(header.partition_leader_epoch, header.base_offset);
         self.state.offsets.note_replayed(header.next_offset());
         self.state.backlog.add_ready(size);
+
         recovery.replayed_batches += 1;
         recovery.replayed_bytes += size as u64;
     }

@@ -28,6 +28,7 @@ pub(in crate::log) fn lose_history(dir: &PartitionDir) {
     let file = dir.disk().open(&dir.path.join(names::PRODUCER_HISTORY), host::OpenMode::ReadWrite);
     let emptied = file.and_then(|file| file.set_len(0).and_then(|()| file.sync_data()));
     let error = emptied.and_then(|()| dir.disk().sync_dir(&dir.path)).err().map(tracing::field::display);
+
     tracing::warn!(
         dir = %dir.path.display(), error,
         "no intact snapshot has the producers of the deleted records. Unless another replica has them, a retry can appear twice"
@@ -52,6 +53,7 @@ impl Log {
     /// A disk error, or `Closed` after a deletion.
     pub fn store_history(&self, snapshot: Vec<ProducerEntry>) -> Result<(), StorageError> {
         self.segments.store_producers(&self.dir().join(names::PRODUCER_HISTORY), snapshot.clone())?;
+
         let mut writer = self.writer.lock();
         writer.producers.add_history(&sequences_below(snapshot, self.log_end_offset()));
         writer.expects_retries = true;
@@ -61,12 +63,12 @@ impl Log {
 
     /// Returns the ids of the current producers that the history has too.
     pub(super) fn producers_with_history(&self) -> HashSet<i64> {
-        let load = || {
-            producer_snapshot::load(self.segments.partition_dir().disk(), &self.dir().join(names::PRODUCER_HISTORY))
-                .ok()
-                .flatten()
-        };
-        let history = if self.producer_count() > 0 { load() } else { None };
+        if self.producer_count() == 0 {
+            return HashSet::default();
+        }
+
+        let path = self.dir().join(names::PRODUCER_HISTORY);
+        let history = producer_snapshot::load(self.segments.partition_dir().disk(), &path).ok().flatten();
         history.iter().flatten().map(|entry| entry.producer_id).filter(|id| self.has_producer(*id)).collect()
     }
 
@@ -78,11 +80,13 @@ impl Log {
         if offset <= self.segments.first_base_offset() {
             return true;
         }
+
         let Err(error) = self.keep_producers_at(offset) else { return true };
         // All replicas can be full at once, so no other one may have these producers.
         if error.is_disk_full() && self.producer_count() > 0 {
             return false;
         }
+
         tracing::warn!(log = %self.state.id, %error, "cannot restore a producer snapshot before its records leave the disk");
         self.segments.mark_snapshot_lost(offset);
         true

@@ -49,10 +49,13 @@ impl Log {
         let Some(mut earlier) = self.writer.lock().begin_search(retry) else {
             return Ok(None);
         };
+        // The search reads the disk, so it runs on a copy, without `writer`.
         let searched = self.search_backwards(&mut earlier, retry);
+
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Leader, leader_epoch)?;
         searched?;
+
         let Some(current) = writer.producers.earlier_batches(retry) else { return Ok(None) };
         *current = earlier;
         if let Some(duplicate) = current.duplicate(retry) {
@@ -70,13 +73,13 @@ impl Log {
             // Compaction can leave a step without batches, so `end` alone would not advance.
             let end = end.min(start);
             start = (end - step).max(self.local_log_start_offset());
-            match self.headers_in(start..end, &mut budget)?.filter(|_| start < end) {
-                Some(headers) => {
+            match self.headers_in(start..end, &mut budget)? {
+                Some(headers) if start < end => {
                     for header in headers.iter().rev() {
                         earlier.add(header, retry);
                     }
                 }
-                None => earlier.give_up(),
+                _ => earlier.give_up(),
             }
             step = STEP_OFFSETS_MAX.min(step * 2);
         }
@@ -87,12 +90,14 @@ impl Log {
     fn headers_in(&self, offsets: Range<i64>, budget: &mut usize) -> Result<Option<Vec<BatchHeader>>, StorageError> {
         /// Even a read without batches costs a lookup in the index.
         const READ_COST_BYTES: usize = 4096;
+
         let mut headers = Vec::new();
         let mut next = offsets.start;
         while next < offsets.end {
             let run = self.read_whole_run(next, offsets.end, Load::Verified)?.unwrap_or_default();
             let Some(rest) = budget.checked_sub(run.len() + READ_COST_BYTES) else { return Ok(None) };
             *budget = rest;
+
             let known = headers.len();
             let read = Batches::new(&run).map_while(Result::ok).map(|(header, _)| header);
             headers.extend(read.filter(|header| (next..offsets.end).contains(&header.last_offset())));

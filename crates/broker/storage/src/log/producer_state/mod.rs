@@ -75,11 +75,13 @@ impl Log {
         if !self.is_truncating() {
             writer.take_snapshot(self.log_end_offset());
         }
+
         let count = writer.snapshots.partition_point(|snapshot| snapshot.offset <= destaged_end);
         let later = writer.snapshots.split_off(count);
         let due = std::mem::replace(&mut writer.snapshots, later);
         let version = self.segments.version();
         drop(writer);
+
         self.segments.store_snapshots(due, version)
     }
 
@@ -104,6 +106,7 @@ impl Log {
         let (start, mut producers) =
             newest_snapshot(self.segments.partition_dir(), &offsets, first..=end_offset, &segments, is_compacted)
                 .unwrap_or((first.min(self.local_log_start_offset()), Producers::default()));
+
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
             producers.record(header, stored_marker(header, bytes));
         })?;
@@ -127,7 +130,7 @@ impl Log {
             for batch in Batches::new(&run) {
                 let (header, bytes) = batch.map_err(|fault| self.segments.damage_at(first, fault))?;
                 check_count(&header).map_err(|fault| self.segments.damage_at(first, fault))?;
-                if header.last_offset() < next || header.base_offset >= to && !header.is_legacy() {
+                if header.last_offset() < next || (header.base_offset >= to && !header.is_legacy()) {
                     return Err(self.segments.damage_at(first, MISPLACED));
                 }
                 on_batch(&header, bytes);
@@ -181,7 +184,10 @@ impl Log {
 
     /// Returns the producer of the oldest open transaction, which holds back the last stable offset.
     pub fn oldest_open_transaction(&self) -> Option<ProducerEntry> {
-        self.state.offsets.has_unstable().then(|| self.writer.lock().producers.oldest_open_transaction())?
+        if !self.state.offsets.has_unstable() {
+            return None;
+        }
+        self.writer.lock().producers.oldest_open_transaction()
     }
 
     /// Returns the last record of each producer.
@@ -208,14 +214,16 @@ impl Log {
     fn remove_producers(&self, remove: impl FnOnce(&mut Producers) -> usize) -> usize {
         let mut with_history = self.producers_with_history();
         let count = remove(&mut self.writer.lock().producers);
-        if count > 0 {
-            with_history.retain(|id| !self.has_producer(*id));
-            if let Err(error) = self.segments.forget_history(&with_history) {
-                tracing::warn!(log = %self.state.id, %error, "cannot remove expired producers, so the next start loads them again");
-            }
-            // The shutdown must replace the snapshot of an idle log too, or the next start loads these producers.
-            self.segments.set_finished(false);
+        if count == 0 {
+            return 0;
         }
+
+        with_history.retain(|id| !self.has_producer(*id));
+        if let Err(error) = self.segments.forget_history(&with_history) {
+            tracing::warn!(log = %self.state.id, %error, "cannot remove expired producers, so the next start loads them again");
+        }
+        // The shutdown must replace the snapshot of an idle log too, or the next start loads these producers.
+        self.segments.set_finished(false);
         count
     }
 }
@@ -224,7 +232,10 @@ impl Log {
 /// transaction index: only an index with a valid checksum knows the outcome. If the transaction stayed open, a later
 /// abort would hide its records.
 pub(super) fn stored_marker(header: &BatchHeader, bytes: &[u8]) -> Option<EndTxn> {
-    let marker = header.is_control().then(|| verify(bytes).and_then(|_| read_end_txn(bytes)))?;
+    if !header.is_control() {
+        return None;
+    }
+    let marker = verify(bytes).and_then(|_| read_end_txn(bytes));
     marker.unwrap_or(Some(EndTxn { committed: true, coordinator_epoch: -1 }))
 }
 
@@ -242,6 +253,7 @@ pub(super) fn newest_snapshot(
         producers.add_history(&load_history(partition_dir, offset));
         (offset, producers)
     };
+
     let start = *within.start();
     let mut deleted = Vec::new();
     for offset in offsets.iter().rev().filter(|offset| within.contains(offset)) {
@@ -253,10 +265,12 @@ pub(super) fn newest_snapshot(
         }
         deleted = sequences_below(entries, start);
     }
+
     if start > 0 && producer_snapshot::load(partition_dir.disk(), &snapshot_path(partition_dir, start)).is_err() {
         lose_history(partition_dir);
     }
-    Some(with_history(start, &deleted)).filter(|(_, producers)| producers.entry_count() > 0)
+    let (offset, producers) = with_history(start, &deleted);
+    if producers.entry_count() > 0 { Some((offset, producers)) } else { None }
 }
 
 /// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended.

@@ -46,6 +46,7 @@ impl Log {
         if !self.is_below_tail(from) {
             return Ok(Aborted { entries: recent, ..Aborted::default() });
         }
+
         let mut found = match self.segments.retry_if_replaced(|| self.segments.find_in_indexes(from, to))? {
             Some(entries) => Aborted { entries, ..Aborted::default() },
             None => self.segments.repeat_until_unchanged(|| self.find_in_markers(from, to))?,
@@ -61,26 +62,16 @@ impl Log {
         if !self.is_below_tail(from) {
             return Ok(Some(recent));
         }
-        Ok(self
-            .segments
-            .retry_if_replaced(|| self.segments.find_in_indexes(from, to))?
-            .map(|indexed| merged(indexed, recent)))
+
+        let indexed = self.segments.retry_if_replaced(|| self.segments.find_in_indexes(from, to))?;
+        Ok(indexed.map(|indexed| merged(indexed, recent)))
     }
 
     /// Reads the batches from `from` on, until each transaction with records below `to` has ended.
     fn find_in_markers(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         let mut scan = MarkerScan::default();
         let is_done = |scan: &MarkerScan| scan.decided_end() >= to;
-        let scanned = self.segments.since(from).iter().try_for_each(|segment| {
-            if is_done(&scan) || segment.next_offset() <= from {
-                return Ok(());
-            }
-            segment.borrow_file(|| {
-                let first = if segment.base_offset() < from { segment.locate(from, segment.size())? } else { None };
-                segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done)
-            })?;
-            if is_done(&scan) { Ok(()) } else { self.segments.check_continues(segment) }
-        });
+        let scanned = self.scan_segments(&mut scan, from, &is_done);
         let damage = match scanned {
             Err(damage @ SegmentError::Corrupt { .. }) => Some(damage.into()),
             scanned => scanned.map(|()| None)?,
@@ -88,9 +79,33 @@ impl Log {
         if damage.is_none() && !is_done(&scan) {
             self.scan_newest(&mut scan, from)?;
         }
+
         scan.aborted.retain(|entry| entry.concerns(from, to));
-        let undecided = (damage.is_some() || !is_done(&scan)).then(|| scan.decided_end());
+        let undecided = if damage.is_some() || !is_done(&scan) { Some(scan.decided_end()) } else { None };
         Ok(Aborted { entries: scan.aborted, undecided, damage })
+    }
+
+    /// Scans the segments from `from` on, until the scan is done.
+    fn scan_segments(
+        &self,
+        scan: &mut MarkerScan,
+        from: i64,
+        is_done: &dyn Fn(&MarkerScan) -> bool,
+    ) -> Result<(), SegmentError> {
+        for segment in &self.segments.since(from) {
+            if is_done(scan) || segment.next_offset() <= from {
+                continue;
+            }
+
+            segment.borrow_file(|| {
+                let first = if segment.base_offset() < from { segment.locate(from, segment.size())? } else { None };
+                segment.scan_markers(scan, first.map_or(0, |first| first.position), is_done)
+            })?;
+            if !is_done(scan) {
+                self.segments.check_continues(segment)?;
+            }
+        }
+        Ok(())
     }
 
     /// Continues a scan of the segments with the batches that they lacked, but not below `from`.
@@ -112,11 +127,14 @@ impl Log {
             let was_truncating = self.is_truncating();
             let slice = self.read(request)?;
             // A truncation removes aborted transactions before it lowers the last stable offset.
-            let Some(end) = slice.end_offset().filter(|_| !was_truncating) else {
-                return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
+            let end = match slice.end_offset() {
+                Some(end) if !was_truncating => end,
+                _ => return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new())),
             };
+
             let decided = self.aborted_between(request.offset, end);
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
+
             // After a change, the entries may be gone, although the slice still refers to their records.
             let has_changed = self.segments.version().have_batches_changed_since(version) || self.is_truncating();
             if !has_changed && self.local_log_start_offset() <= request.offset {
@@ -133,7 +151,10 @@ impl Log {
     ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
         let Some(undecided) = undecided else { return Ok((slice, entries)) };
         let data = if undecided > request.offset { self.read_visible(request, undecided)? } else { SliceData::Empty };
-        damage.filter(|_| data.is_empty()).map_or(Ok((LogSlice { data, ..slice }, entries)), Err)
+        match damage {
+            Some(damage) if data.is_empty() => Err(damage),
+            _ => Ok((LogSlice { data, ..slice }, entries)),
+        }
     }
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.

@@ -63,6 +63,7 @@ impl Log {
             if matches!(data, SliceData::Empty) {
                 return Some(NextMessage::Absent);
             }
+
             let header = BatchHeader::parse(&start_of(&data, HEADER_BYTES)?).ok()?;
             if skipped == SKIPPED_BATCHES_MAX || self.has_messages(&header)? {
                 let timestamp = timestamp_at(offset, &header, &data);
@@ -70,13 +71,12 @@ impl Log {
                 let is_unstable = header.is_transactional()
                     && offset <= header.base_offset
                     && header.base_offset == self.last_stable_offset();
-                let unstable = NextMessage::Unstable { timestamp, offset: header.base_offset, producer_id };
-                return Some(if is_unstable {
-                    unstable
-                } else {
-                    NextMessage::At { timestamp, offset: offset.max(header.base_offset) }
-                });
+                if is_unstable {
+                    return Some(NextMessage::Unstable { timestamp, offset: header.base_offset, producer_id });
+                }
+                return Some(NextMessage::At { timestamp, offset: offset.max(header.base_offset) });
             }
+
             offset = header.next_offset();
             skipped += 1;
         }
@@ -88,24 +88,29 @@ impl Log {
         let mut keys = Vec::new();
         let mut bytes_left = 2 * DECODED_BYTES_MAX;
         let mut stored = None;
-        while keys.len() < count_max
-            && let Some(last) = offset.checked_sub(1)
-            && let Some(batch) = &if self.is_below_tail(last) {
-                stored
-                    .get_or_insert_with(|| self.batches_before(offset, count_max - keys.len()))
-                    .as_mut()
-                    .and_then(Vec::pop)
+        while keys.len() < count_max {
+            let Some(last) = offset.checked_sub(1) else { break };
+            let batch = if self.is_below_tail(last) {
+                let batches = stored.get_or_insert_with(|| self.batches_before(offset, count_max - keys.len()));
+                batches.as_mut().and_then(Vec::pop)
             } else {
                 self.batch_at(last).and_then(|data| start_of(&data, data.len()))
+            };
+            let Some(batch) = batch else { break };
+            let Ok(header) = BatchHeader::parse(&batch) else { break };
+            if header.base_offset > last {
+                break;
             }
-            && let Some(header) = BatchHeader::parse(batch).ok().filter(|header| header.base_offset <= last)
-            && let Ok(decoded) = records(batch, bytes_left)
-        {
+
+            let Ok(decoded) = records(&batch, bytes_left) else { break };
             for record in decoded.map_while(Result::ok) {
                 let bytes: usize = record.key.iter().chain(&record.value).map(|field| field.len()).sum();
                 bytes_left = bytes_left.saturating_sub(bytes);
-                keys.extend((!header.is_control() && keys.len() < count_max).then_some(record.key));
+                if !header.is_control() && keys.len() < count_max {
+                    keys.push(record.key);
+                }
             }
+
             if bytes_left == 0 {
                 break;
             }
@@ -132,19 +137,22 @@ impl Log {
         if !has_records || !header.is_transactional() {
             return Some(has_records);
         }
+
         let aborted = self.aborted_transactions(header.base_offset, header.next_offset()).ok()?;
-        Some(!aborted.iter().any(|transaction| {
+        let is_aborted = aborted.iter().any(|transaction| {
             transaction.producer_id == header.producer_id
                 && (transaction.first_offset..transaction.last_offset).contains(&header.base_offset)
-        }))
+        });
+        Some(!is_aborted)
     }
 
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
-        let segment = self.is_below_tail(offset).then(|| self.segments.holding(offset)).flatten();
+        let segment = if self.is_below_tail(offset) { self.segments.holding(offset) } else { None };
         let unused = segment.filter(|segment| !segment.has_open_file() || self.is_flushed());
         let read =
             self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });
+
         if let Some(segment) = unused {
             segment.release_file();
         }
@@ -172,13 +180,19 @@ pub fn timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> i64 
     if header.timestamp_type() == TimestampType::LogAppendTime || header.base_timestamp > header.max_timestamp {
         return header.max_timestamp;
     }
+
     let is_spread = header.max_timestamp.saturating_sub(header.base_timestamp) > SPREAD_MS_MAX;
     let needs_records = is_spread && offset > header.base_offset && header.size_in_bytes() <= DECODED_BYTES_MAX;
-    let of_record = || {
-        let batch = start_of(data, header.size_in_bytes())?;
-        let found =
-            records(&batch, DECODED_BYTES_MAX).ok()?.map_while(Result::ok).find(|record| record.offset >= offset);
-        Some(found?.timestamp)
-    };
-    needs_records.then(of_record).flatten().unwrap_or(header.base_timestamp)
+    if !needs_records {
+        return header.base_timestamp;
+    }
+    record_timestamp_at(offset, header, data).unwrap_or(header.base_timestamp)
+}
+
+/// Decodes the first batch of `data`, and returns the timestamp of its first record from `offset` on.
+fn record_timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> Option<i64> {
+    let batch = start_of(data, header.size_in_bytes())?;
+    let mut decoded = records(&batch, DECODED_BYTES_MAX).ok()?.map_while(Result::ok);
+    let found = decoded.find(|record| record.offset >= offset)?;
+    Some(found.timestamp)
 }

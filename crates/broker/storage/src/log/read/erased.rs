@@ -34,6 +34,7 @@ impl Log {
         let Some(hidden) = self.hidden() else { return self.read_intact(request, limit) };
         let request = ReadRequest { max_bytes: request.max_bytes.min(RUN_BYTES), ..*request };
         let Some(run) = self.load(self.read_intact(&request, limit)?)? else { return Ok(SliceData::Empty) };
+
         let mut batches =
             remaining(&run, |batch| self.erase_stored(&hidden.partitions[&self.state.id.partition], batch));
         let first = batches.next().transpose().map_err(|fault| self.segments.damage_at(request.offset, fault))?;
@@ -66,6 +67,7 @@ impl Log {
         let erased = &topic.partitions[&self.state.id.partition];
         let erase = |batch: &[u8]| self.erase_in_turn(|bytes_max| erased.erase(batch, bytes_max));
         let batches: Vec<_> = remaining(&records, erase).collect::<Result<_, _>>()?;
+
         let is_unchanged = batches.iter().all(|batch| records.as_ptr_range().contains(&batch.as_ptr()));
         Ok(if is_unchanged { records } else { batches.concat().into() })
     }

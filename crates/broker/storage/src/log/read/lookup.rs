@@ -55,12 +55,11 @@ impl Log {
         // Read the tail first: batches evicted after this point are already in segments.
         let in_tail = self.in_tail(|batch| batch.max_timestamp >= timestamp);
         for segment in self.segments.since(from) {
-            if segment
-                .is_older_than(timestamp, from)
-                .inspect_err(|error| self.segments.suspect_after(error, &segment))?
-            {
+            let is_older = segment.is_older_than(timestamp, from);
+            if is_older.inspect_err(|error| self.segments.suspect_after(error, &segment))? {
                 continue;
             }
+
             let found = segment.find_timestamp(timestamp, from, segment.size(), *DECOMPRESSED_BYTES_MAX);
             if let Some(found) = found.inspect_err(|error| self.segments.suspect_after(error, &segment))? {
                 let timestamp = found.timestamp;
@@ -69,6 +68,7 @@ impl Log {
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
             }
         }
+
         for batch in &in_tail {
             let wanted = |found: &TimestampOffset| found.timestamp >= timestamp && found.offset >= from;
             if let Some(found) = find_in(batch, wanted)? {
@@ -97,9 +97,11 @@ impl Log {
     fn max_from(&self, start: i64) -> Result<Option<TimestampOffset>, StorageError> {
         let from = self.segments.holding(start).map_or(0, |segment| segment.base_offset());
         // An empty batch keeps the timestamp of its former records.
-        let has_records = |batch: &TailBatch| BatchHeader::parse(&batch.bytes).is_ok_and(|it| it.records_count > 0);
+        let has_records =
+            |batch: &TailBatch| BatchHeader::parse(&batch.bytes).is_ok_and(|header| header.records_count > 0);
         let in_tail = self.in_tail(|batch| batch.last_offset >= from && has_records(batch));
         let mut max = in_tail.iter().map(|batch| batch.max_timestamp).max();
+
         for segment in self.segments.since(from) {
             let known = segment.max_timestamp().and_then(|known| segment.verify_times(start).map(|()| known));
             let known = known.inspect_err(|error| self.segments.suspect_after(error, &segment))?;

@@ -9,7 +9,7 @@ mod watch;
 use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::records::Batches;
+use protocol::records::{BatchError, Batches};
 
 pub use age::{NextMessage, timestamp_at};
 pub use watch::Watch;
@@ -65,7 +65,15 @@ impl Log {
     /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and
     /// removes its records and files. So the result counts only if the log still exists afterwards.
     fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
-        let result = (!self.is_deleted()).then(read).filter(|_| !self.is_deleted()).ok_or(ReadError::Deleted)?;
+        if self.is_deleted() {
+            return Err(ReadError::Deleted);
+        }
+
+        let result = read();
+        if self.is_deleted() {
+            return Err(ReadError::Deleted);
+        }
+
         if let Err(ReadError::Storage(error)) = &result {
             self.handle_disk_error(error);
         }
@@ -81,6 +89,7 @@ impl Log {
         if offset < log_start_offset || offset > log_end_offset {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
+
         let limit = match request.up_to {
             ReadLimit::LogEnd => log_end_offset,
             ReadLimit::Follower => self.state.offsets.fetchable_end(),
@@ -88,13 +97,12 @@ impl Log {
             ReadLimit::LastStable => last_stable_offset,
         };
         let wants_records = request.max_bytes > 0 || request.min_one_batch;
-        let read = || {
-            self.segments
-                .check_whole(offset)
-                .map_err(StorageError::from)
-                .and_then(|()| self.read_visible(&request, limit))
+        let read = || -> Result<SliceData, StorageError> {
+            self.segments.check_whole(offset)?;
+            self.read_visible(&request, limit)
         };
         let data = if offset < limit && wants_records { read() } else { Ok(SliceData::Empty) };
+
         // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
         let log_start_offset = self.local_log_start_offset();
         if offset < log_start_offset {
@@ -127,6 +135,7 @@ impl Log {
                 return Ok(read_tail(&tail, request, limit));
             }
         }
+
         match self.segments.retry_if_replaced(|| self.segments.read_file(request, limit))? {
             Some(data) => Ok(data),
             // A running truncation can hide batches too, and the read must not skip them.
@@ -143,6 +152,7 @@ impl Log {
         if is_below_tail && !has_offset {
             self.segments.retry_if_replaced(|| self.segments.verify_gap(request.offset))?;
         }
+
         match data {
             SliceData::File { pages, position, len, .. } if pages.is_doubted(&(position..position + len as u64)) => {
                 let request = ReadRequest { max_bytes: len.min(RUN_BYTES), ..*request };
@@ -159,12 +169,16 @@ impl Log {
         let SliceData::File { pages, mut check, position, len, .. } = data else { return Ok(data.len()) };
         let read = Load::Verified.read(&pages, position..position + len as u64, &check);
         let run = read.map_err(|source| StorageError::io(self.dir(), source))?;
+
         let mut end = position;
-        let checked = Batches::new(&run).try_for_each(|batch| {
+        let checked = Batches::new(&run).try_for_each(|batch| -> Result<(), BatchError> {
             let (_, bytes) = batch?;
-            check.feed(bytes).map(|()| end += bytes.len() as u64)
+            check.feed(bytes)?;
+            end += bytes.len() as u64;
+            Ok(())
         });
         pages.trust(&(position..end));
+
         let checked = checked.map_err(|fault| pages.segment.corrupt(end, fault));
         match checked.inspect_err(|error| pages.evict_damaged(error)) {
             Err(error) if end == position => Err(error.into()),
@@ -234,6 +248,7 @@ impl Log {
                 let read = load.read(&pages, positions.clone(), &check);
                 let bytes = read.map_err(|source| StorageError::io(self.dir(), source))?;
                 pages.consume(&positions);
+
                 if load != Load::Unverified
                     && let Err(fault) = check.feed(&bytes)
                 {
@@ -249,12 +264,8 @@ impl Log {
     pub fn corrupt_ranges(&self) -> Vec<Range<i64>> {
         let corrupt_ranges = self.segments.damaged().flat_map(|segment| self.segments.corrupt_ranges_of(&segment));
         let start = self.segments.first_expected_offset();
-        self.segments
-            .missing_start()
-            .into_iter()
-            .chain(corrupt_ranges)
-            .map(|range| range.offsets.start.max(start)..range.offsets.end)
-            .collect()
+        let all = self.segments.missing_start().into_iter().chain(corrupt_ranges);
+        all.map(|range| range.offsets.start.max(start)..range.offsets.end).collect()
     }
 }
 
@@ -263,6 +274,7 @@ impl SliceData {
     /// Can block on disk I/O.
     pub fn is_intact(&self) -> bool {
         let SliceData::File { pages, position, len, check, .. } = self else { return true };
+
         let mut check = check.clone();
         let end = position + *len as u64;
         let mut chunks = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));

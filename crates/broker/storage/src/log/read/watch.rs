@@ -63,6 +63,7 @@ impl Watchers {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
+
         let list = self.list.lock().clone();
         for watcher in list.iter().flat_map(|list| &list.watchers).filter(is_due) {
             (watcher.callback)();

@@ -71,18 +71,23 @@ impl Log {
         if !self.segments.may_be_compacted() {
             return Ok(None);
         }
+
         self.segments.retry_if_replaced(|| {
             let start = self.local_log_start_offset();
             let mut bytes = 0;
             for segment in self.segments.since(start) {
                 let (size, end) = segment.extent();
                 let position = |offset: i64| -> Result<u64, StorageError> {
-                    Ok(match offset {
-                        _ if offset <= segment.base_offset() => 0,
-                        _ if offset >= end => size,
-                        _ => segment.borrow_file(|| segment.locate(offset, size))?.map_or(size, |it| it.position),
-                    })
+                    if offset <= segment.base_offset() {
+                        return Ok(0);
+                    }
+                    if offset >= end {
+                        return Ok(size);
+                    }
+                    let located = segment.borrow_file(|| segment.locate(offset, size))?;
+                    Ok(located.map_or(size, |batch| batch.position))
                 };
+
                 bytes += position(end_offset)?.saturating_sub(position(start)?);
                 if end >= end_offset {
                     return Ok(Some(bytes));

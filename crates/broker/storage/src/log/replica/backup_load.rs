@@ -11,7 +11,7 @@ use crate::error::StorageError;
 use crate::files::names;
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::log::segments::snapshot_path;
-use crate::log::{AppendError, Log};
+use crate::log::{AppendError, Log, PendingAppend};
 use crate::producers::Producers;
 
 impl Log {
@@ -58,17 +58,20 @@ impl Log {
                 let end_offset = self.log_end_offset();
                 let leader_epoch = self.role_epoch().unwrap_or(0);
                 match self.append_fetched(rest.clone(), leader_epoch) {
+                    // The role has moved to a newer epoch since it was read.
                     Err(AppendError::Leadership(_)) if self.role_epoch() > Some(leader_epoch) => continue,
                     pending => appends.push(pending?),
                 }
+
                 if self.log_end_offset() <= end_offset {
-                    appends.iter().try_for_each(|pending| pending.wait())?;
+                    wait_for_all(&appends)?;
                     return Err(BatchError::InvalidRecord("a batch is incomplete, or has a future leader epoch").into());
                 }
                 rest = batches_above(&rest, self.log_end_offset());
             }
         }
-        appends.iter().try_for_each(|pending| pending.wait())?;
+
+        wait_for_all(&appends)?;
         self.raise_high_watermark(self.log_end_offset());
         Ok(())
     }
@@ -82,6 +85,7 @@ impl Log {
         if producers.is_empty() && self.producer_count() == 0 {
             return Ok(());
         }
+
         let end_offset = self.log_end_offset();
         self.state.context.work.checkpoint_and_wait()?;
         self.set_producers(&mut self.writer.lock(), Producers::from_snapshot(&producers));
@@ -101,6 +105,13 @@ impl Log {
         self.state.status.set_half_loaded(false);
         Ok(())
     }
+}
+
+fn wait_for_all(appends: &[PendingAppend]) -> Result<(), StorageError> {
+    for pending in appends {
+        pending.wait()?;
+    }
+    Ok(())
 }
 
 fn batches_above(run: &Bytes, offset: i64) -> Bytes {

@@ -56,6 +56,7 @@ impl Log {
         if offset >= committed_end || !self.segments.may_be_compacted() {
             return Ok(false);
         }
+
         // The truncation would complete the swap, which can add gaps.
         self.segments.complete_swap().inspect_err(|error| self.handle_disk_error(error))?;
         match self.has_gap_below(offset).inspect_err(|error| self.handle_disk_error(error)) {
@@ -69,12 +70,13 @@ impl Log {
     /// the leader's next `records`. An erasure alone never causes this, because it keeps each header.
     pub fn misses_compacted_records(&self, records: &[u8]) -> bool {
         let mut next = self.log_end_offset();
-        let mut batches = Batches::new(records).map_while(Result::ok);
-        let found = batches.find(|(header, _)| {
-            let expected = std::mem::replace(&mut next, header.next_offset());
-            header.base_offset > expected || may_lack_deletion(header)
-        });
-        found.is_some_and(|(_, batch)| self.segments.may_be_compacted() && verify(batch).is_ok())
+        for (header, batch) in Batches::new(records).map_while(Result::ok) {
+            if header.base_offset > next || may_lack_deletion(&header) {
+                return self.segments.may_be_compacted() && verify(batch).is_ok();
+            }
+            next = header.next_offset();
+        }
+        false
     }
 
     /// Returns whether a record is missing between the log start offset and `end_offset`.
@@ -89,6 +91,7 @@ impl Log {
                 }
                 next = next.max(header.next_offset());
             }
+            // The read has found no further batch, so the remaining offsets are a gap.
             if next == from {
                 return Ok(true);
             }

@@ -80,6 +80,7 @@ impl Log {
             // The copy would count as whole.
             return Err(StorageError::Truncating.into());
         }
+
         *self.moving.copy.lock() = Arc::downgrade(copy);
         loop {
             let version = self.segments.version();
@@ -89,6 +90,7 @@ impl Log {
             let last_deleted = self.state.epochs.read().last_deleted;
             copy.state.epochs.write().last_deleted =
                 last_deleted.filter(|last| last.start_offset + 1 == copy.local_log_start_offset());
+
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
             let read = self.read_whole_run(offset, limit, Load::Verified);
@@ -102,6 +104,7 @@ impl Log {
                 // These records can follow others than the copy has.
                 continue;
             }
+
             let Some(records) = records else { return Ok(0) };
             self.flush_copied(&records).inspect_err(|error| self.handle_disk_error(error))?;
             copy.append_copy(&records)?.wait()?;
@@ -153,7 +156,10 @@ impl Log {
     /// log. A single replica keeps its leader epoch, so the copy would not notice that.
     fn flush_copied(&self, records: &[u8]) -> Result<(), StorageError> {
         let end_offset = Batches::new(records).flatten().last().map_or(0, |(header, _)| header.next_offset());
-        if end_offset > self.durable_end_offset() { self.flush() } else { Ok(()) }
+        if end_offset > self.durable_end_offset() {
+            self.flush()?;
+        }
+        Ok(())
     }
 
     /// Continues with the producer state of the copy that has become this log. A snapshot contains only the last batch
@@ -187,9 +193,11 @@ impl Log {
     pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         self.state.check_usable()?;
+
         let (records, batches) =
             missing(&self.without_erased(records.clone())?, self.log_end_offset(), self.is_empty())?;
         self.state.check_fits_journal(records.len())?;
+
         let now_ms = self.state.context.host.clock.now_ms();
         Ok(self.append_final(&mut writer, records, &batches, &self.state.config.load(), now_ms)?)
     }
@@ -207,6 +215,7 @@ fn missing(records: &Bytes, offset: i64, is_empty: bool) -> Result<(Bytes, Vec<C
             start += bytes.len();
             continue;
         }
+
         let header = header.following(next_offset);
         check_follows(&header, next_offset, is_empty && batches.is_empty())?;
         next_offset = header.next_offset();

@@ -33,7 +33,8 @@ impl Log {
     pub fn batch_with_epoch(&self, offset: i64) -> Result<Option<BatchHeader>, StorageError> {
         let in_tail =
             self.state.tail.read().since(offset).next().and_then(|batch| BatchHeader::parse(&batch.bytes).ok());
-        match self.segments.stored_batch(offset).map(|stored| stored.map(|(batch, _)| batch).or(in_tail)) {
+        let found = self.segments.stored_batch(offset).map(|stored| stored.map(|(batch, _)| batch).or(in_tail));
+        match found {
             Ok(Some(batch)) if batch.partition_leader_epoch >= 0 => Ok(Some(batch)),
             Err(error) if error.disk_error().is_some() => Err(error),
             Err(_) => {
@@ -49,8 +50,10 @@ impl Log {
     pub(in crate::log) fn true_epoch(&self, batch: &BatchHeader) -> Option<i32> {
         let stored = batch.partition_leader_epoch;
         let listed = self.listed_epoch(batch.last_offset()).filter(|listed| *listed != stored);
-        let epoch = || listed.or_else(|| self.higher_epoch_around(batch)).unwrap_or(stored);
-        (batch.last_offset() >= self.local_log_start_offset()).then(epoch)
+        if batch.last_offset() < self.local_log_start_offset() {
+            return None;
+        }
+        Some(listed.or_else(|| self.higher_epoch_around(batch)).unwrap_or(stored))
     }
 
     /// Returns the epoch before and after a batch, if it is the same and above the batch's own. Epochs never fall, but

@@ -91,7 +91,9 @@ impl Leadership {
 
     /// Starts a role. Fails if the leader epoch is older than the current one.
     pub(super) fn begin(&mut self, role: Role, epoch: i32) -> Result<(), LeadershipError> {
-        if let Some((_, current)) = self.current.filter(|(_, current)| epoch < *current) {
+        if let Some((_, current)) = self.current
+            && epoch < current
+        {
             return Err(LeadershipError::OldEpoch { epoch, current });
         }
         self.current = Some((role, epoch));

@@ -47,20 +47,23 @@ impl Log {
 
     fn lead(self: &Arc<Self>, leader_epoch: i32, has_followers: bool) -> Result<(), LeadershipError> {
         let mut writer = self.writer.lock();
-        let replicated_end = has_followers.then(|| self.high_watermark_of(&writer));
+        let replicated_end = if has_followers { Some(self.high_watermark_of(&writer)) } else { None };
         if self.is_truncating() {
             return Err(LeadershipError::Truncating);
         }
+
         let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
         writer.leadership.begin(Role::Leader, leader_epoch)?;
         self.state.status.note_role();
         if is_new_epoch {
             writer.producers.allow_searches();
         }
+
         let high_watermark = self.high_watermark();
         self.state.begin_epoch(leader_epoch);
         self.state.offsets.set_replicated_end(replicated_end);
         drop(writer);
+
         self.announce_if_above(high_watermark);
         Ok(())
     }
@@ -104,7 +107,12 @@ impl Log {
     /// truncation has begun and is not complete.
     pub fn fence_truncations(&self, leader_epoch: i32) -> bool {
         let leadership = &mut self.writer.lock().leadership;
-        leadership.is_follower() && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
+        if !leadership.is_follower() {
+            return false;
+        }
+
+        let is_fenced = leadership.begin(Role::Follower, leader_epoch).is_ok();
+        is_fenced && self.is_truncating()
     }
 
     /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its

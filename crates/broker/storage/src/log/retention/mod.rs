@@ -38,11 +38,14 @@ impl Log {
         let committed_end = self.known_high_watermark();
         let RetentionFacts { segments, unwritten, bounds } = self.segments.retention_facts(committed_end, now_ms);
         let extents = extents(&segments, &unwritten);
+
         let is_current = self.state.context.has_current_settings();
         let config = self.state.config.load();
         let rules = if is_current { config.local_retention.unwrap_or(config.retention) } else { RetentionRules::KEEP };
+
         let largest = |number: usize| {
-            let unwritten = unwritten.max_timestamp.filter(|_| number + 1 == segments.len());
+            let is_active = number + 1 == segments.len();
+            let unwritten = if is_active { unwritten.max_timestamp } else { None };
             match segments[number].largest_timestamp()?.max(unwritten.unwrap_or(i64::MIN)) {
                 // The tier keeps these records longer, so a producer's wrong clock need not fill the disk
                 // (KAFKA-20609).
@@ -55,11 +58,19 @@ impl Log {
             let segment = segments.get(expired.count()).map(|segment| segment.base_offset());
             tracing::warn!(log = %self.state.id, segment, "a timestamp in the future keeps this segment from expiring");
         }
+
         let end_of = |expired: Expired| extents[..expired.count()].last().map(|last| last.end_offset);
-        let rolls_at = end_of(expired).filter(|_| expired.count() == extents.len());
-        let limit = config.local_retention.map_or(i64::MAX, |_| self.state.tier.stored_end().max(bounds.log_start));
+        let rolls_at = if expired.count() == extents.len() { end_of(expired) } else { None };
+        let is_tiered = config.local_retention.is_some();
+        let limit = if is_tiered { self.state.tier.stored_end().max(bounds.log_start) } else { i64::MAX };
         let expired = expired.below(&extents, limit);
-        let Some(start) = end_of(expired).or(rolls_at.map(|_| bounds.log_start)) else { return Ok(None) };
+
+        let start = match end_of(expired) {
+            Some(end) => end,
+            // No segment may go yet, but the active one must end.
+            None if rolls_at.is_some() => bounds.log_start,
+            None => return Ok(None),
+        };
         Ok(Some(RetentionPlan {
             expired,
             start,
@@ -77,6 +88,7 @@ impl Log {
         {
             return Ok(None);
         }
+
         // A start without a snapshot would keep `drop_expired_segments` from choosing a lower one that frees space.
         if !self.reserve_snapshot(plan.start) {
             return Ok(None);
@@ -91,9 +103,13 @@ impl Log {
         let Some(plan) = self.plan_retention(now_ms)? else { return Ok(0) };
         let start = plan.start.min(self.state.deletable_end());
         let bases = self.segments.base_offsets();
-        if let Some(base) = bases.into_iter().rev().find(|base| *base <= start && self.reserve_snapshot(*base)) {
-            self.state.raise_start(base);
+        for base in bases.into_iter().rev() {
+            if base <= start && self.reserve_snapshot(base) {
+                self.state.raise_start(base);
+                break;
+            }
         }
+
         self.drop_segments_below_start()
     }
 
@@ -114,6 +130,7 @@ fn extents(segments: &[Arc<Segment>], unwritten: &Unwritten) -> Vec<SegmentExten
     let ends = segments.iter().skip(1).map(|segment| segment.base_offset()).chain([unwritten.end_offset]);
     let extent = |(segment, end_offset): (&Arc<Segment>, i64)| SegmentExtent { size: segment.size(), end_offset };
     let mut extents: Vec<SegmentExtent> = segments.iter().zip(ends).map(extent).collect();
+
     if let Some(active) = extents.last_mut() {
         active.size += unwritten.bytes;
     }

@@ -86,6 +86,7 @@ pub(super) fn expired<E>(
     if !rules.delete {
         return Ok(Expired { below_start, ..Expired::default() });
     }
+
     let by_size = count_by_size(segments, below_start, rules, bounds);
     let mut by_age = 0;
     let mut is_next_in_future = false;
@@ -110,6 +111,7 @@ fn count_by_size(segments: &[SegmentExtent], from: usize, rules: &RetentionRules
     let Some(bytes_max) = rules.bytes else { return 0 };
     let expired_bytes: u64 = segments[..from].iter().map(|segment| segment.size).sum();
     let Some(mut excess) = bounds.size.saturating_sub(expired_bytes).checked_sub(bytes_max) else { return 0 };
+
     let too_much = |number: usize| {
         let fits = segments[number].size <= excess;
         excess = excess.saturating_sub(segments[number].size);
@@ -122,12 +124,12 @@ fn count_while<E>(
     segments: &[SegmentExtent],
     from: usize,
     bounds: &LogBounds,
-    mut goes: impl FnMut(usize) -> Result<bool, E>,
+    mut is_expired: impl FnMut(usize) -> Result<bool, E>,
 ) -> Result<usize, E> {
     let mut count = 0;
     for (number, segment) in segments.iter().enumerate().skip(from) {
         let empty_and_active = number + 1 == segments.len() && segment.size == 0;
-        if empty_and_active || segment.end_offset > bounds.high_watermark || !goes(number)? {
+        if empty_and_active || segment.end_offset > bounds.high_watermark || !is_expired(number)? {
             break;
         }
         count += 1;

@@ -49,6 +49,7 @@ impl Log {
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
         let named = self.segments.partition_dir().disk().sync_dir(&self.state.context.dir);
         named.map_err(|source| StorageError::io(&self.state.context.dir, source))?;
+
         if let Some(lsn) = self.submit_start(offset)? {
             self.state.context.journal.wait_durable(lsn)?;
         }
@@ -64,7 +65,9 @@ impl Log {
         if self.local_log_start_offset() >= offset {
             return Ok(None);
         }
-        writer.last_start = Some(self.state.context.journal.submit(self.entry(EntryKind::Start, offset))?);
-        Ok(writer.last_start)
+
+        let lsn = self.state.context.journal.submit(self.entry(EntryKind::Start, offset))?;
+        writer.last_start = Some(lsn);
+        Ok(Some(lsn))
     }
 }

@@ -51,6 +51,7 @@ impl Log {
         if producers.has_merged_from(offset.max(self.high_watermark())) {
             producers = self.rebuild_producers(offset)?;
         }
+
         let mut producers = Producers::from_snapshot(&producers.to_base_snapshot(offset));
         producers.add_history(&load_history(self.segments.partition_dir(), offset));
         Ok(producers.to_base_snapshot(offset))
@@ -90,6 +91,7 @@ impl Log {
         let Some(snapshot) = load_whole(disk, &self.base_snapshot_path(offset))? else {
             return Ok(Producers::default());
         };
+
         self.segments.create_first_segment()?;
         self.segments.set_finished(false);
         store_whole(disk, &snapshot_path(self.segments.partition_dir(), offset), &snapshot)?;
@@ -101,16 +103,19 @@ impl Log {
         if self.lacks_history() && !copy.lacks_history() {
             lose_history(copy.segments.partition_dir());
         }
+
         let offset = copy.local_log_start_offset();
         if offset == 0 || !copy.is_empty() || copy.producer_count() > 0 {
             return Ok(());
         }
+
         let is_tiered = self.state.config.load().local_retention.is_some();
         let snapshot =
             if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.base_snapshot_at(offset)? };
         if snapshot.is_empty() {
             return Ok(());
         }
+
         copy.store_base_snapshot(offset, snapshot)?;
         copy.truncate_copy_fully(offset)
     }
@@ -124,6 +129,7 @@ impl Log {
         if !removes_batches || self.segments.partition_dir().load_snapshot(offset).is_some() {
             return Ok(());
         }
+
         let producers = self.rebuild_producers(offset)?.to_full_snapshot();
         self.segments.store_producers(&snapshot_path(self.segments.partition_dir(), offset), producers)
     }
@@ -138,6 +144,7 @@ impl Log {
         let Some(range) = self.corrupt_ranges().into_iter().rfind(|range| range.start < stored_end) else {
             return Ok(());
         };
+
         let next_segment = self.segments.base_offsets().into_iter().find(|base| *base >= range.end);
         self.advance_log_start(next_segment.map_or(stored_end, |base| base.min(stored_end)))
     }
@@ -152,12 +159,14 @@ impl Log {
             let segments = self.segments.since(offset);
             let parts = segments.iter().map(|segment| segment.borrow_file(|| part_of(segment, offset)));
             let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+
             for (part, next) in parts.iter_mut().zip(segments.iter().skip(1)) {
                 part.end_offset = next.base_offset();
             }
             if let Some(active) = parts.last_mut() {
                 let tail = self.state.tail.read();
-                active.bytes += tail.since(active.end_offset.max(offset)).map(|it| it.bytes.len() as u64).sum::<u64>();
+                let unwritten = tail.since(active.end_offset.max(offset));
+                active.bytes += unwritten.map(|batch| batch.bytes.len() as u64).sum::<u64>();
             }
             Ok(parts)
         })
@@ -166,11 +175,14 @@ impl Log {
 
 fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
     let (size, end_offset) = segment.extent();
-    let position = match (offset > segment.base_offset()).then(|| segment.locate(offset, size)) {
-        Some(Ok(first)) => first.map_or(size, |first| first.position),
-        // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
-        Some(Err(_)) => size.saturating_sub(1),
-        None => 0,
+    let position = if offset > segment.base_offset() {
+        match segment.locate(offset, size) {
+            Ok(first) => first.map_or(size, |first| first.position),
+            // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
+            Err(_) => size.saturating_sub(1),
+        }
+    } else {
+        0
     };
     let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
     Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })

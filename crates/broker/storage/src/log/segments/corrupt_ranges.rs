@@ -62,18 +62,22 @@ impl LogSegments {
         let Some(segment) = self.holding(offset) else {
             return Ok(());
         };
+
         self.check_end(&segment)?;
         let mut corrupt_ranges = self.missing_start().into_iter().chain(self.corrupt_ranges_of(&segment));
-        corrupt_ranges
-            .find(|range| range.offsets.contains(&offset))
-            .map_or(Ok(()), |range| Err(segment.refusal(&range)))
+        match corrupt_ranges.find(|range| range.offsets.contains(&offset)) {
+            Some(range) => Err(segment.refusal(&range)),
+            None => Ok(()),
+        }
     }
 
     /// Fails if records are missing between a segment and the next one. They can include the markers of transactions.
     pub(crate) fn check_continues(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
         self.check_end(segment)?;
-        let missing = self.corrupt_ranges_of(segment).pop().filter(|range| range.positions.is_empty());
-        missing.map_or(Ok(()), |range| Err(segment.refusal(&range)))
+        match self.corrupt_ranges_of(segment).pop() {
+            Some(range) if range.positions.is_empty() => Err(segment.refusal(&range)),
+            _ => Ok(()),
+        }
     }
 
     /// Compares the end of a segment with the next segment, once.
@@ -84,6 +88,7 @@ impl LogSegments {
         if segment.is_writable() || segment.findings().is_some() || !is_served {
             return Ok(());
         }
+
         let (size, end) = segment.extent();
         let offsets = match segment.borrow_file(|| segment.end_below(end)) {
             Ok(stored_end) => stored_end..end,
@@ -92,14 +97,18 @@ impl LogSegments {
             Err(SegmentError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error),
         };
-        let range = |offsets: Range<i64>| CorruptRange {
-            missing_bytes: segment.missing_bytes(offsets.start),
-            offsets,
-            positions: size..size,
-            ..CorruptRange::default()
-        };
-        let corrupt_ranges = Vec::from_iter((!offsets.is_empty()).then(|| range(offsets)));
+
+        let mut corrupt_ranges = Vec::new();
+        if !offsets.is_empty() {
+            corrupt_ranges.push(CorruptRange {
+                missing_bytes: segment.missing_bytes(offsets.start),
+                offsets,
+                positions: size..size,
+                ..CorruptRange::default()
+            });
+        }
         segment.set_findings(Findings { corrupt_ranges, ..Findings::default() });
+
         if !self.corrupt_ranges_of(segment).is_empty() {
             self.state.context.suspects.add(&self.state.id, segment);
         }
@@ -160,10 +169,8 @@ impl LogSegments {
 
     /// A remaining mark costs only a check.
     pub(super) fn remove_mark_of_damage(&self, base_offset: i64) {
-        let _ = self
-            .partition_dir
-            .disk()
-            .remove_file(&self.partition_dir.path.join(names::of_offset(base_offset, names::DAMAGED)));
+        let path = self.partition_dir.path.join(names::of_offset(base_offset, names::DAMAGED));
+        let _ = self.partition_dir.disk().remove_file(&path);
     }
 }
 
@@ -176,12 +183,11 @@ impl LogSegments {
         if !locked.destage.unsynced.iter().any(|unsynced| std::ptr::eq(&**unsynced, segment)) {
             segment.release_file();
         }
+
         let offsets = segment.base_offset()..self.end_of(segment);
         let epochs = self.state.expected_epochs(&offsets);
-        (
-            CorruptionScan::new(segment.size(), offsets, self.state.offsets.log_start()).with_epochs(epochs),
-            self.version.load(),
-        )
+        let scan = CorruptionScan::new(segment.size(), offsets, self.state.offsets.log_start()).with_epochs(epochs);
+        (scan, self.version.load())
     }
 
     /// Stores the findings of a scan. If they are outdated, the segment becomes a suspect instead.
@@ -194,6 +200,7 @@ impl LogSegments {
         if has_healed && self.may_be_compacted() && !self.try_to_clean_again(segment) {
             return self.state.context.suspects.add(&self.state.id, segment);
         }
+
         let locked = self.lock();
         if !self.contains(segment) || !self.state.status.is_open() {
             return;
@@ -204,6 +211,7 @@ impl LogSegments {
         }
         segment.set_findings(findings);
         drop(locked);
+
         if is_damaged || !self.corrupt_ranges_of(segment).is_empty() {
             // The cleaner repeats this before it relies on the mark.
             let _ = segment.mark();

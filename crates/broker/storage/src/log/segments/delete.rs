@@ -84,34 +84,41 @@ impl LogSegments {
         if !self.below_start().is_empty() {
             locked.complete_swap()?;
         }
+
         let mut removed = self.below_start();
         // The start can have passed the reserved snapshot meanwhile.
         removed.retain(|segment| segment.base_offset() < first_kept);
         if removed.is_empty() || self.state.status.is_deleted() {
             return Ok(0);
         }
+
         // Compaction or a truncation can have changed the segments since the choice of `first_kept`.
         let next_base = self.list.read()[removed.len()].base_offset();
         if has_producers && next_base != first_kept {
             return Ok(0);
         }
+
         self.sync_snapshot(next_base)?;
         let needs_mark = has_producers && removed.len() > 1;
         let mark = if needs_mark { Some(self.mark_deletion(&removed, next_base)?) } else { None };
+
         let mut files = Vec::new();
         for segment in &removed {
             self.mark_deleted(segment, &mut files)?;
         }
         self.sync_partition_dir()?;
+        // Remove the mark only after the renames are durable. Until then, a start needs it to finish the deletion.
         if let Some(mark) = mark {
             // After a failure, the next start removes it.
             let _ = self.partition_dir.disk().remove_file(&mark);
         }
+
         let mut list = self.list.write();
         assert!(removed.len() < list.len(), "retention deletes the active segment of {}", self.state.id);
         list.drain(..removed.len());
         drop(list);
         self.retry_rebuilds();
+
         let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
         locked.destage.unsynced.retain(|segment| !is_removed(segment));
         self.remove_later(files);
@@ -140,6 +147,7 @@ impl LogSegments {
     fn mark_deleted(&self, segment: &Segment, files: &mut Vec<PathBuf>) -> Result<(), StorageError> {
         // A crash must not leave the segment without its snapshot.
         segment.rename_files(FileState::Deleted)?;
+
         let snapshot = snapshot_path(&self.partition_dir, segment.base_offset());
         let mut target = snapshot.clone().into_os_string();
         target.push(names::DELETED);
@@ -148,6 +156,7 @@ impl LogSegments {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map_err(|source| StorageError::io(&snapshot, source))?,
         }
+
         files.extend(names::SEGMENT_FILES.map(|suffix| segment.path(suffix)));
         files.push(target);
         Ok(())

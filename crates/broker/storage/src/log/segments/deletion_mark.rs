@@ -20,6 +20,7 @@ impl LogSegments {
         let path = self.partition_dir.path.join(names::of_offset(first_kept, names::DELETION_MARK));
         // The name of the kept snapshot must reach the disk first.
         self.sync_partition_dir()?;
+
         let marked = match disk.open(&path, OpenMode::ReadWrite) {
             // A full file system can refuse even an empty file.
             Err(error) if is_full(error.kind()) => match any_index(disk, removed) {
@@ -29,6 +30,8 @@ impl LogSegments {
             created => created.map(drop),
         };
         marked.map_err(|source| StorageError::io(&path, source))?;
+
+        // The mark must be durable before the first segment is renamed.
         self.sync_partition_dir()?;
         Ok(path)
     }
@@ -45,6 +48,7 @@ impl LogSegments {
 pub(crate) fn finish_deletion(disk: &Arc<dyn Disk>, dir: &Path, entries: &[DirEntry]) -> Result<bool, StorageError> {
     let Some(first_kept) = marked_offsets(entries).max() else { return Ok(false) };
     let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
+
     // After a failed deletion, compaction can have merged the kept records into an earlier segment.
     if entries.iter().any(|entry| names::offset_in(&entry.name, names::LOG) == Some(first_kept)) {
         // The mark can be only in the page cache.

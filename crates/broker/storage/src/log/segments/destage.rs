@@ -23,6 +23,7 @@ impl LogSegments {
     pub(crate) fn destage(&self, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
         let mut locked = self.lock();
         self.state.backlog.destage.set(false);
+
         while !self.state.status.is_deleted() {
             locked.rewind_if_necessary()?;
             let limit = self.state.offsets.acknowledged_end();
@@ -32,12 +33,14 @@ impl LogSegments {
                 self.state.backlog.clear_ready();
                 return Ok(());
             }
+
             let segment = locked.begin_write(&run[0])?;
             let size = locked.destage_run(&segment, &run)?;
             // Otherwise the checkpoint would send all chunks to the disk at once. A small rest can wait for it.
             if chunk_bytes.is_some_and(|bytes| size >= bytes / 2) {
                 locked.sync_segment(&segment)?;
             }
+
             self.state.context.pause_after_write(throttle, size);
         }
         Ok(())
@@ -56,6 +59,7 @@ impl LockedSegments<'_> {
     fn destage_run(&mut self, segment: &Segment, run: &[TailBatch]) -> Result<usize, StorageError> {
         let buffers: Vec<&[u8]> = run.iter().map(|batch| &batch.bytes[..]).collect();
         let size: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+
         let mut write = || {
             let file = segment.log_file().map_err(io::Error::other)?;
             if size >= RESERVING_BYTES_MIN {
@@ -66,6 +70,7 @@ impl LockedSegments<'_> {
         let written = write();
         self.destage.has_failed_write |= written.is_err();
         written.map_err(|source| StorageError::io(&segment.path(names::LOG), source))?;
+
         self.note_written(segment, run)?;
         Ok(size)
     }
@@ -73,9 +78,11 @@ impl LockedSegments<'_> {
     /// Returns the segment for the next write, which starts with this batch.
     pub(super) fn begin_write(&mut self, first: &TailBatch) -> Result<Arc<Segment>, StorageError> {
         assert!(!self.destage.must_rewind, "{} writes after a failed flush without a rewind", self.state.id);
+
         self.destage.finished = false;
         let segment = self.segment_for(first)?;
-        if !self.destage.unsynced.iter().any(|known| Arc::ptr_eq(known, &segment)) {
+        let is_listed = self.destage.unsynced.iter().any(|known| Arc::ptr_eq(known, &segment));
+        if !is_listed {
             self.destage.unsynced.push(segment.clone());
         }
         Ok(segment)
@@ -90,12 +97,14 @@ impl LockedSegments<'_> {
             segment.append(&header, index_interval_bytes);
             bytes += batch.bytes.len();
         }
+
         let end = run.last().map_or(0, |last| last.last_offset + 1);
         let start = run.first().map_or(end, |first| first.base_offset);
         // They also stay in memory, because a failed flush truncates the segments.
         for aborted in self.state.aborted.between(start, end) {
             segment.append_aborted(aborted);
         }
+
         self.state.offsets.set_destaged_end(&self.destage, end);
         self.state.tail.write().note_destaged(run.len());
         self.destage.written_bytes += bytes;
@@ -110,6 +119,7 @@ impl LockedSegments<'_> {
         if end <= self.destage.allocated_end {
             return Ok(());
         }
+
         let growth = self.growth(end, self.destage.written_bytes + bytes);
         let target = end + growth.ahead_bytes(self.state.context.space_limits.segment_ahead_bytes);
         match file.extend(target) {
@@ -127,6 +137,7 @@ impl LockedSegments<'_> {
         let reserved_bytes = self.destage.allocated_end.saturating_sub(active.size());
         let growth = self.growth(active.size(), self.destage.written_bytes);
         let ahead_bytes_max = self.state.context.space_limits.segment_ahead_bytes;
+
         if let Some(ahead_bytes) = growth.shrunk_ahead_bytes(reserved_bytes, ahead_bytes_max) {
             let end = active.size() + ahead_bytes;
             let truncated = active.log_file()?.set_len(end);

@@ -24,15 +24,18 @@ impl LogSegments {
         if batches.iter().all(|batch| listed(batch) == Some(batch.epoch)) {
             return Ok(());
         }
+
         let mut locked = self.lock();
         if !self.is_current(version) {
             return Err(ReplaceError::Outdated);
         }
+
         let mut epochs = self.state.epochs.write();
         let log_end_offset = self.state.tail.read().end_offset();
         let Some(adopted) = epochs.with_batches(batches, end_offset, log_end_offset) else { return Ok(()) };
         *epochs = adopted;
         drop(epochs);
+
         locked.destage.stored_epochs = None;
         locked.flush_epochs().map_err(ReplaceError::Storage)
     }
@@ -50,6 +53,7 @@ impl LockedSegments<'_> {
         if epochs.ends() == self.destage.stored_epochs {
             return Ok(());
         }
+
         let path = self.segments.partition_dir.path.join(leader_epochs::NAME);
         leader_epochs::store(self.segments.partition_dir.disk(), &path, &epochs)?;
         self.destage.stored_epochs = epochs.ends();

@@ -75,11 +75,13 @@ impl LogSegments {
     pub(in crate::log) fn finish_active(&self) -> Result<(), StorageError> {
         let Some(active) = self.active() else { return Ok(()) };
         trim(&active)?;
+
         if active.size() == 0 {
             active.empty_indexes()?;
         } else {
             active.seal()?;
         }
+
         self.lock().sync_segment(&active)?;
         active.release_file();
         Ok(())
@@ -94,9 +96,11 @@ impl LockedSegments<'_> {
         }
         self.state.offsets.note_flushed(&self.destage, recovery_point);
         self.destage.unsynced.retain(|segment| segment.next_offset() > recovery_point);
+
         self.remove_marks(recovery_point)?;
         self.flush_names()?;
         self.flush_epochs()?;
+        // The recovery point rises last, because it promises that the other files match these records too.
         self.state.offsets.set_recovery_point(&self.destage, recovery_point);
         self.state.forget_aborted_below(recovery_point);
         Ok(())
@@ -108,6 +112,7 @@ impl LockedSegments<'_> {
         let end_offset = self.state.offsets.destaged_end();
         self.destage.flushing_end = end_offset;
         self.release_space_ahead()?;
+
         let active = self.segments.active().map(|segment| segment.base_offset());
         let is_idle = std::mem::take(&mut self.destage.written_bytes) < DESTAGE_BYTES;
         for segment in self.destage.unsynced.clone() {
@@ -133,6 +138,7 @@ impl LockedSegments<'_> {
         if !self.state.config.load().ack_from_memory {
             return self.sync_segment(segment);
         }
+
         let file = segment.log_file()?;
         let flush = Arc::clone(self.destage.unlocked_flush.get_or_insert_default());
         let synced = unlocked(&mut self.destage, || {
@@ -151,7 +157,11 @@ impl LockedSegments<'_> {
     fn note_synced(&mut self, segment: &Segment, synced: io::Result<()>) -> Result<(), StorageError> {
         // The kernel can have reported the lost write to a thread that still waits for the lock.
         let failure = self.destage.unlocked_flush.as_ref().and_then(|flush| flush.lock().take());
-        let synced = synced.and(failure.map_or(Ok(()), |kind| Err(kind.into())));
+        let synced = match failure {
+            Some(kind) if synced.is_ok() => Err(io::Error::from(kind)),
+            _ => synced,
+        };
+
         self.destage.must_rewind |= synced.is_err();
         synced.map_err(|source| StorageError::io(&segment.path(names::LOG), source))
     }

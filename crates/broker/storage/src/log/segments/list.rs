@@ -86,7 +86,8 @@ impl LogSegments {
         let first = segments.iter().position(|known| Arc::ptr_eq(known, first))?;
         let position = first..first + originals.len();
         let there = segments.get(position.clone())?;
-        there.iter().zip(originals).all(|(known, original)| Arc::ptr_eq(known, original)).then_some(position)
+        let is_unchanged = there.iter().zip(originals).all(|(known, original)| Arc::ptr_eq(known, original));
+        is_unchanged.then_some(position)
     }
 
     /// Returns the size of the segments, and of the batches that still wait for them in the tail.
@@ -100,10 +101,14 @@ impl LogSegments {
     /// segment is not counted twice.
     fn extent(&self) -> (u64, i64) {
         let segments = self.list.read();
-        segments
-            .iter()
-            .map(|segment| segment.extent())
-            .fold((0, i64::MIN), |(bytes, _), (size, end)| (bytes + size, end))
+        let mut bytes = 0;
+        let mut end_offset = i64::MIN;
+        for segment in segments.iter() {
+            let (size, end) = segment.extent();
+            bytes += size;
+            end_offset = end;
+        }
+        (bytes, end_offset)
     }
 
     /// Returns the largest timestamp of the last segment that has one in memory.
@@ -114,7 +119,9 @@ impl LogSegments {
     /// Reads the newest timestamp if the active segment is empty, as after an erasure or a repair. Blocks on disk I/O.
     pub(in crate::log) fn load_newest_timestamp(&self) {
         let last = self.list.read().iter().rfind(|segment| segment.size() > 0).cloned();
-        if let Some(sealed) = last.filter(|segment| !segment.is_writable()) {
+        if let Some(sealed) = last
+            && !sealed.is_writable()
+        {
             // After an error, the timestamp stays unknown.
             let _ = sealed.max_timestamp();
         }

@@ -133,6 +133,7 @@ pub(super) struct LoadedSegments {
 impl LogSegments {
     pub(super) fn new(partition_dir: Arc<PartitionDir>, state: Arc<LogState>, loaded: LoadedSegments) -> LogSegments {
         assert!(are_ascending(&loaded.list), "the loaded segments of {} are out of order", state.id);
+
         let is_empty = loaded.list.iter().all(|segment| segment.size() == 0);
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
         let names_unsynced = !loaded.finished || is_empty;
@@ -145,6 +146,7 @@ impl LogSegments {
             kept_snapshots: [None, loaded.snapshot],
             ..DestageState::default()
         };
+
         LogSegments {
             partition_dir,
             state,

@@ -26,11 +26,9 @@ impl LogSegments {
                 let offsets = base_offset..end_offset;
                 let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
                 let epochs = if is_unlisted { LeaderEpochs::default() } else { self.state.expected_epochs(&offsets) };
-                let check = self.state.context.suspects.watch(
-                    &self.state.id,
-                    &current,
-                    BatchChecker::new(len, offsets, epochs),
-                );
+                let checker = BatchChecker::new(len, offsets, epochs);
+                let check = self.state.context.suspects.watch(&self.state.id, &current, checker);
+
                 let file = Arc::clone(&pages.file);
                 let may_have_empty_batches = current.has_empty_batches();
                 return Ok(Some(SliceData::File {
@@ -44,9 +42,12 @@ impl LogSegments {
                     check,
                 }));
             }
+
+            // The segment has the next batch, but this read cannot return it. A later segment would skip it.
             if current.locate(request.offset, current.size())?.is_some() {
                 return Ok(Some(SliceData::Empty));
             }
+
             if current.base_offset() > request.offset {
                 self.check_continues(&current)?;
             }
@@ -71,7 +72,9 @@ impl LogSegments {
         pages.load_unchecked(request.offset, request.max_bytes);
         let range = segment.range(request.offset, request.max_bytes, request.min_one_batch, limit);
         pages.search_time = pages.cold_reads.clock.monotonic().saturating_sub(begun);
-        Ok(range.inspect_err(|error| pages.evict_damaged(error))?.map(|range| (range, pages)))
+
+        let range = range.inspect_err(|error| pages.evict_damaged(error))?;
+        Ok(range.map(|range| (range, pages)))
     }
 
     pub(in crate::log) fn verify_gap(&self, offset: i64) -> Result<(), SegmentError> {
@@ -110,6 +113,11 @@ impl LogSegments {
         let Some(segment) = self.holding(offset) else { return Ok(None) };
         let Some(located) = segment.locate(offset, segment.size())? else { return Ok(None) };
         let batch = segment.read(located.position, located.header.size_in_bytes())?;
-        Ok(verify(&batch).is_ok().then(|| (located.header, self.after(&segment).is_some())))
+        if verify(&batch).is_err() {
+            return Ok(None);
+        }
+
+        let is_inactive = self.after(&segment).is_some();
+        Ok(Some((located.header, is_inactive)))
     }
 }

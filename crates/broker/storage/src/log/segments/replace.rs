@@ -90,15 +90,18 @@ impl LogSegments {
         replacement: &Replacement<'_>,
     ) -> Result<(), ReplaceError> {
         assert!(self.rewrite.is_taken(), "{} replaces segments outside a rewrite", self.state.id);
+
         let mut locked = self.lock();
         if !self.is_current(version) {
             return Err(ReplaceError::Outdated);
         }
         let position = self.position_for(replacement).ok_or(ReplaceError::Outdated)?;
+
         let sealed = self.sealed_for(new, replacement);
         let originals = locked.originals_at(position.clone(), new)?;
         sealed.take_max_timestamp_of(new);
         new.seal().map_err(|error| ReplaceError::Storage(error.into()))?;
+
         let is_repair = matches!(replacement, Replacement::Repaired { .. });
         assert!(locked.destage.unfinished_swap.is_none(), "{} begins a second swap", self.state.id);
         locked.destage.unfinished_swap = Some(Swap { position, originals, new: Arc::clone(new), sealed, is_repair });
@@ -114,7 +117,9 @@ impl LogSegments {
     fn position_for(&self, replacement: &Replacement<'_>) -> Option<Range<usize>> {
         match replacement {
             Replacement::Compacted { originals, .. } => {
-                self.position_of(originals).filter(|_| self.state.config.load().compacted)
+                let position = self.position_of(originals)?;
+                // The cleanup policy can have changed during the cleaning.
+                if self.state.config.load().compacted { Some(position) } else { None }
             }
             Replacement::Erased { original }
             | Replacement::Repaired { place: RepairPlace::InsteadOf(original), .. } => {
@@ -168,6 +173,7 @@ impl LogSegments {
         if !self.contains(segment) || self.state.status.is_deleted() {
             return Err(ReplaceError::Outdated);
         }
+
         let created = self.partition_dir.disk().open(&path, OpenMode::ReadWrite);
         created.map(drop).map_err(|source| ReplaceError::Storage(StorageError::io(&path, source)))
     }
@@ -208,6 +214,7 @@ impl LockedSegments<'_> {
             let reason = format!("the new segment {base_offset} does not fit between its neighbors");
             return Err(ReplaceError::Storage(StorageError::Failing(reason.into())));
         }
+
         let originals = list[position].to_vec();
         let keeps_start = originals.first().is_none_or(|first| first.base_offset() == base_offset);
         assert!(keeps_start, "a rewrite moves the start of a segment of {}", self.state.id);
@@ -219,6 +226,7 @@ impl LockedSegments<'_> {
         if self.state.status.is_deleted() {
             return Ok(());
         }
+
         let Some(swap) = self.destage.unfinished_swap.take() else { return Ok(()) };
         if let Err(error) = replace_files(&self.segments.partition_dir, &swap.originals, &swap.new) {
             self.destage.unfinished_swap = Some(swap);
@@ -232,17 +240,20 @@ impl LockedSegments<'_> {
         let Swap { position, originals, new, sealed, is_repair } = swap;
         let index = position.start;
         let end_offset = sealed.next_offset();
+
         let mut list = self.segments.list.write();
         list.splice(position, [Arc::new(sealed)]);
         assert!(are_ascending(&list), "a rewrite has left the segments of {} out of order", self.state.id);
         drop(list);
         self.segments.version.count_replacement(&self.destage);
+
         // After a crash, some of the segments can still be marked as not flushed.
         let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));
         self.destage.unsynced.retain(|segment| !is_original(segment));
         for original in originals.iter().skip(1) {
             self.segments.remove_snapshot(original.base_offset());
         }
+
         // The tail still contains the original batches.
         self.state.evict_below(end_offset);
         self.segments.remove_later(deleted_files(&originals));

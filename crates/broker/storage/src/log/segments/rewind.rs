@@ -14,8 +14,12 @@ impl LogSegments {
         if self.state.status.is_deleted() {
             return Ok(());
         }
+
         locked.truncate_segments(i64::MAX)?;
-        if locked.destage.has_failed_write { locked.discard_failed_write() } else { Ok(()) }
+        if locked.destage.has_failed_write {
+            locked.discard_failed_write()?;
+        }
+        Ok(())
     }
 }
 
@@ -25,6 +29,7 @@ impl LockedSegments<'_> {
     pub(super) fn discard_failed_write(&mut self) -> Result<(), StorageError> {
         self.rewind_if_necessary()?;
         let Some(active) = self.trim_last_segment()? else { return Ok(()) };
+
         self.flush_earlier_segments(&active)?;
         self.flush_dirs()?;
         self.state.offsets.note_flushed(&self.destage, self.state.offsets.destaged_end());
@@ -46,8 +51,10 @@ impl LockedSegments<'_> {
         let flushed_end = self.state.offsets.flushed_end();
         // Otherwise the next start reads them from the journal.
         self.state.check_in_memory(flushed_end)?;
+
         self.truncate_segments(flushed_end)?;
         self.state.tail.write().undestage_from(flushed_end);
+
         // The failed flush can have been that of a truncation.
         if let Some(last) = self.trim_last_segment()? {
             last.finish_index_truncation()?;
@@ -60,6 +67,7 @@ impl LockedSegments<'_> {
         self.destage.allocated_end = 0;
         let Some(last) = self.segments.active() else { return Ok(None) };
         trim(&last)?;
-        self.sync_segment(&last).map(|()| Some(last))
+        self.sync_segment(&last)?;
+        Ok(Some(last))
     }
 }

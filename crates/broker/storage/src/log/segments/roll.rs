@@ -20,12 +20,16 @@ impl LogSegments {
         if self.state.offsets.destaged_end() != end {
             return Ok(false);
         }
+
+        // The final length must be on disk before the next segment exists, as in `end_segment`.
         trim(&active)?;
         active.seal()?;
         locked.sync_segment(&active)?;
+
         let segment = Segment::create(self.partition_dir.clone(), end, self.state.context.host.clock.now_ms())?;
         segment.release_file();
         self.sync_partition_dir()?;
+
         locked.destage.allocated_end = 0;
         locked.destage.finished = false;
         locked.push(Arc::new(segment));
@@ -41,6 +45,7 @@ impl LogSegments {
         let segment = Segment::create(self.partition_dir.clone(), base_offset, now_ms)?;
         segment.empty_indexes()?;
         segment.release_file();
+
         locked.push(Arc::new(segment));
         locked.destage.finished = true;
         Ok(())
@@ -65,6 +70,8 @@ impl LockedSegments<'_> {
             None if first.base_offset < base_offset => self.add_segment(first.base_offset)?.empty_indexes()?,
             None => {}
         }
+
+        // Recovery takes a gap across a boundary for legal, so the earlier segments must not lose their ends.
         if crosses_boundary(previous_base_offset, base_offset) {
             self.flush_records()?;
         }
@@ -93,6 +100,7 @@ impl LockedSegments<'_> {
     /// the next checkpoint flushes the segment.
     fn end_segment(&mut self, segment: &Segment) -> Result<(), StorageError> {
         trim(segment)?;
+
         // The recovery point can reach the end of the segment without another flush.
         // A start then trusts the length of the file.
         let is_flushed_later = segment.next_offset() > self.destage.flushing_end.max(self.state.offsets.flushed_end());
@@ -101,6 +109,7 @@ impl LockedSegments<'_> {
             segment.complete_indexes();
             return Ok(segment.flush_indexes(false)?);
         }
+
         segment.seal()?;
         self.sync_segment(segment)
     }

@@ -19,11 +19,13 @@ impl LogSegments {
         if self.state.status.is_deleted() || self.state.status.is_broken() || self.state.must_use_journal() {
             return Ok(());
         }
+
         locked.rewind_if_necessary()?;
         let run = self.state.tail.read().next_to_destage(i64::MAX, WRITE_BYTES_MAX);
         if run.is_empty() {
             return Ok(());
         }
+
         let flushes = !self.state.config.load().ack_from_memory;
         let written = locked.write_run(&run, flushes);
         if written.is_err() && !self.state.status.is_deleted() {
@@ -44,16 +46,19 @@ impl LogSegments {
 impl LockedSegments<'_> {
     fn write_run(&mut self, run: &[TailBatch], flushes: bool) -> Result<(), StorageError> {
         let segment = self.begin_write(&run[0])?;
+        // A flushed record is of no use if a power failure can remove its file, or the records before it.
         if flushes {
             self.flush_new_names()?;
             self.flush_earlier_segments(&segment)?;
         }
+
         let begun = self.state.context.host.clock.monotonic();
         let size = self.write_batches(&segment, run)?;
         if flushes {
             self.sync_segment(&segment)?;
         }
         self.note_written(&segment, run)?;
+
         let end = self.state.offsets.destaged_end();
         if flushes {
             self.state.offsets.note_flushed(&self.destage, end);
@@ -65,6 +70,7 @@ impl LockedSegments<'_> {
         }
         // Raise it while no other thread can truncate the log. The setting can have changed since the write.
         self.state.offsets.acknowledge_destaged(&self.destage);
+
         let took = self.state.context.host.clock.monotonic().saturating_sub(begun);
         self.state.context.note_segment_write(size as u64, flushes.then_some(took));
         Ok(())
@@ -73,6 +79,7 @@ impl LockedSegments<'_> {
     fn write_batches(&mut self, segment: &Segment, run: &[TailBatch]) -> Result<usize, StorageError> {
         let buffers: Vec<&[u8]> = run.iter().map(|batch| &batch.bytes[..]).collect();
         let size: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+
         let mut write = || {
             let file = segment.log_file().map_err(io::Error::other)?;
             self.extend(segment, &*file, size)?;

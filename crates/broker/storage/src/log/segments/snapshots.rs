@@ -24,9 +24,13 @@ impl LogSegments {
         if self.state.status.is_deleted() || self.version().was_truncated_since(version) {
             return Ok(());
         }
+
         // A snapshot above a running truncation would displace the one that the truncation needs.
         let kept_end = self.state.offsets.truncating_to().unwrap_or(i64::MAX);
-        for snapshot in snapshots.into_iter().filter(|snapshot| snapshot.at_roll || snapshot.offset <= kept_end) {
+        for snapshot in snapshots {
+            if !snapshot.at_roll && snapshot.offset > kept_end {
+                continue;
+            }
             self.store_snapshot(&snapshot)?;
             if !snapshot.at_roll {
                 locked.keep_snapshot(snapshot.offset);
@@ -40,11 +44,14 @@ impl LogSegments {
         let dir = &self.partition_dir;
         let offset = snapshot.offset;
         let is_first = self.list.read().first().is_some_and(|first| first.base_offset() == offset);
-        match is_first {
-            true if dir.load_snapshot(offset).is_some() => Ok(()),
-            true if offset > 0 => Ok(store_whole(dir.disk(), &snapshot_path(dir, offset), &snapshot.encode(dir))?),
-            _ => snapshot.store(dir),
+        if is_first && dir.load_snapshot(offset).is_some() {
+            return Ok(());
         }
+
+        if is_first && offset > 0 {
+            return Ok(store_whole(dir.disk(), &snapshot_path(dir, offset), &snapshot.encode(dir))?);
+        }
+        snapshot.store(dir)
     }
 
     /// Writes and flushes the snapshot that a start after a clean shutdown needs. It replaces those of the checkpoints.
@@ -52,8 +59,10 @@ impl LogSegments {
         if snapshot.offset == 0 {
             return Ok(());
         }
+
         let bytes = snapshot.encode(&self.partition_dir);
         store_whole(self.partition_dir.disk(), &snapshot_path(&self.partition_dir, snapshot.offset), &bytes)?;
+
         let before = std::mem::replace(&mut self.lock().destage.kept_snapshots, [None, Some(snapshot.offset)]);
         for offset in before.into_iter().flatten().filter(|offset| *offset != snapshot.offset) {
             self.remove_snapshot(offset);
@@ -76,8 +85,13 @@ impl LogSegments {
         if self.state.status.is_deleted() {
             return Err(StorageError::Closed);
         }
-        // An earlier attempt can have failed in its flush.
-        if remove_if_there(self.partition_dir.disk(), path)? { Ok(()) } else { self.sync_partition_dir() }
+
+        let was_there = remove_if_there(self.partition_dir.disk(), path)?;
+        if !was_there {
+            // An earlier attempt can have failed in its flush.
+            self.sync_partition_dir()?;
+        }
+        Ok(())
     }
 
     /// Writes and flushes a small file of the log.
@@ -91,6 +105,7 @@ impl LogSegments {
             locked.flush_new_names()?;
             Ok(store_whole(self.partition_dir.disk(), path, bytes)?)
         };
+
         match store() {
             Err(error) if error.is_disk_full() && self.state.context.free_space_for_small_file() => store(),
             stored => stored,
@@ -111,12 +126,16 @@ impl LogSegments {
         if expired.is_empty() || !self.state.status.is_open() {
             return Ok(());
         }
+
         let mut history = producer_snapshot::load(disk, &path)?.unwrap_or_default();
         history.retain(|entry| !expired.contains(&entry.producer_id));
         if history.is_empty() {
-            return Ok(remove_if_there(disk, &path).map(drop)?);
+            remove_if_there(disk, &path)?;
+        } else {
+            let bytes = producer_snapshot::encode(history, self.partition_dir.snapshot_fingerprint());
+            store_whole(disk, &path, &bytes)?;
         }
-        Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_fingerprint()))?)
+        Ok(())
     }
 
     /// Whether the log may have lost the transactions that are open at its first segment. A history has none.
@@ -152,6 +171,7 @@ impl LogSegments {
                 let _ = disk.remove_file(&path);
             }
         }
+
         let segments = self.list.read();
         for segment in segments.iter().filter(|it| it.base_offset() < end_offset) {
             segment.forget_open_at_start();
@@ -171,11 +191,13 @@ impl LockedSegments<'_> {
     /// point of the newer one is on disk.
     fn keep_snapshot(&mut self, offset: i64) {
         let [oldest, newest] = self.destage.kept_snapshots;
-        if newest != Some(offset) {
-            self.destage.kept_snapshots = [newest, Some(offset)];
-            if let Some(oldest) = oldest {
-                self.segments.remove_snapshot(oldest);
-            }
+        if newest == Some(offset) {
+            return;
+        }
+
+        self.destage.kept_snapshots = [newest, Some(offset)];
+        if let Some(oldest) = oldest {
+            self.segments.remove_snapshot(oldest);
         }
     }
 

@@ -29,20 +29,22 @@ pub(super) fn replace_files(
     originals: &[Arc<Segment>],
     cleaned: &Segment,
 ) -> Result<(), StorageError> {
-    let sync = || {
-        partition_dir
-            .disk()
-            .sync_dir(&partition_dir.path)
-            .map_err(|source| StorageError::io(&partition_dir.path, source))
-    };
+    let dir = &partition_dir.path;
+    let sync = || partition_dir.disk().sync_dir(dir).map_err(|source| StorageError::io(dir, source));
+
+    // Step 2. An earlier call can have done it already.
     if cleaned.file_state() == FileState::Cleaned {
         cleaned.rename_files(FileState::Swap)?;
     }
     sync()?;
+
+    // Step 3. Until step 2 is durable, a start can remove the new files, and then needs the originals.
     for original in originals.iter() {
         original.rename_files(FileState::Deleted)?;
     }
     sync()?;
+
+    // Step 4.
     cleaned.rename_files(FileState::InLog)?;
     sync()
 }
@@ -53,6 +55,7 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
     if found.is_none() {
         return Ok(false);
     }
+
     // This only renames and removes files, so it needs no fingerprint.
     let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
     finish_replacements(&partition_dir, found, entries)?;
@@ -99,22 +102,22 @@ fn finish_replacements(
     let (swap, incomplete): (Vec<String>, Vec<String>) = found.swap.into_iter().partition(is_complete);
     remove(partition_dir, incomplete.iter().map(|name| format!("{name}{}", names::SWAP)))?;
     remove(partition_dir, found.cleaned.iter().map(|name| format!("{name}{}", names::CLEANED)))?;
+
     for base_offset in swap.iter().filter_map(|name| names::offset_in(name, names::LOG)) {
         let end_offset = end_of_swap(partition_dir, base_offset, entries)?;
         remove(partition_dir, replaced(base_offset, end_offset, entries))?;
     }
     // Keep this order: if a swap is damaged, its originals can have the only intact records.
     remove(partition_dir, found.deleted.iter().map(|name| format!("{name}{}", names::DELETED)))?;
+
     let (logs, others): (Vec<&String>, Vec<&String>) = swap.iter().partition(|name| name.ends_with(names::LOG));
-    let rename = || {
-        for name in logs.into_iter().chain(others) {
-            partition_dir
-                .disk()
-                .rename(&partition_dir.path.join(format!("{name}{}", names::SWAP)), &partition_dir.path.join(name))?;
-        }
-        partition_dir.disk().sync_dir(&partition_dir.path)
-    };
-    rename().map_err(|source| StorageError::io(&partition_dir.path, source))
+    let dir = &partition_dir.path;
+    let io_error = |source| StorageError::io(dir, source);
+    for name in logs.into_iter().chain(others) {
+        let swap_path = dir.join(format!("{name}{}", names::SWAP));
+        partition_dir.disk().rename(&swap_path, &dir.join(name)).map_err(io_error)?;
+    }
+    partition_dir.disk().sync_dir(dir).map_err(io_error)
 }
 
 /// Removes files and flushes the directory.
@@ -123,10 +126,13 @@ pub(super) fn remove(partition_dir: &PartitionDir, names: impl Iterator<Item = S
     if names.peek().is_none() {
         return Ok(());
     }
-    let removed = names.try_for_each(|name| partition_dir.disk().remove_file(&partition_dir.path.join(name)));
-    removed
-        .and_then(|()| partition_dir.disk().sync_dir(&partition_dir.path))
-        .map_err(|source| StorageError::io(&partition_dir.path, source))
+
+    let dir = &partition_dir.path;
+    let io_error = |source| StorageError::io(dir, source);
+    for name in names {
+        partition_dir.disk().remove_file(&dir.join(name)).map_err(io_error)?;
+    }
+    partition_dir.disk().sync_dir(dir).map_err(io_error)
 }
 
 pub(super) fn offset_of(name: &str) -> Option<i64> {
@@ -142,9 +148,11 @@ fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[D
     let swap = Segment::open_swap(partition_dir.clone(), base_offset)?;
     let Some(Located { position, header }) = swap.last_batch()? else { return Ok(base_offset) };
     let end_offset = header.next_offset();
+
     let mut segments = entries.iter().filter_map(|entry| Some((names::offset_in(&entry.name, names::LOG)?, entry.len)));
     let merged = segments.clone().filter(|(base, _)| (base_offset + 1..end_offset).contains(base));
     let Some((last_base, size)) = merged.max() else { return Ok(end_offset) };
+
     swap.verify_skipped(Located { position, header })?;
     let last_merged = Segment::sealed(partition_dir.clone(), last_base, size, i64::MAX);
     let is_in_place = match last_merged.first_batch_reaching(header.last_offset()) {
@@ -153,6 +161,7 @@ fn end_of_swap(partition_dir: &Arc<PartitionDir>, base_offset: i64, entries: &[D
         Ok(None) | Err(SegmentError::Corrupt { .. }) => segments.any(|(base, _)| base >= end_offset),
         Err(error) => return Err(error.into()),
     };
+
     let ends_file = position + header.size_in_bytes() as u64 == swap.size();
     if is_in_place && ends_file { Ok(end_offset) } else { Err(swap.corrupt(position, MISPLACED).into()) }
 }

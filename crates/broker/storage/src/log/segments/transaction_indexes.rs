@@ -25,10 +25,12 @@ impl LogSegments {
         let begins_later = |producer: &ProducerEntry| producer.current_txn_first_offset >= to;
         let mut found = Vec::new();
         for segment in self.since(from) {
-            if segment.base_offset() >= to && segment.open_at_start().is_some_and(|open| open.iter().all(begins_later))
-            {
+            let is_after_range = segment.base_offset() >= to
+                && segment.open_at_start().is_some_and(|open| open.iter().all(begins_later));
+            if is_after_range {
                 break;
             }
+
             let Some(entries) = segment.aborted()? else {
                 self.queue_rebuild(&segment);
                 return Ok(None);
@@ -36,6 +38,7 @@ impl LogSegments {
             if collect_aborted(&entries, from, to, &mut found) {
                 break;
             }
+            // The missing records can include an abort marker.
             if self.check_continues(&segment).is_err() {
                 return Ok(None);
             }

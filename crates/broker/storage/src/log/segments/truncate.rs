@@ -28,20 +28,24 @@ impl LogSegments {
     pub(in crate::log) fn truncate(&self, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
         let mut locked = self.lock();
         locked.note_journaled_truncation(offset, lsn);
+
         // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
         self.state.offsets.truncate(&locked.destage, offset);
         self.state.truncate_tail(offset);
         self.version.count_segment_truncation(&locked.destage);
+
         let findings = self.holding(offset).and_then(|segment| segment.findings());
         if findings.is_some_and(|found| !found.corrupt_ranges.is_empty()) {
             // A truncated segment forgets its corrupt ranges, so a scan must find the remaining ones again.
             self.suspect(offset);
         }
+
         locked.flush_unless_in_memory()?;
         let has_removed_snapshots = locked.truncate_snapshots(offset)?;
         locked.destage.dir_unsynced |= has_removed_snapshots;
         locked.keep_missing_start(offset)?;
         locked.truncate_segments(offset)?;
+
         // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones.
         locked.rewind_if_necessary()?;
         if locked.destage.has_failed_write {
@@ -56,15 +60,18 @@ impl LogSegments {
         locked.note_journaled_truncation(0, lsn);
         self.version.count_segment_truncation(&locked.destage);
         self.version.count_replacement(&locked.destage);
+
         locked.truncate_snapshots(-1)?;
         locked.remove_segments_above(-1)?;
         self.remove_deletion_marks()?;
         // A start after a crash must not read the old epochs together with the new log start offset.
         remove_if_there(self.partition_dir.disk(), &self.partition_dir.path.join(leader_epochs::NAME))?;
         self.sync_partition_dir()?;
+
         locked.destage.unsynced.clear();
         locked.destage.allocated_end = 0;
         locked.destage.stored_epochs = None;
+
         *self.state.epochs.write() = LeaderEpochs::default();
         let cost = self.state.tail.write().truncate_fully_and_start_at(offset);
         self.state.context.budget.give_back(cost);
@@ -122,15 +129,18 @@ impl LockedSegments<'_> {
             self.state.offsets.set_destaged_end(&self.destage, offset);
             return Ok(());
         }
+
         self.segments.version.count_segment_truncation(&self.destage);
         // Readers can fail because of removed files, and must then try again.
         self.segments.version.count_replacement(&self.destage);
+
         let removed = self.remove_segments_above(offset)?;
         self.destage.unsynced.retain(|segment| segment.base_offset() <= offset);
         if removed > 0 {
             // Otherwise, a power failure could leave a gap between the last segment and a removed one.
             self.segments.sync_partition_dir()?;
         }
+
         self.truncate_last_segment(offset, removed > 0)?;
         self.state.offsets.set_destaged_end(&self.destage, offset);
         Ok(())
@@ -158,6 +168,7 @@ impl LockedSegments<'_> {
         let now_ms = self.state.context.host.clock.now_ms();
         let index_interval_bytes = self.state.config.load().index_interval_bytes;
         assert!(base_offset <= offset, "a segment of {} remains above its new end {offset}", self.state.id);
+
         if base_offset == offset {
             // No batch remains, so an empty file replaces it.
             last = Arc::new(Segment::create(self.segments.partition_dir.clone(), base_offset, now_ms)?);
@@ -169,6 +180,7 @@ impl LockedSegments<'_> {
             let partition_dir = self.segments.partition_dir.clone();
             last = Arc::new(Segment::open(partition_dir, base_offset, now_ms, index_interval_bytes)?);
         }
+
         self.destage.allocated_end = 0;
         self.destage.unsynced.retain(|segment| segment.base_offset() < base_offset);
         // If the segment ended at the offset, it was not truncated, and not flushed either.
@@ -176,6 +188,7 @@ impl LockedSegments<'_> {
         if let Some(slot) = self.segments.list.write().last_mut() {
             *slot = last.clone();
         }
+
         if last.next_offset() > offset {
             // The truncation also flushes the remaining records.
             let truncated = last.truncate(offset, index_interval_bytes).map_err(StorageError::from);

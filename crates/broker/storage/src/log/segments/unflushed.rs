@@ -34,20 +34,16 @@ impl LockedSegments<'_> {
     /// Marks the segment that ends at an offset. Call this before the next segment is created.
     pub(super) fn mark_unflushed(&mut self, end_offset: i64) -> Result<(), StorageError> {
         let path = self.mark_path(end_offset);
-        self.segments
-            .partition_dir
-            .disk()
-            .open(&path, OpenMode::ReadWrite)
-            .map_err(|source| StorageError::io(&path, source))?;
+        let disk = self.segments.partition_dir.disk();
+        disk.open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
         self.destage.unflushed_ends.push(end_offset);
         Ok(())
     }
 
     /// Removes the marks up to a recovery point, before compaction can change their segments.
     pub(super) fn remove_marks(&mut self, recovery_point: i64) -> Result<(), StorageError> {
-        for path in
-            self.destage.unflushed_ends.iter().filter(|end| **end <= recovery_point).map(|end| self.mark_path(*end))
-        {
+        for end in self.destage.unflushed_ends.iter().filter(|end| **end <= recovery_point) {
+            let path = self.mark_path(*end);
             match self.segments.partition_dir.disk().remove_file(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(|source| StorageError::io(&path, source))?,

@@ -24,8 +24,11 @@ impl BackupHold {
         {
             self.released = end;
         }
+
         let limit = self.copy_end.map_or(i64::MAX, |end| end.max(self.released));
-        self.waiting = self.waiting.into_iter().chain([(wanted, now_ms)]).find(|(end, _)| *end > limit);
+        let still_waiting = self.waiting.filter(|(end, _)| *end > limit);
+        let newly_waiting = (wanted > limit).then_some((wanted, now_ms));
+        self.waiting = still_waiting.or(newly_waiting);
         limit
     }
 }

@@ -78,8 +78,10 @@ impl LogState {
     /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains
     /// deletions and settings.
     pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
-        let disk_full = self.context.journal.disk_full_error().filter(|_| !self.is_metadata_log());
-        disk_full.map_or(Ok(()), Err)
+        match self.context.journal.disk_full_error() {
+            Some(error) if !self.is_metadata_log() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_fits_journal(&self, size: usize) -> Result<(), AppendError> {
@@ -94,17 +96,11 @@ impl LogState {
     /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to
     /// advance it, because that frees space.
     pub(super) fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
-        match self.check_usable() {
-            Err(error)
-                if error.is_closed()
-                    || self.offsets.is_truncating()
-                    || self.context.journal.disk_full_error().is_none() =>
-            {
-                Err(error)
-            }
-            Err(_) => Ok(offset.min(self.offsets.durable_end())),
-            Ok(()) => Ok(offset),
+        let Err(error) = self.check_usable() else { return Ok(offset) };
+        if error.is_closed() || self.offsets.is_truncating() || self.context.journal.disk_full_error().is_none() {
+            return Err(error);
         }
+        Ok(offset.min(self.offsets.durable_end()))
     }
 
     /// Returns why appends are lost.
@@ -133,7 +129,7 @@ impl LogState {
     /// snapshots, and restores the producers from the segment with its offset. The metadata log has no producers.
     pub(super) fn deletable_end(&self) -> i64 {
         let truncated_to = self.status.journaled_truncation(self.context.journal.released());
-        let needed_from = truncated_to.filter(|_| !self.is_metadata_log());
+        let needed_from = if self.is_metadata_log() { None } else { truncated_to };
         self.offsets.recovery_point().min(needed_from.unwrap_or(i64::MAX))
     }
 

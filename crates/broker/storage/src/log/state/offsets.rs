@@ -307,6 +307,7 @@ impl LogOffsets {
         self.limit_replicated_end(end);
         assert!(self.high_watermark() <= end, "the high watermark stays above the truncation to {end}");
         drop(truncations);
+
         self.destaged_end.fetch_min(end, Ordering::AcqRel);
         self.assert_order(destage);
     }
@@ -326,6 +327,7 @@ impl LogOffsets {
         ] {
             offset.store(start, Ordering::Release);
         }
+
         self.limit_replicated_end(i64::MIN);
         self.raise_replicated_end(start);
         assert_eq!(self.high_watermark(), start, "the high watermark of an empty log is not at its start");

@@ -72,8 +72,10 @@ impl Tail {
     pub(super) fn push(&mut self, batch: TailBatch, arrival: u64) {
         assert!(batch.base_offset <= self.end_offset, "a batch does not include the gap before it");
         assert!(self.batches.back().is_none_or(|last| last.arrival <= arrival), "a batch arrives before the last one");
+
         self.end_offset = batch.last_offset + 1;
         self.end_position += batch.bytes.len() as u64;
+
         if self.batches.len() == self.batches.capacity() && self.batches.len() < DOUBLING_BATCHES_MIN {
             self.batches.reserve_exact(GROWTH_BATCHES);
         }
@@ -88,14 +90,17 @@ impl Tail {
     /// Returns batches that end below `limit`, starting with the one that contains `offset`. Returns at most
     /// `max_bytes`, but always one batch if `min_one` is set.
     pub(in crate::log) fn read(&self, offset: i64, limit: i64, max_bytes: usize, min_one: bool) -> Vec<Bytes> {
-        let mut bytes = 0;
-        let within = |batch: &&TailBatch| {
-            bytes += batch.bytes.len();
-            batch.last_offset < limit && bytes <= max_bytes
-        };
         let start = self.index_of(offset);
-        let mut slices: Vec<Bytes> =
-            self.batches.range(start..).take_while(within).map(|batch| batch.bytes.clone()).collect();
+        let mut slices = Vec::new();
+        let mut bytes = 0;
+        for batch in self.batches.range(start..) {
+            bytes += batch.bytes.len();
+            if batch.last_offset >= limit || bytes > max_bytes {
+                break;
+            }
+            slices.push(batch.bytes.clone());
+        }
+
         if slices.is_empty() && min_one {
             let first = self.batches.get(start).filter(|batch| batch.last_offset < limit);
             slices.extend(first.map(|batch| batch.bytes.clone()));
@@ -106,8 +111,11 @@ impl Tail {
     /// Returns the size of the batches before `offset` since the log was opened, or `None` if the offset is before the
     /// tail.
     pub(in crate::log) fn bytes_before(&self, offset: i64) -> Option<u64> {
-        let after = || self.since(offset).map(|batch| batch.bytes.len() as u64).sum::<u64>();
-        (offset >= self.start_offset()).then(|| self.end_position - after())
+        if offset < self.start_offset() {
+            return None;
+        }
+        let bytes_after: u64 = self.since(offset).map(|batch| batch.bytes.len() as u64).sum();
+        Some(self.end_position - bytes_after)
     }
 
     /// Returns the size of all batches, and the size of those that are not in a segment yet.
@@ -158,11 +166,13 @@ impl Tail {
     /// Returns the first offset from which the batches need at most this memory.
     pub(in crate::log) fn start_of_newest(&self, bytes: usize) -> i64 {
         let mut total = 0;
-        let too_old = self.batches.iter().rev().find(|batch| {
+        for batch in self.batches.iter().rev() {
             total += batch.cost();
-            total > bytes
-        });
-        too_old.map_or(self.start_offset(), |batch| batch.last_offset + 1)
+            if total > bytes {
+                return batch.last_offset + 1;
+            }
+        }
+        self.start_offset()
     }
 
     /// Evicts batches below `offset` that are in a segment. Returns the freed memory.
@@ -170,6 +180,7 @@ impl Tail {
         let count = self.index_of(offset).min(self.destaged);
         self.destaged -= count;
         let freed = self.batches.drain(..count).map(|batch| batch.cost()).sum();
+
         if self.batches.len() <= self.batches.capacity() / 4 {
             self.batches.shrink_to_fit();
         }

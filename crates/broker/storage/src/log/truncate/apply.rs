@@ -29,6 +29,7 @@ impl Log {
         self.outdate_pending_work();
         self.segments.truncate_fully_and_start_at(offset, lsn)?;
         self.moving.note_full_truncation();
+
         self.state.aborted.truncate(0);
         writer.snapshots.clear();
         self.set_producers(writer, self.restore_base_snapshot(offset)?);
@@ -44,6 +45,7 @@ impl Log {
         self.state.truncate_tail(offset);
         self.state.epochs.write().truncate_from_end(offset);
         self.segments.outdate_epoch_file();
+
         writer.snapshots.retain(|snapshot| snapshot.offset <= offset);
         self.state.aborted.truncate(offset);
         self.set_producers(writer, self.rebuild_producers(offset)?);

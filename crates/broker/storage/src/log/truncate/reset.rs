@@ -17,17 +17,21 @@ impl Log {
             "the journal would write records that {} removes",
             self.state.id
         );
+
         // A segment writer that does not know about the loss yet can still write some of the appends.
         // Wait until it has finished.
         self.segments.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
+
         self.outdate_pending_work();
         self.reset_fetchable_end(&writer);
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
+
         // Records that were acknowledged from memory remain, but the journal may have dropped them.
         writer.routing.reset(self.durable_end_offset());
         if let Some(leader_epoch) = writer.leadership.led_epoch() {
             self.state.begin_epoch(leader_epoch);
         }
+
         self.state.status.clear_broken();
         Ok(())
     }

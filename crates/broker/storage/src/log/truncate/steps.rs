@@ -41,6 +41,7 @@ impl Truncation {
     pub(crate) fn begin(log: &Arc<Log>, offset: i64, leader_epoch: Option<i32>) -> Result<Truncation, AppendError> {
         // Only a negative offset is invalid. One above the end of the log removes nothing.
         check_offset(offset.min(0))?;
+
         let writer = log.writer.lock();
         if let Some(leader_epoch) = leader_epoch {
             writer.leadership.check(Role::Follower, leader_epoch)?;
@@ -48,6 +49,7 @@ impl Truncation {
         if offset >= log.log_end_offset() && !log.is_truncating() {
             return Ok(Truncation::of_empty_epochs(log, &writer, offset)?);
         }
+
         let extent = if offset < log.local_log_start_offset() { Extent::Full } else { Extent::Suffix };
         let can_cancel = leader_epoch.is_some() && !log.is_truncating();
         let begun = Truncation::reject_appends(log, &writer, offset, extent)?;
@@ -60,6 +62,7 @@ impl Truncation {
         let writer = log.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
         let begun = Truncation::reject_appends(log, &writer, offset, Extent::Full)?;
+
         if log.state.must_use_journal() {
             // The journal can hold the deletion of an earlier log of this partition. Recovery would apply it to this
             // empty log.
@@ -80,6 +83,7 @@ impl Truncation {
         if let Some(refusal) = log.state.context.essential_refusal() {
             return Err(refusal);
         }
+
         log.state.epochs.write().truncate_from_end(offset);
         let earlier_appends = log.pending_to_end();
         Ok(Truncation { log: log.clone(), offset, extent: Extent::Nothing, can_cancel: false, earlier_appends })
@@ -93,6 +97,7 @@ impl Truncation {
         mut extent: Extent,
     ) -> Result<Truncation, StorageError> {
         log.state.check_intact()?;
+
         let offsets = &log.state.offsets;
         let local_start = offsets.log_start();
         // The journal entry of a failed truncation remains, so this one must remove at least as much.
@@ -106,6 +111,7 @@ impl Truncation {
                 offset = offset.min(unfinished_end);
             }
         }
+
         if extent == Extent::Full {
             offsets.begin_full_truncation();
         } else {
@@ -137,12 +143,15 @@ impl Truncation {
             prepared = prepared.and(result);
         }
         prepared?;
+
         truncations.retain(|truncation| truncation.extent != Extent::Nothing);
         if truncations.is_empty() {
             return Ok(());
         }
+
         // The cleaner must read the new records at these offsets.
-        context.lower_cleaned_offsets(truncations.iter().map(|it| (it.log.id(), it.kept_end())))?;
+        let kept_ends = truncations.iter().map(|truncation| (truncation.log.id(), truncation.kept_end()));
+        context.lower_cleaned_offsets(kept_ends)?;
         Truncation::run_prepared(context, &truncations)
     }
 
@@ -154,6 +163,8 @@ impl Truncation {
         let last_entry = context.journal.submit_all(entries.into_iter())?;
         let first_entry = Lsn(last_entry.0 + 1 - entry_count);
         context.journal.wait_durable(last_entry)?;
+
+        // The pin keeps the entries in the journal until step 5 is done, so that a start can repeat the truncation.
         let pin = context.journal_pin.read();
         if context.journal.released() >= first_entry {
             drop(pin);
@@ -185,6 +196,7 @@ impl Truncation {
         if self.extent == Extent::Nothing {
             return Ok(());
         }
+
         // A swap changes the batches that determine the new end. No further one can begin after step 1.
         if let Err(error) = self.log.segments.complete_swap() {
             // A resumed truncation could no longer give way to a repair.
@@ -196,11 +208,13 @@ impl Truncation {
         if self.extent == Extent::Full {
             return Ok(());
         }
+
         let last_start = self.log.writer.lock().last_start;
         if let Some(lsn) = last_start {
             // The log start offset must be final. If this entry is lost, the old offset remains.
             let _ = self.log.state.context.journal.wait_durable(lsn);
         }
+
         let end_offset = self.log.end_below(self.offset).inspect_err(|error| self.cancel_if_damaged(error))?;
         let local_start = self.log.local_log_start_offset();
         if end_offset < local_start {
@@ -210,12 +224,14 @@ impl Truncation {
             self.log.state.offsets.begin_full_truncation();
             return Ok(());
         }
+
         if self.can_cancel
             && let Err(error) = self.check_kept_batches(end_offset)
         {
             self.cancel_if_damaged(&error);
             return Err(if self.log.is_closed() { StorageError::Closed } else { error });
         }
+
         self.offset = end_offset;
         self.log.state.offsets.begin_truncation(end_offset);
         self.flush_kept_records()
@@ -274,6 +290,7 @@ impl Truncation {
         }
         let is_allowed = writer.leadership.led_epoch().is_none() || self.kept_end() >= self.log.high_watermark();
         assert!(is_allowed, "a truncation of {} lowers the high watermark of its leader", self.log.id());
+
         if self.extent == Extent::Full {
             self.log.apply_full_truncation(&mut writer, self.offset, lsn)
         } else {
