@@ -81,6 +81,7 @@ impl Attempt {
         if self.restarts < RESTARTS_MAX {
             return Order::Doubtful;
         }
+
         *self = Attempt::of(batch, self.leader_epoch);
         Order::AfterLoss
     }
@@ -100,6 +101,7 @@ impl Attempts {
             Some(oldest) => oldest.is_repeated_by(batch) || oldest.is_skipped_by(batch),
             None => false,
         };
+
         self.0.insert(batch.producer_id, Attempt::of(batch, leader_epoch));
         if is_next || is_expected { Order::Certain } else { Order::Doubtful }
     }

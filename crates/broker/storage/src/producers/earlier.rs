@@ -48,11 +48,13 @@ impl EarlierBatches {
         if self.unread_end(retry).is_none() {
             return;
         }
+
         self.unread_end = batch.base_offset;
         if batch.is_control() || (batch.producer_id, batch.producer_epoch) != (retry.producer_id, retry.producer_epoch)
         {
             return;
         }
+
         self.unread_sequence = batch.base_sequence.wrapping_sub(1) & i32::MAX;
         self.found.truncate(FOUND_MAX - 1);
         self.found.push_front(RecordedBatch::of(batch));

@@ -186,8 +186,10 @@ impl Producers {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER is a safe answer: after that error, a producer without a transaction sends the
     /// records again in a new epoch.
     pub(crate) fn check_late_retry(&self, retry: &BatchHeader, high_watermark: i64) -> Result<(), ProducerError> {
-        let state = self.states.get(&retry.producer_id).filter(|_| !retry.is_transactional());
-        state.map_or(Ok(()), |state| state.check_late_retry(retry, high_watermark))
+        match self.states.get(&retry.producer_id) {
+            Some(state) if !retry.is_transactional() => state.check_late_retry(retry, high_watermark),
+            _ => Ok(()),
+        }
     }
 
     /// Whether a producer has so many batches from this offset on that they hide its earlier ones.
@@ -240,6 +242,7 @@ impl Producers {
         if batch.base_sequence < 0 || state.is_some_and(|state| state.has_passed(batch)) {
             return Order::Certain;
         }
+
         let next = state.map_or(0, |state| state.next_sequence(batch.producer_epoch));
         self.attempts.get_or_insert_default().note(batch, leader_epoch, batch.base_sequence == next)
     }
@@ -257,7 +260,9 @@ impl Producers {
         }
         if let Some(attempts) = &mut self.attempts {
             attempts.end(producer_id);
-            self.attempts.take_if(|attempts| attempts.producer_ids().len() == 0);
+            if attempts.producer_ids().len() == 0 {
+                self.attempts = None;
+            }
         }
     }
 
@@ -291,7 +296,8 @@ impl Producers {
         if is_open {
             return Ok(None);
         }
-        Ok(Some(self.verifications.get_or_insert_default().begin(write, uptime_ms)))
+        let guard = self.verifications.get_or_insert_default().begin(write, uptime_ms);
+        Ok(Some(guard))
     }
 
     /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned
@@ -338,14 +344,16 @@ impl Producers {
         marker: Option<EndTxn>,
         origin: Origin,
     ) -> Result<Admission, ProducerError> {
-        let state = batch.has_producer_id().then(|| self.states.get(&batch.producer_id)).flatten();
+        let state = if batch.has_producer_id() { self.states.get(&batch.producer_id) } else { None };
         let has_sequence = matches!(origin, Origin::Client | Origin::Transaction(_));
         if has_sequence && let Some(duplicate) = state.and_then(|state| state.duplicate(batch)) {
             return Ok(Admission::Duplicate(duplicate));
         }
+
         if let Origin::Transaction(guard) = origin {
             self.check_guard(batch.producer_id, batch.producer_epoch, guard)?;
         }
+
         match (state, marker, &self.verifications) {
             (Some(state), Some(marker), _) => {
                 state.check_marker(batch, marker, origin == Origin::Marker { is_v2: true })?
@@ -364,9 +372,12 @@ impl Producers {
     /// # Errors
     /// `OutOfOrderSequence`: the producer then aborts, and continues with the next epoch.
     pub fn check_old_duplicate(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
-        let state = self.states.get(&batch.producer_id).filter(|_| batch.is_transactional());
-        let ended = state.filter(|it| it.has_marker() && it.transaction().is_none());
-        ended.map_or(Ok(()), |state| state.check_records(batch, true))
+        let Some(state) = self.states.get(&batch.producer_id) else { return Ok(()) };
+        let has_ended = state.has_marker() && state.transaction().is_none();
+        if batch.is_transactional() && has_ended {
+            state.check_records(batch, true)?;
+        }
+        Ok(())
     }
 
     /// Records an appended batch with its final offsets and timestamps. If it aborted a transaction, returns the entry
@@ -375,18 +386,27 @@ impl Producers {
         if !batch.has_producer_id() {
             return None;
         }
+
         self.end_waits(batch.producer_id);
         let state = self.states.entry(batch.producer_id).or_insert_with(|| Box::new(ProducerState::new(batch)));
         let Some(marker) = marker else {
             // Other control batches do not belong to a transaction.
-            if !batch.is_control() && state.record(batch) {
+            if batch.is_control() {
+                return None;
+            }
+            let begins_transaction = state.record(batch);
+            if begins_transaction {
                 self.transactions.begin(batch.base_offset, batch.producer_id);
             }
             return None;
         };
+
         let first_offset = state.record_marker(batch, marker)?;
         let last_stable_offset = self.transactions.end(first_offset, batch.last_offset());
-        (!marker.committed).then_some(AbortedTransaction {
+        if marker.committed {
+            return None;
+        }
+        Some(AbortedTransaction {
             producer_id: batch.producer_id,
             first_offset,
             last_offset: batch.last_offset(),

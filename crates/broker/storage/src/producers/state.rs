@@ -136,9 +136,14 @@ impl ProducerState {
 
     /// Puts the batches of a base snapshot before the later batches of this state.
     pub(super) fn add_history(&mut self, history: &ProducerState) {
-        let Some(last) = history.last().filter(|_| history.epoch >= self.epoch) else { return };
+        let Some(last) = history.last() else { return };
+        if history.epoch < self.epoch {
+            return;
+        }
+
         self.enter_epoch(history.epoch);
-        let later = Vec::from_iter(self.batches().iter().copied().filter(|it| it.last_offset > last.last_offset));
+        let later: Vec<_> =
+            self.batches().iter().copied().filter(|batch| batch.last_offset > last.last_offset).collect();
         self.batches = history.batches;
         self.batches_len = history.batches_len;
         for batch in later {
@@ -191,11 +196,16 @@ impl ProducerState {
 
     /// See [`Producers::check_late_retry`](super::Producers::check_late_retry).
     pub(super) fn check_late_retry(&self, retry: &BatchHeader, high_watermark: i64) -> Result<(), ProducerError> {
-        let Some(oldest) = self.batches().first().filter(|_| self.has_passed(retry)) else { return Ok(()) };
+        let Some(oldest) = self.batches().first() else { return Ok(()) };
+        if !self.has_passed(retry) {
+            return Ok(());
+        }
+
         let is_appended = oldest.has_sequence(retry.base_sequence) && oldest.has_sequence(retry.last_sequence());
         if is_appended && oldest.last_offset < high_watermark {
             return Err(ProducerError::DuplicateSequence(retry.producer_id));
         }
+
         // A batch that overlaps a known batch with other bounds is no retry.
         let overlaps = !is_appended && self.batches().iter().any(|batch| batch.has_sequence(retry.base_sequence));
         if overlaps { Ok(()) } else { Err(ProducerError::UnknownOutcome(retry.producer_id)) }
@@ -237,10 +247,10 @@ impl ProducerState {
 
     /// Returns the earlier batch with the same epoch and sequence numbers.
     pub(super) fn duplicate(&self, batch: &BatchHeader) -> Option<Duplicate> {
-        self.last_batches(BATCHES_MAX)
-            .iter()
-            .find_map(|known| known.duplicated_by(batch))
-            .filter(|_| batch.producer_epoch == self.epoch)
+        if batch.producer_epoch != self.epoch {
+            return None;
+        }
+        self.last_batches(BATCHES_MAX).iter().find_map(|known| known.duplicated_by(batch))
     }
 
     pub(super) fn allow_searches(&mut self) {
@@ -248,7 +258,7 @@ impl ProducerState {
     }
 
     pub(super) fn earlier_batches(&mut self, epoch: i16) -> Option<&mut EarlierBatches> {
-        self.earlier.as_deref_mut().filter(|_| epoch == self.epoch)
+        if epoch == self.epoch { self.earlier.as_deref_mut() } else { None }
     }
 
     pub(super) fn is_open_in_epoch(&self, epoch: i16) -> bool {
@@ -296,6 +306,7 @@ impl ProducerState {
         if is_v2 && self.is_open_in_epoch(epoch) && epoch < i16::MAX {
             return Err(ProducerError::StaleEpoch { producer_id, epoch, current: self.epoch });
         }
+
         if marker.coordinator_epoch >= self.coordinator_epoch {
             return Ok(());
         }
@@ -310,6 +321,7 @@ impl ProducerState {
         self.last_timestamp = batch.max_timestamp;
         self.idleness = Idleness::ACTIVE;
         self.push(RecordedBatch::of(batch));
+
         let begins = batch.is_transactional() && self.transaction().is_none();
         if begins {
             self.transaction_first_offset = batch.base_offset;
@@ -324,6 +336,7 @@ impl ProducerState {
         self.coordinator_epoch = marker.coordinator_epoch;
         self.last_timestamp = batch.max_timestamp;
         self.idleness = Idleness::ACTIVE;
+
         let ended = self.transaction();
         self.transaction_first_offset = -1;
         ended

@@ -76,15 +76,17 @@ impl Segment {
     /// # Errors
     /// A file cannot be read. A missing or damaged index or checksum is no error: the result is `None`.
     pub fn aborted(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
-        self.check_sealed_index()?;
+        self.open_sealed_index()?;
         let (stored, recent) = match &self.state.read().transactions {
             TransactionIndex { trust: Trust::Verified, stored, recent, .. } => (*stored, recent.clone()),
             _ => return Ok(None),
         };
+
         let file = if stored == Digest::default() { Vec::new() } else { self.load(names::TRANSACTION_INDEX)? };
         if let Some(entries) = stored.entries_in(&file) {
             return Ok(Some([self.decode(entries), recent].concat()));
         }
+
         let index = &mut self.state.write().transactions;
         // Otherwise a truncation has changed the file meanwhile.
         if (index.trust, index.stored) == (Trust::Verified, stored) {
@@ -124,13 +126,19 @@ impl Segment {
         self.state.read().transactions.trust == Trust::Unverifiable
     }
 
-    fn check_sealed_index(&self) -> Result<(), SegmentError> {
+    /// Reads the index and its checksum at their first use.
+    fn open_sealed_index(&self) -> Result<(), SegmentError> {
         let is_unchecked = || self.state.read().transactions.trust == Trust::Unchecked;
         if !is_unchecked() {
             return Ok(());
         }
+
         let _guard = self.flushing.lock();
-        if is_unchecked() { self.borrow_file(|| self.open_transaction_index(i64::MAX)) } else { Ok(()) }
+        // Another thread can have read the index meanwhile.
+        if is_unchecked() {
+            self.borrow_file(|| self.open_transaction_index(i64::MAX))?;
+        }
+        Ok(())
     }
 
     /// Reads the index and its checksum. The caller must then [append](Segment::append_aborted) all transactions whose
@@ -143,6 +151,7 @@ impl Segment {
         };
         let verified =
             self.load_index_checksum()?.filter(leaves_no_gap).and_then(|checksum| checksum.entries.entries_in(&file));
+
         let entries = self.decode(verified.unwrap_or(&file));
         let end_offset = if verified.is_some() { i64::MAX } else { appended_from.min(self.next_offset()) };
         let is_verified = verified.is_some() || appended_from <= self.base_offset || self.size() == 0;
@@ -160,6 +169,7 @@ impl Segment {
         {
             return Ok(Some(checksum));
         }
+
         if self.writable {
             self.remove_index_checksum()?;
         }
@@ -180,7 +190,9 @@ impl Segment {
             range.offsets.contains(&(last_batch.end_offset - 1)) && last_batch.end_position == former_size
         };
         let Some(checksum) = self.stored_index_checksum()?.filter(ends_in_range) else { return self.aborted() };
-        Ok(checksum.entries.entries_in(&self.load(names::TRANSACTION_INDEX)?).map(|entries| self.decode(entries)))
+
+        let file = self.load(names::TRANSACTION_INDEX)?;
+        Ok(checksum.entries.entries_in(&file).map(|entries| self.decode(entries)))
     }
 
     fn stored_index_checksum(&self) -> Result<Option<IndexChecksum>, SegmentError> {
@@ -224,6 +236,7 @@ impl Segment {
             known.binary_search_by_key(&entry.last_offset, |known| known.last_offset).is_ok()
         };
         let missing = entries.iter().filter(|entry| !known.iter().any(|known| has_marker(known, entry))).count();
+
         {
             let mut state = self.state.write();
             let end_offset = entries.last().map_or(0, |last| last.last_offset + 1);
@@ -231,7 +244,8 @@ impl Segment {
                 TransactionIndex { recent: entries, end_offset, has_excess: true, ..TransactionIndex::empty() };
             state.last_batch = last_batch;
         }
-        self.flush_aborted().map(|()| missing)
+        self.flush_aborted()?;
+        Ok(missing)
     }
 
     /// Flushes the new entries, and then writes the checksum.
@@ -239,6 +253,7 @@ impl Segment {
     pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
         self.flush_entries()?;
         let Some(checksum) = self.index_checksum() else { return Ok(()) };
+
         let bytes = index_checksum::encode(checksum, self.partition_dir.fingerprint);
         // The checksum needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
         match self.write_index(names::INDEX_CHECKSUM, 0, &bytes, false) {
@@ -259,6 +274,7 @@ impl Segment {
             TransactionIndex { recent, has_excess: false, .. } if recent.is_empty() => return Ok(()),
             TransactionIndex { stored, recent, .. } => (*stored, transaction_index::encode(recent)),
         };
+
         self.write_entries(stored.size_bytes() as u64, &bytes)?;
         let index = &mut self.state.write().transactions;
         index.recent.drain(..bytes.len() / transaction_index::ENTRY_BYTES);

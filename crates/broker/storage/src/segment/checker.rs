@@ -68,12 +68,14 @@ impl BatchChecker {
             Err(BatchError::Short { .. }) if self.header.len() < self.later_bytes => return Ok(&[]),
             header => header?,
         };
+
         self.later_bytes = self.later_bytes.checked_sub(header.size_in_bytes()).ok_or(WRONG_LENGTH)?;
         check_within(&header, self.offsets.clone())?;
         self.offsets.start = header.next_offset();
         if self.epochs.contradict(&header) {
             return Err(WRONG_EPOCH);
         }
+
         let mut checksum = Checksum::new(&header);
         checksum.update(&self.header[..carried]);
         self.header.clear();

@@ -109,6 +109,7 @@ impl CorruptionScan {
             self.is_guessed = false;
             self.add_corrupt_bytes(self.positions.end, None);
         }
+
         if let Some(last) = self.open_range() {
             last.missing_bytes = segment.missing_bytes(last.offsets.start);
         }
@@ -120,6 +121,7 @@ impl CorruptionScan {
         if start == end {
             return Ok(());
         }
+
         let mut batches = Verified::uncached(segment, start, end)?;
         while self.positions.start < end.min(start + STEP_BYTES) {
             let position = self.positions.start;
@@ -128,8 +130,10 @@ impl CorruptionScan {
                 self.skip_damage(&mut batches)?;
                 continue;
             };
+
             let checks_epoch = !self.is_guessed && !self.findings.has_unlisted_epochs;
-            let doubted = (checks_epoch && self.epochs.contradict(&header)).then(|| Bytes::copy_from_slice(bytes));
+            let is_doubted = checks_epoch && self.epochs.contradict(&header);
+            let doubted = if is_doubted { Some(Bytes::copy_from_slice(bytes)) } else { None };
             match (self.fits(&header, &mut batches)?, doubted) {
                 (true, None) => self.add_batch(header, batches.position()),
                 (true, Some(batch)) => self.add_doubted(header, batch),
@@ -168,6 +172,7 @@ impl CorruptionScan {
         let start = if self.open_range().is_some() { header.base_offset } else { self.offsets.start };
         let positions = self.positions.start..self.positions.start + batch.len() as u64;
         self.add_batch(header, positions.end);
+
         let shares_epoch = |range: &mut CorruptRange| {
             let epoch = range.intact.as_ref().map(|(previous, _)| previous.partition_leader_epoch);
             range.positions.end == positions.start && epoch == Some(header.partition_leader_epoch)
@@ -188,11 +193,15 @@ impl CorruptionScan {
 
     fn skip_damage(&mut self, batches: &mut Verified<'_>) -> Result<(), SegmentError> {
         let header = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok();
-        let lacks_length = header.map_or(Ok(true), |header| batches.precedes_false_header(&header))?;
+        let lacks_length = match header {
+            Some(header) => batches.precedes_false_header(&header)?,
+            None => true,
+        };
         let is_guessed = lacks_length || batches.skip_damaged(self.offsets.end)?.is_none();
         if is_guessed {
             batches.seek_header()?;
         }
+
         self.add_corrupt_bytes(batches.position(), header.map(|header| header.crc));
         self.is_guessed |= is_guessed;
         Ok(())
@@ -207,7 +216,9 @@ impl CorruptionScan {
             crc,
             ..CorruptRange::default()
         };
-        let mut range = self.findings.corrupt_ranges.pop_if(|_| continues).unwrap_or(new);
+        let continued = if continues { self.findings.corrupt_ranges.pop() } else { None };
+        let mut range = continued.unwrap_or(new);
+
         range.offsets.end = self.offsets.end;
         range.positions.end = end_position;
         self.offsets.start = range.offsets.start;
@@ -300,6 +311,7 @@ impl Segment {
         if start >= end {
             return Ok(());
         }
+
         let mut batches = Verified::uncached(self, start, end)?;
         let mut position = start;
         while let Some(batch) = batches.next_bounded()? {
@@ -313,7 +325,10 @@ impl Segment {
     /// Fails if the first batch is in a corrupt range.
     pub(crate) fn check_start(&self) -> Result<(), SegmentError> {
         let first = self.findings().and_then(|found| found.corrupt_ranges.first().cloned());
-        first.filter(|range| range.positions.contains(&0)).map_or(Ok(()), |range| Err(self.refusal(&range)))
+        match first {
+            Some(range) if range.positions.contains(&0) => Err(self.refusal(&range)),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the error for a read of a corrupt range.
@@ -326,10 +341,14 @@ impl Segment {
     /// when it compacts the segment.
     pub(crate) fn missing_bytes(&self, end_offset: i64) -> u64 {
         let missing_bytes = self.size_at_checksum().unwrap_or(0).saturating_sub(self.size());
-        let by_offset = || self.offset_floor(|_| true).ok()?.map(|entry| self.offset_of(&entry));
-        let by_time = || self.time_floor(|_| true).ok()?.map(|entry| self.timestamp_of(&entry).offset);
-        let is_indexed = || by_offset().max(by_time()).max(self.last_stored_abort()) >= Some(end_offset);
-        if missing_bytes > 0 && is_indexed() { missing_bytes } else { 0 }
+        if missing_bytes == 0 {
+            return 0;
+        }
+
+        let by_offset = self.offset_floor(|_| true).ok().flatten().map(|entry| self.offset_of(&entry));
+        let by_time = self.time_floor(|_| true).ok().flatten().map(|entry| self.timestamp_of(&entry).offset);
+        let last_indexed = by_offset.max(by_time).max(self.last_stored_abort());
+        if last_indexed >= Some(end_offset) { missing_bytes } else { 0 }
     }
 
     fn is_indexed(&self, position: u64) -> Result<bool, SegmentError> {

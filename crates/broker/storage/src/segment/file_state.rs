@@ -92,12 +92,14 @@ impl Segment {
         if *file_state == to {
             return Ok(());
         }
+
         let mut files = names::SEGMENT_FILES;
         // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are
         // complete.
         if *file_state != FileState::Swap {
             files.reverse();
         }
+
         for suffix in files {
             let renamed =
                 self.partition_dir.disk().rename(&self.path_in(*file_state, suffix), &self.path_in(to, suffix));
@@ -110,6 +112,7 @@ impl Segment {
                 }
             }
         }
+
         *file_state = to;
         Ok(())
     }

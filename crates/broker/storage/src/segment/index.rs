@@ -142,11 +142,16 @@ pub(super) fn entry_count<E: Entry>(file: &dyn File) -> io::Result<u64> {
     if count == 0 || !is_padding::<E>(file, count - 1)? {
         return Ok(count);
     }
+
     let mut entries = 0;
     let mut padding = count - 1;
     while entries < padding {
         let middle = entries + (padding - entries) / 2;
-        if is_padding::<E>(file, middle)? { padding = middle } else { entries = middle + 1 }
+        if is_padding::<E>(file, middle)? {
+            padding = middle;
+        } else {
+            entries = middle + 1;
+        }
     }
     Ok(entries)
 }

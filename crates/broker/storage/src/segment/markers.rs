@@ -88,10 +88,12 @@ impl Segment {
         is_done: &dyn Fn(&MarkerScan) -> bool,
     ) -> Result<u64, SegmentError> {
         let (size, segment_end) = self.extent();
-        let mut batches = match self.is_unprovable() {
-            true => Verified::new(self, position, size)?,
-            false => Verified::uncached(self, position, size)?,
+        let mut batches = if self.is_unprovable() {
+            Verified::new(self, position, size)?
+        } else {
+            Verified::uncached(self, position, size)?
         };
+
         while position < size && !is_done(scan) {
             let Some(batch) = batches.next_bounded()? else { break };
             let (header, marker) = match batch {
@@ -101,6 +103,7 @@ impl Segment {
                     _ => return Err(self.corrupt(position, fault)),
                 },
             };
+
             // The CRC does not cover the offsets.
             check_within(&header, scan.end_offset()..segment_end).map_err(|fault| self.corrupt(position, fault))?;
             scan.add(position, &header, marker);
@@ -115,6 +118,7 @@ impl Segment {
         if let Some(open) = &self.state.read().open_at_start {
             return Some(open.clone());
         }
+
         let open = only_open(self.partition_dir.load_snapshot(self.base_offset)?);
         Some(self.state.write().open_at_start.get_or_insert(open).clone())
     }

@@ -118,8 +118,12 @@ impl PartitionDir {
     pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
         let bytes = load_whole(self.disk(), &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
         let (entries, fingerprint) = producer_snapshot::decode_with_fingerprint(&bytes).ok()?;
-        let is_own = fingerprint.zip(self.snapshot_fingerprint()).map(|(stored, own)| stored == own);
-        (is_own != Some(false)).then_some(entries)
+        if let (Some(stored), Some(own)) = (fingerprint, self.snapshot_fingerprint())
+            && stored != own
+        {
+            return None;
+        }
+        Some(entries)
     }
 }
 
@@ -258,10 +262,12 @@ impl State {
         let position = self.size;
         self.note_timestamp(batch);
         self.has_empty_batches |= batch.records_count == 0;
+
         if self.bytes_since_index > index_interval_bytes {
             self.index(base_offset, batch, position);
             self.bytes_since_index = 0;
         }
+
         self.bytes_since_index = self.bytes_since_index.saturating_add(batch.size_in_bytes() as u32);
         self.size += batch.size_in_bytes() as u64;
         self.next_offset = batch.next_offset();
@@ -318,6 +324,7 @@ impl Segment {
         let made = segment.partition_dir.disk().open(&segment.path(names::LOG), OpenMode::ReadWrite);
         let made = made.and_then(|file| file.set_len(0));
         made.map_err(|source| segment.io_error(names::LOG, source))?;
+
         for suffix in &names::SEGMENT_FILES[1..] {
             remove_if_there(segment.partition_dir.disk(), &segment.path(suffix))?;
         }
@@ -372,6 +379,7 @@ impl Segment {
         if let Some(file) = &self.state.read().log_file {
             return Ok(file.clone());
         }
+
         // Do not create the file again if it was deleted.
         let mode = if self.writable { OpenMode::Existing } else { OpenMode::Read };
         let opened = self.open_file(names::LOG, mode);
@@ -453,7 +461,12 @@ impl Segment {
         if is_verified || self.is_marked() {
             return Ok(());
         }
-        self.borrow_file(|| self.verify_times(self.base_offset)).or_else(|_| self.mark())
+
+        let verified = self.borrow_file(|| self.verify_times(self.base_offset));
+        if verified.is_err() {
+            self.mark()?;
+        }
+        Ok(())
     }
 
     fn flush_index<E: index::Entry>(
@@ -466,6 +479,7 @@ impl Segment {
         if bytes.is_empty() && !sync {
             return Ok(());
         }
+
         let written = self.write_index(suffix, at, &bytes, sync);
         written.map_err(|source| self.io_error(suffix, source))?;
         index(&mut self.state.write()).flushed(bytes.len());
@@ -475,7 +489,10 @@ impl Segment {
     fn write_index(&self, suffix: &str, at: u64, bytes: &[u8], sync: bool) -> io::Result<()> {
         let file = self.open_file(suffix, OpenMode::ReadWrite)?;
         file.write_all_at(bytes, at)?;
-        if sync { file.sync_data() } else { Ok(()) }
+        if sync {
+            file.sync_data()?;
+        }
+        Ok(())
     }
 
     /// Completes the indexes like Kafka, when a segment is rolled or closed: adds an entry for the largest timestamp.

@@ -39,7 +39,10 @@ pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(),
 pub(crate) fn check_count(batch: &BatchHeader) -> Result<(), BatchError> {
     let count_min = i64::from(batch.size_in_bytes() > HEADER_BYTES);
     let is_possible = batch.is_legacy() || (count_min..=offset_count(batch)).contains(&i64::from(batch.records_count));
-    is_possible.then_some(()).ok_or(BatchError::InvalidRecord("the record count does not match the batch"))
+    if !is_possible {
+        return Err(BatchError::InvalidRecord("the record count does not match the batch"));
+    }
+    Ok(())
 }
 
 fn offset_count(batch: &BatchHeader) -> i64 {
@@ -77,7 +80,8 @@ impl Neighbors {
         let lowest_end = self.previous_end.saturating_add(offset_count(batch));
         let next = self.next.map(|next| next.base_offset).filter(|next| *next >= lowest_end);
         let known_end = self.known_end.filter(|end| *end == lowest_end);
-        check_within(batch, self.previous_end..next.or(known_end).or(self.next_base).unwrap_or(i64::MAX))
+        let end = next.or(known_end).or(self.next_base).unwrap_or(i64::MAX);
+        check_within(batch, self.previous_end..end)
     }
 
     fn contradicts_epoch(&self, batch: &BatchHeader) -> bool {

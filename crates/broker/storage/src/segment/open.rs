@@ -55,19 +55,25 @@ impl Segment {
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let file = segment.log_file()?;
         let len = file.len().map_err(|source| segment.io_error(names::LOG, source))?;
+
         let offsets = segment.load_index(names::OFFSET_INDEX, |entry: &OffsetEntry| u64::from(entry.position) < len)?;
         let times = segment.load_index(names::TIME_INDEX, |entry: &TimeEntry| entry.timestamp >= 0)?;
         segment.set_indexes(offsets, times)?;
         segment.state.write().unchecked = Ranges::below(len);
+
         let read = segment.read_with_any_index(len, index_interval_bytes);
         let is_flipped = known_end.is_some_and(|end| end.abs_diff(segment.next_offset()).is_power_of_two());
-        let is_damaged = if read.is_ok() { is_flipped } else { matches!(read, Err(SegmentError::Corrupt { .. })) };
+        let is_damaged = match &read {
+            Ok(()) => is_flipped,
+            Err(error) => matches!(error, SegmentError::Corrupt { .. }),
+        };
         if is_damaged && segment.repair(len, known_end)? {
             segment.empty_indexes()?;
             segment.read_all_headers(len, index_interval_bytes)?;
         } else {
             read?;
         }
+
         segment.open_transaction_index(i64::MAX)?;
         Ok(segment)
     }
@@ -106,6 +112,7 @@ impl Segment {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SparseIndex::default()),
             file => file.map_err(|source| self.io_error(suffix, source))?,
         };
+
         let load = || {
             let len = file.len()?;
             let entry_bytes = E::BYTES as u64;
@@ -115,6 +122,7 @@ impl Segment {
                 file.set_len(0)?;
                 return Ok(SparseIndex::default());
             }
+
             if u64::from(count) * entry_bytes < len {
                 file.set_len(u64::from(count) * entry_bytes)?;
             }
@@ -133,6 +141,7 @@ impl Segment {
         if !usable && offsets.last().is_some() {
             self.truncate_file(names::OFFSET_INDEX, 0)?;
         }
+
         let mut state = self.state.write();
         state.offsets = if usable { offsets } else { SparseIndex::default() };
         state.times = times;
@@ -149,6 +158,7 @@ impl Segment {
             self.state.write().append(self.base_offset, &header, index_interval_bytes);
         }
         self.state.write().add_unverified_times(start..end_position);
+
         // A damaged first batch must not prevent reads of the others.
         let first = match Headers::new(self, 0, end_position)?.next() {
             Err(SegmentError::Corrupt { .. }) => None,
@@ -165,9 +175,12 @@ impl Segment {
             let state = self.state.read();
             (state.offsets.last(), state.times.last())
         };
+
         let mut start = offset.map_or(0, |entry| u64::from(entry.position));
         let mut max = None;
-        if let Some(time) = time.filter(|_| start > 0) {
+        if let Some(time) = time
+            && start > 0
+        {
             max = match self.max_behind(&time, start, end_position) {
                 // A damaged batch does not prove that the entry is wrong.
                 Err(SegmentError::Corrupt { .. }) => Some(self.timestamp_of(&time)),
@@ -178,6 +191,7 @@ impl Segment {
                 start = 0;
             }
         }
+
         let mut state = self.state.write();
         state.max_timestamp = max;
         state.bytes_since_index = 0;

@@ -64,9 +64,11 @@ impl<'a> Ordered<'a> {
             let fault = BatchError::InvalidRecord("the batch extends beyond the end of the segment");
             return if position == self.end { Ok(None) } else { Err(self.segment.corrupt(position, fault)) };
         };
+
         // Further damage can hide the next batch. A batch beyond the end would look as if readers had to wait for it.
         let offsets = self.next_offset..self.offset_limit(&header)?.min(self.end_offset);
         check_within(&header, offsets).map_err(|fault| self.segment.corrupt(position, fault))?;
+
         self.next_offset = header.next_offset();
         if header.records_count == 0 {
             self.segment.state.write().has_empty_batches = true;
@@ -81,6 +83,7 @@ impl<'a> Ordered<'a> {
         if header.base_offset <= self.next_offset || indexed_end.is_some_and(|end| header.next_offset() >= end) {
             return Ok(indexed_end.unwrap_or(i64::MAX));
         }
+
         // A gap is real only if the rest of the log follows it too.
         let (size, end_offset) = self.segment.extent();
         if self.position() == size {

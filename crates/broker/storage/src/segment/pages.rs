@@ -35,6 +35,7 @@ impl Pages {
             Some(true) => self.file.read_cached_at(buf, at),
             missing => missing,
         };
+
         if is_cached == Some(false) {
             self.segment.note_loaded(at..end);
         }
@@ -90,6 +91,7 @@ impl Pages {
         if known.is_some() || !self.file.is_cached(part.start) {
             self.segment.note_loaded(part.clone());
         }
+
         let disk_bytes = self.file.stream(part.clone());
         if disk_bytes > 0 {
             *streamed = true;
@@ -101,12 +103,15 @@ impl Pages {
     /// Once it has begun, the kernel reads ahead until it finds cached pages at the start of its next read.
     /// So this loads those pages.
     fn end_streams(&self, turn_bytes: u64) {
-        if std::mem::take(&mut *self.segment.streamed.lock()) {
-            let loaded = self.segment.state.read().loaded.all().to_vec();
-            let block_bytes = self.cold_reads.block_bytes;
-            for range in loaded.into_iter().filter(|range| range.end - range.start >= turn_bytes) {
-                self.load(range.end.saturating_sub(block_bytes)..range.end + block_bytes);
-            }
+        let has_streamed = std::mem::take(&mut *self.segment.streamed.lock());
+        if !has_streamed {
+            return;
+        }
+
+        let loaded = self.segment.state.read().loaded.all().to_vec();
+        let block_bytes = self.cold_reads.block_bytes;
+        for range in loaded.into_iter().filter(|range| range.end - range.start >= turn_bytes) {
+            self.load(range.end.saturating_sub(block_bytes)..range.end + block_bytes);
         }
     }
 
@@ -143,6 +148,7 @@ impl Pages {
         if !is_due || !self.is_loaded(positions) {
             return None;
         }
+
         let queue = self.cold_reads.join_read_ahead()?;
         let pages = self.clone();
         let start = positions.end;

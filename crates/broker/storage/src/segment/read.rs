@@ -103,12 +103,18 @@ impl Segment {
     fn search(&self, offset: i64, end_position: u64, check: SkipCheck) -> Result<Option<Located>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
         let located = self.scan_for(hint, end_position, offset, check);
+
         // The index may be damaged although the log is not. An entry with this very offset excludes a gap.
         let is_wrong = |entry: OffsetEntry| match &located {
-            Ok(located) => self.offset_of(&entry) == offset && located.is_none_or(|it| it.header.base_offset > offset),
+            Ok(located) => {
+                self.offset_of(&entry) == offset && located.is_none_or(|batch| batch.header.base_offset > offset)
+            }
             Err(error) => matches!(error, SegmentError::Corrupt { .. }),
         };
-        if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset, check) } else { located }
+        if hint.is_some_and(is_wrong) {
+            return self.scan_for(None, end_position, offset, check);
+        }
+        located
     }
 
     /// Returns the leader epoch of the last batch, if it is in memory.
@@ -160,11 +166,14 @@ impl Segment {
         check: SkipCheck,
     ) -> Result<Option<Located>, SegmentError> {
         let [corrupt, _] = self.corrupt_ranges_around(offset);
-        let mut batches =
-            match corrupt.filter(|range| start.is_none_or(|entry| u64::from(entry.position) < range.positions.end)) {
-                Some(range) => Ordered::at_batch(self, range.positions.end.min(end), range.offsets.end, end)?,
-                None => Ordered::at_entry(self, start, end)?,
-            };
+        // Start behind a corrupt range, because the search could not pass its damaged headers.
+        let in_the_way =
+            corrupt.filter(|range| start.is_none_or(|entry| u64::from(entry.position) < range.positions.end));
+        let mut batches = match in_the_way {
+            Some(range) => Ordered::at_batch(self, range.positions.end.min(end), range.offsets.end, end)?,
+            None => Ordered::at_entry(self, start, end)?,
+        };
+
         let mut previous = None;
         let mut found = None;
         while let Some((position, header)) = batches.next()? {
@@ -174,8 +183,11 @@ impl Segment {
             }
             previous = Some(Located { position, header });
         }
+
         let gap_end = found.map_or_else(|| self.next_offset(), |batch| batch.header.base_offset);
-        if let Some(previous) = previous.filter(|_| offset < gap_end) {
+        if let Some(previous) = previous
+            && offset < gap_end
+        {
             check(self, previous)?;
         }
         Ok(found)
@@ -205,17 +217,22 @@ impl Segment {
         let Some((position, base_offset)) = self.begin(offset, size)?.filter(|(_, first)| *first < limit) else {
             return Ok(None);
         };
+
         let hidden = if limit < next_offset { self.locate(limit, size)? } else { None };
         let end_position = hidden.map_or(size, |hidden| hidden.position);
         let stop = self.whole_batches(position, base_offset, max_bytes as u64, end_position)?;
-        if let Some(next_offset) = stop.next_offset.filter(|_| !stop.is_damaged) {
+        if let Some(next_offset) = stop.next_offset
+            && !stop.is_damaged
+        {
             self.resume.note(truncations, next_offset, stop.position);
         }
+
         if stop.position > position {
             let len = (stop.position - position) as usize;
             let end_offset = stop.next_offset.unwrap_or(limit.min(next_offset));
             return Ok(Some(SegmentRange { position, len, base_offset, end_offset }));
         }
+
         if !min_one {
             return Ok(None);
         }
@@ -258,6 +275,7 @@ impl Segment {
         if is_checked && limit == end_position {
             return Ok(Stop { position: end_position, next_offset: None, unconfirmed: None, is_damaged: false });
         }
+
         // A reader of a single batch asks for less than a header. The index cannot shorten its search.
         let uses_index = is_checked && max_bytes >= HEADER_BYTES as u64;
         let hint = if uses_index { self.offset_floor(|entry| u64::from(entry.position) <= limit)? } else { None };
@@ -270,12 +288,14 @@ impl Segment {
                 stop => return stop,
             }
         }
+
         let batches = Ordered::at_batch(self, position, offset, end_position)?;
         if is_checked {
             return last_end(batches, limit);
         }
         let stop = last_end(batches.with_read_ahead(), limit)?;
-        self.state.write().unchecked.remove(&(position..if stop.is_damaged { stop.position } else { limit }));
+        let checked_end = if stop.is_damaged { stop.position } else { limit };
+        self.state.write().unchecked.remove(&(position..checked_end));
         Ok(stop)
     }
 
@@ -294,6 +314,7 @@ impl Segment {
         let Some(start) = self.start_for_time(timestamp, from_offset, end_position)? else {
             return Ok(None);
         };
+
         let skips_unverified = self.state.read().unverified_times.start < start.position;
         if skips_unverified {
             match self.verify_times(from_offset) {
@@ -302,12 +323,14 @@ impl Segment {
                 verified => verified?,
             }
         }
+
         let mut headers = Ordered::at_batch(self, start.position, start.header.base_offset, end_position)?;
         while let Some((position, header)) = headers.next()? {
             if header.max_timestamp < timestamp || header.last_offset() < from_offset {
                 self.verify_skipped(Located { position, header })?;
                 continue;
             }
+
             let wanted = |record: &Record| record.timestamp >= timestamp && record.offset >= from_offset;
             if let Some(record) = self.find_record(position, &header, decompressed_bytes_max, wanted)? {
                 let timestamp = record.timestamp;
@@ -389,6 +412,7 @@ impl Segment {
         if known.is_some() || size == 0 {
             return Ok(known);
         }
+
         let indexed = match self.time_floor(|_| true)? {
             Some(last) => match self.max_behind(&last, size, size) {
                 Err(SegmentError::Corrupt { .. }) => None,
@@ -403,6 +427,7 @@ impl Segment {
             },
             None => None,
         };
+
         let max = match indexed {
             None => self.scan_max_timestamp(0, size)?,
             indexed => indexed,
@@ -417,7 +442,8 @@ impl Segment {
         if self.max_timestamp()?.map_or(-1, |max| max.timestamp) >= timestamp {
             return Ok(false);
         }
-        self.verify_times(from_offset).map(|()| true)
+        self.verify_times(from_offset)?;
+        Ok(true)
     }
 
     /// Verifies the batches whose headers have determined the largest timestamp, once.
@@ -427,14 +453,19 @@ impl Segment {
         if positions.is_empty() {
             return Ok(());
         }
+
         // Otherwise each search would read up to the damage again.
         if let Some(found) = self.findings().filter(|found| found.has_damaged_bytes()) {
             let mut corrupt_ranges =
                 found.corrupt_ranges.iter().filter(|range| range.intact.is_none() && range.offsets.end > from_offset);
             let corrupt = corrupt_ranges
                 .find(|range| range.positions.start < positions.end && positions.start < range.positions.end);
-            return corrupt.map_or(Ok(()), |range| Err(self.refusal(range)));
+            return match corrupt {
+                Some(range) => Err(self.refusal(range)),
+                None => Ok(()),
+            };
         }
+
         let mut headers = Headers::new(self, positions.start, positions.end.min(self.size()))?;
         while let Some((position, header)) = headers.next()? {
             if header.last_offset() >= from_offset {
@@ -492,6 +523,7 @@ impl Segment {
         if known.is_some() || size == 0 {
             return Ok(known);
         }
+
         let first = Headers::new(self, 0, size)?.next()?.map(|(_, header)| header.max_timestamp);
         self.state.write().first_timestamp = first;
         self.release_file();
@@ -592,8 +624,9 @@ fn last_end(mut batches: Ordered<'_>, limit: u64) -> Result<Stop, SegmentError> 
                 return Ok(Stop { position, next_offset: end_offset, unconfirmed: None, is_damaged: true });
             }
             beyond => {
-                let (next_offset, last_offset) = beyond?.map(|(_, it)| (it.base_offset, it.last_offset())).unzip();
-                let unconfirmed = last_offset.filter(|_| end_offset.is_none());
+                let beyond = beyond?.map(|(_, header)| header);
+                let next_offset = beyond.map(|header| header.base_offset);
+                let unconfirmed = if end_offset.is_none() { beyond.map(|header| header.last_offset()) } else { None };
                 return Ok(Stop { position, next_offset, unconfirmed, is_damaged: false });
             }
         }

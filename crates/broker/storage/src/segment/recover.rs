@@ -90,22 +90,26 @@ impl Segment {
         let on_disk @ OnDisk { trusted_below, .. } = on_disk.into();
         let segment = Segment::with(partition_dir, base_offset, created_ms, State::new(0, base_offset));
         let len = segment.file_len()?;
+
         let trusted = segment.trust_below(trusted_below, len, index_interval_bytes);
         let trusted = trusted.and_then(|()| segment.check_trusted_end(trusted_below, len));
         if trusted.is_err() {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
         }
+
         // The trusted batches are flushed, so they keep their pages.
         if segment.size() < len {
             evict_pages_from(&*segment.log_file()?, segment.size());
         }
         segment.state.write().unchecked = Ranges::below(segment.size());
+
         let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };
         let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
         if recovery.damaged_batches > 0 {
             segment.state.write().unchecked = Ranges::below(segment.size());
         }
+
         // The caller finds the aborted transactions in the verified batches, but a damaged one may be a marker.
         segment.open_transaction_index(if recovery.damaged_batches == 0 { trusted_below } else { i64::MAX })?;
         Ok((segment, recovery))
@@ -138,11 +142,13 @@ impl Segment {
         if self.has_second_end(len)? {
             return Err(self.corrupt(size, MISPLACED));
         }
+
         // A damaged index entry can point at bytes that only look like headers.
         let is_last = |batch: &Located| batch.position + batch.header.size_in_bytes() as u64 == size;
         let last = self.locate(end_offset - 1, size)?.filter(is_last).ok_or_else(|| self.corrupt(size, MISPLACED))?;
         let verified = verify(&self.read(last.position, last.header.size_in_bytes())?);
-        Ok(Some(verified.map_err(|source| self.corrupt(last.position, source))?.partition_leader_epoch))
+        let header = verified.map_err(|source| self.corrupt(last.position, source))?;
+        Ok(Some(header.partition_leader_epoch))
     }
 
     /// Returns whether a later batch has the same end offset as the trusted ones.
@@ -150,7 +156,11 @@ impl Segment {
     fn has_second_end(&self, len: u64) -> Result<bool, SegmentError> {
         let (size, end_offset) = self.extent();
         let mut headers = Headers::new(self, size, len)?;
-        while headers.peek()?.is_some_and(|next| next.next_offset() < end_offset) && headers.next()?.is_some() {}
+        while headers.peek()?.is_some_and(|next| next.next_offset() < end_offset) {
+            if headers.next()?.is_none() {
+                break;
+            }
+        }
         Ok(headers.peek()?.is_some_and(|next| next.next_offset() == end_offset))
     }
 
@@ -180,23 +190,29 @@ impl Segment {
     ) -> Result<SegmentRecovery, SegmentError> {
         let mut batches = Verified::new(self, self.size(), len)?;
         let mut recovery = self.add_verified(&mut batches, on_disk, index_interval_bytes, sink)?;
+
         let end = self.size();
-        if end < len {
-            // Zeros in place of flushed batches are damage.
-            let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
-            recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
-            // Without a recovery point, the zeros can also be damage in flushed batches.
-            let may_be_damage = !is_reserved || self.next_offset() < complete_below;
-            if may_be_damage || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
-                recovery.saved_bytes = self.save_rest(end, len, journalled)?;
-            }
-            let checkpointed_end = flushed_below.min(complete_below).min(next_base.unwrap_or(i64::MAX));
-            if recovery.saved_bytes == 0 && self.next_offset() < checkpointed_end {
-                // These bytes were flushed records. Their file shows the loss to this start and to later ones.
-                recovery.saved_bytes = self.save(end..len)?;
-            }
-            self.truncate_log(end)?;
+        if end >= len {
+            return Ok(recovery);
         }
+
+        // Zeros in place of flushed batches are damage.
+        let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
+        recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
+
+        // Without a recovery point, the zeros can also be damage in flushed batches.
+        let may_be_damage = !is_reserved || self.next_offset() < complete_below;
+        if may_be_damage || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
+            recovery.saved_bytes = self.save_rest(end, len, journalled)?;
+        }
+        let checkpointed_end = flushed_below.min(complete_below).min(next_base.unwrap_or(i64::MAX));
+        if recovery.saved_bytes == 0 && self.next_offset() < checkpointed_end {
+            // These bytes were flushed records. Their file shows the loss to this start and to later ones.
+            recovery.saved_bytes = self.save(end..len)?;
+        }
+
+        // Truncate last: if the copy fails or a crash interrupts it, the log file still has these bytes.
+        self.truncate_log(end)?;
         Ok(recovery)
     }
 
@@ -230,18 +246,24 @@ impl Segment {
         let mut neighbors =
             Neighbors { previous_end, previous_epoch, next: None, known_end, next_base, complete_below };
         let mut follows_placed = true;
+
         loop {
             let copy = journalled.binary_search_by_key(&self.next_offset(), |(header, _)| header.base_offset);
             let copy = copy.ok().map(|index| &journalled[index].1);
-            let equals_copy = copy.map_or(Ok(false), |copy| batches.repair_header(copy))?;
+            let equals_copy = match copy {
+                Some(copy) => batches.repair_header(copy)?,
+                None => false,
+            };
             let contradiction = if equals_copy { None } else { batches.contradiction(neighbors)? };
             let is_placed = contradiction.is_none();
+
             // The end of the log does not depend on a flushed batch of an older segment.
             let is_old = next_base.is_some() && self.next_offset() < complete_below;
             if !is_placed && !is_old {
                 recovery.fault = contradiction;
                 break;
             }
+
             let Some(batch) = batches.next()? else { break };
             let is_damaged = batch.is_err() || !is_placed;
             let kept = match batch {
@@ -273,6 +295,7 @@ impl Segment {
                     break;
                 }
             };
+
             sink(&header, bytes);
             // Either of two overlapping batches can be the damaged one. Without index entries, readers compare both.
             let is_certain = is_placed && follows_placed;
@@ -281,6 +304,7 @@ impl Segment {
             if is_damaged {
                 self.state.write().add_unverified_times(position..position + header.size_in_bytes() as u64);
             }
+
             neighbors.pass(&header);
             recovery.batches += 1;
             if is_damaged {
@@ -307,13 +331,17 @@ impl Segment {
         let extent @ (before, _) = self.extent();
         let Some(located) = self.locate(offset, before)? else { return Ok(0) };
         self.verify_if_split(located, offset)?;
+
         self.flush_guarded(false)?;
         self.truncate_aborted(located.header.base_offset)?;
+
         // This reads the remaining headers again. If it stops early, the segment must not end there.
-        self.end_before(located, before, index_interval_bytes).inspect_err(|_| {
+        if let Err(error) = self.end_before(located, before, index_interval_bytes) {
             let mut state = self.state.write();
             (state.size, state.next_offset) = extent;
-        })?;
+            return Err(error);
+        }
+
         self.truncate_log(located.position)?;
         self.finish_index_truncation()?;
         Ok(before - located.position)
@@ -354,14 +382,20 @@ impl Segment {
         let end = u32::try_from(offset.saturating_sub(self.base_offset).max(0)).unwrap_or(u32::MAX);
         let within = |entry: &OffsetEntry| entry.relative_offset < end && u64::from(entry.position) < len;
         let offsets = self.truncate_index(names::OFFSET_INDEX, offset_index::decode_prefix, within)?;
+
         // The time index must not extend beyond the offset index.
         // Reading the later headers restores the missing entries.
         let indexed = offsets.last().map_or(0, |entry| entry.relative_offset + 1);
         let times = self.truncate_index(names::TIME_INDEX, time_index::decode_prefix, |entry: &TimeEntry| {
             entry.relative_offset < indexed.min(end)
         })?;
+
         self.set_indexes(offsets, times)?;
-        if self.last_offset_holds(len)? && self.last_time_holds(len)? { Ok(()) } else { self.empty_indexes() }
+        let is_confirmed = self.last_offset_holds(len)? && self.last_time_holds(len)?;
+        if !is_confirmed {
+            self.empty_indexes()?;
+        }
+        Ok(())
     }
 
     /// Returns whether the log confirms the last offset index entry.
@@ -397,6 +431,7 @@ impl Segment {
         let Some(bytes) = load_whole(self.partition_dir.disk(), &path)? else {
             return Ok(SparseIndex::default());
         };
+
         let mut entries = decode(&bytes);
         entries.truncate(entries.partition_point(keep));
         let len = (entries.len() * E::BYTES) as u64;

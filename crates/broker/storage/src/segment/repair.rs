@@ -53,6 +53,7 @@ impl Verified<'_> {
         let Some(flip) = self.find_flip(&header)? else { return Ok(false) };
         flip.undo(&mut header);
         let Ok(header) = BatchHeader::parse(&header) else { return Ok(false) };
+
         let is_certain = flip.index < CRC_AT || header.last_offset() < flushed_below || self.is_whole(&header)?;
         if is_certain {
             self.flip(flip.index, flip.mask)?;
@@ -80,6 +81,7 @@ impl Verified<'_> {
                 }
             }
         }
+
         Ok(self.batch_of(header)?.and_then(|batch| Flip::of_covered(&batch)))
     }
 

@@ -37,6 +37,7 @@ impl ResumePositions {
         if known.truncations != truncations || known.positions.iter().any(|(at, _)| *at == offset) {
             return;
         }
+
         if known.positions.len() == POSITIONS_MAX {
             known.positions.remove(0);
         }

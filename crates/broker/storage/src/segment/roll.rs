@@ -71,6 +71,7 @@ pub fn must_roll(segment: &SegmentFacts, rules: &RollRules, incoming: &Incoming,
         // Never roll an empty segment, because the next one would be empty too.
         return (segment.size > 0).then_some(RollReason::Size);
     }
+
     let age_ms = match segment.first_timestamp {
         Some(first) if first >= 0 => incoming.max_timestamp.saturating_sub(first),
         _ => now_ms.saturating_sub(segment.created_ms),
@@ -78,12 +79,14 @@ pub fn must_roll(segment: &SegmentFacts, rules: &RollRules, incoming: &Incoming,
     if segment.size > 0 && age_ms > rules.segment_ms.saturating_sub(rules.jitter_ms) {
         return Some(RollReason::Age);
     }
+
     let offsets_max = rules.index_bytes / offset_index::ENTRY_BYTES as u32;
     let times_max = rules.index_bytes / time_index::ENTRY_BYTES as u32;
     // One entry of the time index is reserved for the largest timestamp.
     if segment.offset_entries >= offsets_max || segment.time_entries >= times_max.saturating_sub(1) {
         return (segment.size > 0).then_some(RollReason::IndexFull);
     }
+
     let relative = incoming.last_offset.checked_sub(segment.base_offset);
     let fits = relative.is_some_and(|relative| (0..=i64::from(i32::MAX)).contains(&relative));
     (!fits).then_some(RollReason::OffsetRange)

@@ -77,6 +77,7 @@ impl Segment {
             remove_if_there(disk, &path)?;
             return Ok(0);
         }
+
         let renamed = disk.rename(&path, &self.unused_saved_path(self.base_offset));
         renamed.map(|()| self.size()).map_err(|source| self.io_error(names::LOG, source))
     }
@@ -92,6 +93,7 @@ impl Segment {
             let found = journalled.binary_search_by_key(&batch.base_offset, |(header, _)| header.base_offset);
             found.is_ok_and(|index| journalled[index].0.crc == batch.crc)
         };
+
         let mut batches = Verified::new(self, start, len)?;
         let mut end = None;
         let mut damaged_headers = 0;

@@ -50,6 +50,7 @@ impl<'a> Window<'a> {
         if position < held.start || position + len as u64 > held.end {
             let want = (len.max(self.read_bytes) as u64).min(left) as usize;
             self.bytes.resize(want, 0);
+
             let is_search = self.read_bytes < BATCHES_BYTES;
             if is_search && want > 0 && !self.file.is_cached(position + want as u64 - 1) {
                 self.segment.note_loaded(position..position + want as u64);
@@ -57,13 +58,16 @@ impl<'a> Window<'a> {
             if !is_search && !self.bypasses_cache {
                 self.file.stream(position..position + want as u64);
             }
-            let read = match self.bypasses_cache {
-                true => self.file.read_exact_uncached_at(&mut self.bytes, position),
-                false => self.file.read_exact_at(&mut self.bytes, position),
+
+            let read = if self.bypasses_cache {
+                self.file.read_exact_uncached_at(&mut self.bytes, position)
+            } else {
+                self.file.read_exact_at(&mut self.bytes, position)
             };
             read.map_err(|source| self.segment.io_error(names::LOG, source))?;
             self.start = position;
         }
+
         let from = (position - self.start) as usize;
         Ok(&self.bytes[from..from + len])
     }
@@ -107,10 +111,12 @@ impl<'a> Headers<'a> {
             Err(BatchError::Short { .. }) => return Ok(None),
             header => header.map_err(|source| self.window.segment.corrupt(position, source))?,
         };
+
         let next = position + header.size_in_bytes() as u64;
         if next > self.window.end {
             return Ok(None);
         }
+
         self.position = next;
         let is_small = self.reads_ahead && header.size_in_bytes() < READ_AHEAD_BYTES / 2;
         self.window.read_bytes = if is_small { READ_AHEAD_BYTES } else { HEADERS_BYTES };
@@ -157,10 +163,12 @@ impl<'a> Verified<'a> {
         if bytes.is_empty() {
             return Ok(None);
         }
+
         let header = match BatchHeader::parse(bytes) {
             Ok(header) => header,
             Err(error) => return Ok(Some(Err(error))),
         };
+
         // If the length extends beyond the end, this returns fewer bytes.
         let batch = self.window.get(self.position, header.size_in_bytes())?;
         let verified = verify(batch);
@@ -195,6 +203,7 @@ impl<'a> Verified<'a> {
         if BatchHeader::parse(self.bytes(HEADER_BYTES)?).is_ok_and(continues) {
             return Ok(None);
         }
+
         let [Some(batch), next] = self.valid_at(self.position)? else { return Ok(None) };
         Ok(Neighbors { next, ..neighbors }.check(&batch).err())
     }
@@ -206,6 +215,7 @@ impl<'a> Verified<'a> {
         let is_header = |bytes: &[u8]| {
             bytes[MAGIC_AT] == 2 && BatchHeader::parse(bytes).is_ok_and(|header| offsets.contains(&header.base_offset))
         };
+
         self.position += 1;
         while self.position + HEADER_BYTES as u64 <= self.window.end {
             let mut candidates = self.window.get(self.position, READ_AHEAD_BYTES)?.windows(HEADER_BYTES);
@@ -238,6 +248,7 @@ impl<'a> Verified<'a> {
         written.and_then(|()| file.sync_data()).map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
         self.has_repaired = true;
+
         let path = segment.path(names::LOG);
         let position = self.position;
         tracing::warn!(path = %path.display(), position, "repaired a damaged batch: check the disk");
@@ -266,7 +277,8 @@ impl<'a> Verified<'a> {
         if stored.len() < copy.len() || stored == copy {
             return Ok(false);
         }
-        self.overwrite(0, copy).map(|()| true)
+        self.overwrite(0, copy)?;
+        Ok(true)
     }
 
     /// Repairs the start of the next batch if it differs from a correct copy in exactly one bit.
@@ -288,6 +300,7 @@ impl<'a> Verified<'a> {
         if header.last_offset() >= below || !(is_last || self.is_followed(&header, header.last_offset())?) {
             return Ok(None);
         }
+
         let position = self.position;
         self.position += header.size_in_bytes() as u64;
         Ok(Some((header, self.window.get(position, header.size_in_bytes())?)))
@@ -300,6 +313,7 @@ impl<'a> Verified<'a> {
         if next.base_offset == header.next_offset() {
             return Ok(false);
         }
+
         let current = std::mem::replace(&mut self.position, end);
         let is_valid = matches!(self.next_bounded()?, Some(Ok(_)));
         self.position = current;
@@ -335,8 +349,10 @@ impl Segment {
             *epochs = unverified;
             return Ok(());
         }
+
         let mut scan = CorruptionScan::new(size, self.base_offset..end_offset, self.base_offset);
         while scan.step(self)? > 0 {}
+
         let mut position = 0;
         for range in scan.finish(self).corrupt_ranges {
             self.add_epochs_within(position..range.positions.start, epochs)?;
@@ -361,11 +377,13 @@ impl Segment {
             Err(SegmentError::Corrupt { .. }) => Ok(None),
             next => next.map(|next| next.map(|(_, header)| header)),
         };
+
         let mut next = read()?;
         while let Some(BatchHeader { partition_leader_epoch: epoch, base_offset, .. }) = next {
             next = read()?;
             let previous = epochs.latest().map(|latest| latest.epoch);
-            if !next.is_some_and(|next| breaks_epoch_order(previous, epoch, next.partition_leader_epoch)) {
+            let is_damaged = next.is_some_and(|next| breaks_epoch_order(previous, epoch, next.partition_leader_epoch));
+            if !is_damaged {
                 epochs.assign(epoch, base_offset);
             }
         }
