@@ -32,6 +32,7 @@ impl Connections {
         let is_expected =
             |connection: &Connection| matches!(connection, Connection::Waiting { id: sent, .. } if *sent == id);
         let to = self.busy.iter().find(|(_, connection)| is_expected(connection)).map(|(to, _)| *to)?;
+
         self.busy.remove(&to);
         Some(to)
     }
@@ -56,7 +57,7 @@ impl Connections {
 
     /// Whether the last request failed. Reports a request without a response only once, so that the next request can
     /// follow.
-    pub(crate) fn has_failed(&mut self, to: Destination, now_ms: u64) -> bool {
+    pub(crate) fn take_failure(&mut self, to: Destination, now_ms: u64) -> bool {
         match self.busy.get(&to) {
             Some(Connection::Waiting { until_ms, .. }) if *until_ms <= now_ms => self.busy.remove(&to).is_some(),
             Some(Connection::BackingOff { until_ms }) => *until_ms > now_ms,

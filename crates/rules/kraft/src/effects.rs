@@ -179,6 +179,7 @@ impl EffectQueue {
             (true, true) => self.waiting.iter().position(Effect::is_local)?,
             (true, false) => return None,
         };
+
         let effect = self.waiting.remove(next)?;
         self.persisting |= matches!(effect, Effect::PersistState(_));
         Some(effect)

@@ -30,20 +30,29 @@ impl Machine {
             self.respond(token, error, no_batches());
             return;
         }
+
         if self.position_of(end) == Position::Valid && replica.id >= 0 {
             self.record_fetch(replica, end.offset);
         }
+
         let fetch = WaitingFetch { token, request, until_ms: self.now_ms.saturating_add(max_wait_ms) };
-        if self.is_answerable(&fetch) { self.answer_fetch(&fetch) } else { self.hold_fetch(fetch) }
+        if self.is_answerable(&fetch) {
+            self.answer_fetch(&fetch);
+        } else {
+            self.hold_fetch(fetch);
+        }
     }
 
     /// Holds a fetch. A replica has only one: it no longer waits for the previous one.
     fn hold_fetch(&mut self, fetch: WaitingFetch) {
         let Role::Leader(leader) = &mut self.role else { return };
+
         // Observers without a node id can share a key.
-        let replica = Some(fetch.request.replica).filter(|replica| replica.id >= 0);
-        let previous = leader.waiting.iter().position(|held| Some(held.request.replica) == replica);
+        let replica = fetch.request.replica;
+        let previous =
+            if replica.id >= 0 { leader.waiting.iter().position(|held| held.request.replica == replica) } else { None };
         let oldest = (leader.waiting.len() >= REPLICAS_MAX).then_some(0);
+
         leader.waiting.push(fetch);
         if let Some(index) = previous.or(oldest) {
             let replaced = leader.waiting.remove(index);
@@ -69,12 +78,12 @@ impl Machine {
     pub(crate) fn answer_waiting_fetches(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let waiting = std::mem::take(&mut leader.waiting);
-        let (due, held) = waiting.into_iter().partition(|fetch| self.is_answerable(fetch));
+        let (due, held): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|fetch| self.is_answerable(fetch));
         if let Role::Leader(leader) = &mut self.role {
             leader.waiting = held;
         }
-        let due: Vec<WaitingFetch> = due;
-        for fetch in due.iter() {
+
+        for fetch in &due {
             self.answer_fetch(fetch);
         }
     }
@@ -89,6 +98,7 @@ impl Machine {
             Position::Diverging(end) => (FetchedContent::Diverging(end), None),
             Position::Snapshot(id) => (FetchedContent::Snapshot(id), None),
         };
+
         let fetched = Fetched { high_watermark: self.epoch_high_watermark(), content };
         self.respond_with(fetch.token, ErrorCode::None, ResponseBody::Fetch(fetched), read);
     }

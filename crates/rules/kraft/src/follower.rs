@@ -55,6 +55,7 @@ impl Machine {
             self.election.enter(epoch);
         }
         self.election.follow(leader_id);
+
         let fetch_ms = self.now_ms + self.settings.fetch_timeout_ms;
         self.enter(Role::Follower(Follower {
             fetch_ms,
@@ -71,13 +72,20 @@ impl Machine {
 
     pub(crate) fn advance_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
+
         if self.now_ms >= follower.fetch_ms {
-            if self.is_electable() { self.become_prospective() } else { self.become_unattached(self.election.epoch) }
+            if self.is_electable() {
+                self.become_prospective();
+            } else {
+                self.become_unattached(self.election.epoch);
+            }
         } else if let Some(confirmed_by) = follower.confirmed_by.clone() {
             self.request_confirmations(&confirmed_by);
         } else if self.now_ms >= follower.update_voter_ms && self.update_own_voter() {
             // The next fetch follows the response.
         } else if self.log.is_flushed() || self.has(Fault::FetchesBeforeFlushing) {
+            // A fetch confirms all records before its offset. Before the flush, the leader could commit records
+            // that a crash removes from this node.
             self.fetch_from_leader();
         }
     }
@@ -85,7 +93,8 @@ impl Machine {
     /// Fetches from the leader. If it did not respond, another node may know a newer leader.
     fn fetch_from_leader(&mut self) {
         let Some(leader) = self.election.leader_id.map(Destination::Node) else { return };
-        if self.connections.has_failed(leader, self.now_ms) && self.settings.bootstrap_servers > 0 {
+
+        if self.connections.take_failure(leader, self.now_ms) && self.settings.bootstrap_servers > 0 {
             self.fetch_from_any_server();
         } else if !self.connections.is_any_waiting(self.now_ms) && self.connections.is_ready(leader, self.now_ms) {
             match &self.role {
@@ -120,8 +129,10 @@ impl Machine {
     /// Returns false if the response is of no use.
     pub(crate) fn fetched(&mut self, fetched: Fetched) -> bool {
         let Role::Follower(follower) = &mut self.role else { return true };
+
         // This response can change the log, so an unfinished snapshot may no longer be ahead of it.
         follower.snapshot = None;
+
         let is_at_end = matches!(&fetched.content, FetchedContent::Batches(batches) if batches.is_empty());
         let has_advanced = match fetched.content {
             FetchedContent::Batches(batches) => {
@@ -132,6 +143,7 @@ impl Machine {
             FetchedContent::Diverging(end) => self.truncate_to_end_of(end),
             FetchedContent::Snapshot(id) => self.begin_snapshot(id),
         };
+
         if has_advanced {
             self.hear_from_leader();
         }
@@ -157,7 +169,9 @@ impl Machine {
     /// then reject the pre-vote.
     pub(crate) fn request_to_leader_failed(&mut self) {
         let turn_ms = self.turn_after_ms(self.election.leader_id);
-        let (Role::Follower(follower), Some(turn_ms)) = (&mut self.role, turn_ms) else { return };
+        let Role::Follower(follower) = &mut self.role else { return };
+        let Some(turn_ms) = turn_ms else { return };
+
         follower.failures = follower.failures.saturating_add(1);
         if follower.has_fetched && follower.failures == FAILURES_MAX {
             follower.fetch_ms = follower.fetch_ms.min(turn_ms);
@@ -179,11 +193,13 @@ impl Machine {
             if !self.log.is_continued_by(batch) || batch.epoch > self.election.epoch || removes_all_voters {
                 break;
             }
+
             self.log.append(batch.end_offset, batch.epoch);
             if let Some(voters) = &batch.voters {
                 self.voters.add(batch.end_offset - 1, voters.clone());
             }
         }
+
         let has_appended = self.log.end() > end;
         if has_appended {
             self.effect(Effect::AppendFetched(self.log.end()));
@@ -197,6 +213,7 @@ impl Machine {
         let Role::Follower(follower) = &self.role else { return };
         let high_watermark = follower.leader_high_watermark.min(self.log.flushed());
         let is_current = high_watermark > 0 && high_watermark == follower.leader_high_watermark;
+
         if high_watermark > self.high_watermark {
             self.raise_high_watermark(high_watermark);
         }
@@ -208,9 +225,10 @@ impl Machine {
     /// Removes the records that the leader does not have.
     fn truncate_to_end_of(&mut self, diverging: OffsetAndEpoch) -> bool {
         let offset = self.log.truncation_offset(diverging);
-        if self.is_committed_beyond(offset) || offset >= self.log.end() {
+        if self.report_lost_records(offset) || offset >= self.log.end() {
             return false;
         }
+
         self.log.truncate(offset);
         if !self.has(Fault::KeepsTruncatedVoters) {
             self.voters.truncate(offset);
@@ -219,13 +237,15 @@ impl Machine {
         true
     }
 
-    /// Whether a log that ends at an offset lacks committed records. A leader that wants this has lost data.
-    /// This node must not lose it too.
-    pub(crate) fn is_committed_beyond(&mut self, offset: i64) -> bool {
+    /// Reports a violation and returns true if a log that ends at an offset lacks committed records.
+    /// A leader that asks for such a log has lost data. This node must not lose it too.
+    pub(crate) fn report_lost_records(&mut self, offset: i64) -> bool {
         let high_watermark = self.high_watermark.max(self.stored_high_watermark);
-        if offset < high_watermark {
-            self.effect(Effect::Report(Violation::CommittedRecordsLost { offset, high_watermark }));
+        if offset >= high_watermark {
+            return false;
         }
-        offset < high_watermark
+
+        self.effect(Effect::Report(Violation::CommittedRecordsLost { offset, high_watermark }));
+        true
     }
 }

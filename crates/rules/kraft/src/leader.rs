@@ -34,6 +34,7 @@ impl Progress {
         if end_offset >= leader_end_offset {
             self.last_caught_up_ms = Some(now_ms);
         } else if end_offset >= self.leader_end_offset && self.leader_end_offset > 0 {
+            // The replica now has all records that the leader had at its previous fetch.
             self.last_caught_up_ms = self.last_caught_up_ms.max(Some(self.last_fetch_ms));
         }
         *self = Progress { end_offset, leader_end_offset, last_fetch_ms: now_ms, ..*self };
@@ -72,6 +73,7 @@ impl Leader {
     /// Forgets observers that no longer fetch. Above the limit, it also forgets the observer with the oldest fetch.
     fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
         self.replicas.retain(|key, known| now_ms - known.last_fetch_ms < OBSERVER_SESSION_MS || voters.contains(key));
+
         if self.replicas.len() > REPLICAS_MAX {
             let observers = self.replicas.iter().filter(|(key, _)| !voters.contains(key));
             if let Some((&oldest, _)) = observers.min_by_key(|(_, known)| known.last_fetch_ms) {
@@ -81,9 +83,14 @@ impl Leader {
     }
 
     pub(crate) fn next_deadline_ms(&self, is_only_voter: bool) -> Option<u64> {
-        let quorum = [self.check_quorum_ms, self.begin_epoch_ms].into_iter().filter(|_| !is_only_voter);
         let fetches = self.waiting.iter().map(|fetch| fetch.until_ms);
-        quorum.chain(fetches).chain(self.change.iter().map(|change| change.until_ms)).min()
+        let change = self.change.iter().map(|change| change.until_ms);
+        let requests = fetches.chain(change);
+        if is_only_voter {
+            return requests.min();
+        }
+
+        requests.chain([self.check_quorum_ms, self.begin_epoch_ms]).min()
     }
 }
 
@@ -92,6 +99,7 @@ impl Machine {
         self.election.follow(self.key().id);
         self.election.is_recovering = false;
         self.blocks_election = false;
+
         let leader = Leader {
             epoch_start: self.log.end(),
             high_watermark: None,
@@ -105,6 +113,7 @@ impl Machine {
             is_resigning: false,
         };
         self.enter(Role::Leader(leader));
+
         // Records of older epochs are committed only together with this one.
         let voters = self.voters.latest().iter().map(|voter| voter.key.id).collect();
         let voter_set = self.unlogged_voters();
@@ -121,11 +130,13 @@ impl Machine {
         let base_offset = self.log.end();
         let epoch = self.election.epoch;
         let end_offset = base_offset + content.len();
+
         self.log.append(end_offset, epoch);
         if let Some(voters) = content.voter_set() {
             self.voters.add(end_offset - 1, voters.clone());
             self.restart_quorum_check();
         }
+
         self.effect(Effect::Append { base_offset, epoch, content });
         self.answer_waiting_fetches();
         base_offset
@@ -134,12 +145,14 @@ impl Machine {
     pub(crate) fn advance_leader(&mut self) {
         let is_only_voter = self.is_only_voter();
         let Role::Leader(leader) = &self.role else { return };
+
         let is_deserted = !is_only_voter && self.now_ms >= leader.check_quorum_ms;
         if leader.is_resigning || is_deserted {
             let successors = self.successors();
             self.become_resigned(successors);
             return;
         }
+
         self.expire_voter_change();
         self.answer_waiting_fetches();
         self.announce_epoch();
@@ -161,11 +174,13 @@ impl Machine {
         if now_ms < leader.begin_epoch_ms {
             return;
         }
+
         leader.begin_epoch_ms = now_ms + interval_ms;
         let is_silent = |key: &ReplicaKey| {
             leader.replicas.get(key).is_none_or(|replica| now_ms - replica.last_fetch_ms >= interval_ms)
         };
         let silent: Vec<_> = self.voters.latest().iter().map(|voter| voter.key).filter(is_silent).collect();
+
         for voter in silent {
             self.announce_epoch_to(voter);
         }
@@ -186,8 +201,10 @@ impl Machine {
         let now_ms = self.now_ms;
         let leader_end_offset = self.log.end();
         let Role::Leader(leader) = &mut self.role else { return };
+
         leader.replicas.entry(replica).or_default().record(end_offset, leader_end_offset, now_ms);
         leader.forget_observers(self.voters.latest(), now_ms);
+
         self.record_voter(replica);
         self.commit();
     }
@@ -203,6 +220,7 @@ impl Machine {
         let voters = self.voters.latest();
         let others = voters.majority() - usize::from(voters.contains(&self.key()));
         let Role::Leader(leader) = &mut self.role else { return };
+
         if voters.contains(&replica) {
             leader.fetched_voters.insert(replica.id);
         }
@@ -242,11 +260,14 @@ impl Machine {
         let offset = self.replicated_to_majority();
         let counts_older_epochs = self.has(Fault::CommitsOlderEpochs);
         let Role::Leader(leader) = &mut self.role else { return };
-        if offset <= self.high_watermark || offset <= leader.epoch_start && !counts_older_epochs {
+        let includes_own_epoch = offset > leader.epoch_start || counts_older_epochs;
+        if offset <= self.high_watermark || !includes_own_epoch {
             return;
         }
+
         leader.high_watermark = Some(offset);
         self.raise_high_watermark(offset);
+
         self.finish_joining();
         self.finish_voter_change();
         self.answer_waiting_fetches();

@@ -116,7 +116,7 @@ pub use effects::{Content, Destination, Effect, Input, Read, RequestId, Token, V
 pub use election_state::ElectionState;
 pub use leader::Progress;
 pub use log::EpochStart;
-pub use machine::{Loaded, Machine};
+pub use machine::{Machine, StoredState};
 pub use replica::{OffsetAndEpoch, ReplicaKey};
 pub use settings::Settings;
 pub use voter_checks::VoterRefusal;

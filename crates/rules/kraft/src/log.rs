@@ -45,6 +45,7 @@ impl Log {
         assert!(start == 0 || !snapshots.is_empty(), "the log starts at {start} without a snapshot");
         let latest = snapshots.last().map_or(0, |id| id.offset);
         assert!(latest <= end, "the log ends at {end}, before its newest snapshot, which ends at {latest}");
+
         Log { start, end, flushed: end, epochs, snapshots }
     }
 
@@ -90,6 +91,7 @@ impl Log {
     pub(crate) fn end_of_epoch(&self, epoch: i32) -> OffsetAndEpoch {
         let Some(next) = self.epochs.iter().position(|start| start.epoch > epoch) else { return self.last() };
         let offset = self.epochs[next].start_offset;
+
         let known = next.checked_sub(1).map(|index| self.epochs[index].epoch);
         // An epoch before the log's first one ends with the snapshot at the start of the log.
         let in_snapshot = || self.snapshots.first().filter(|id| id.offset == offset).map_or(epoch, |id| id.epoch);
@@ -101,14 +103,15 @@ impl Log {
         let OffsetAndEpoch { epoch, offset } = follower;
         if let (Some(first), Some(latest)) = (self.snapshots.first(), self.snapshots.last()) {
             let is_at_start = self.start > 0 && offset == self.start;
-            let is_before_log = offset < self.start || is_at_start && epoch != first.epoch || epoch < first.epoch;
+            let is_before_log = offset < self.start || (is_at_start && epoch != first.epoch) || epoch < first.epoch;
             // An empty log is filled faster from a snapshot.
             if offset == 0 || is_before_log {
                 return Position::Snapshot(*latest);
             }
         }
+
         let end = self.end_of_epoch(epoch);
-        let is_prefix = offset == 0 || end.epoch == epoch && end.offset >= offset;
+        let is_prefix = offset == 0 || (end.epoch == epoch && end.offset >= offset);
         if is_prefix { Position::Valid } else { Position::Diverging(end) }
     }
 
@@ -130,6 +133,7 @@ impl Log {
             end_offset > self.end && epoch >= last.epoch,
             "records of epoch {epoch} up to {end_offset} after {last:?}"
         );
+
         if self.epochs.last().is_none_or(|last| last.epoch < epoch) {
             self.epochs.push(EpochStart { epoch, start_offset: self.end });
         }
@@ -163,9 +167,12 @@ impl Log {
         if id.offset <= self.start {
             return;
         }
+
         assert!(self.has_snapshot(id), "the log cannot start at {id:?} without this snapshot");
         self.snapshots.retain(|known| *known >= id);
         self.start = id.offset;
+
+        // The epoch that contains the new start remains, and now begins there.
         let replaced = self.epochs.iter().filter(|epoch| epoch.start_offset <= id.offset).count().saturating_sub(1);
         self.epochs.drain(..replaced);
         if let Some(first) = self.epochs.first_mut() {

@@ -23,7 +23,7 @@ use crate::{
 
 /// What the shell found on disk.
 #[derive(Clone, Debug, Default)]
-pub struct Loaded {
+pub struct StoredState {
     /// The content of `quorum-state`, if the file exists.
     pub election: Option<ElectionState>,
     /// Offset of the first record of the log.
@@ -84,10 +84,11 @@ pub struct Machine {
 impl Machine {
     /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start
     /// elections at the same time.
-    pub fn new(settings: Settings, loaded: Loaded, now_ms: u64, seed: u64) -> Machine {
+    pub fn new(settings: Settings, loaded: StoredState, now_ms: u64, seed: u64) -> Machine {
         let log = Log::new(loaded.start_offset, loaded.end_offset, loaded.epochs, loaded.snapshots);
         let is_recovering = settings.is_controller && log.is_empty();
         let recorded = loaded.election.unwrap_or(ElectionState { is_recovering, ..ElectionState::default() });
+
         let mut machine = Machine {
             started_ms: now_ms,
             now_ms,
@@ -108,6 +109,7 @@ impl Machine {
             fault: None,
             settings,
         };
+
         machine.start();
         machine.advance();
         machine.record_election();
@@ -119,6 +121,7 @@ impl Machine {
         let ElectionState { epoch, leader_id, voted, .. } = self.election;
         let last_epoch = self.log.last().epoch;
         let was_candidate = leader_id.is_none() && voted == Some(self.key());
+
         if self.is_only_voter() {
             if last_epoch > epoch {
                 self.election.enter(last_epoch);
@@ -126,7 +129,7 @@ impl Machine {
             self.become_prospective();
         } else if last_epoch > epoch {
             self.become_unattached(last_epoch);
-        } else if leader_id == Some(self.key().id) || was_candidate && last_epoch == epoch {
+        } else if leader_id == Some(self.key().id) || (was_candidate && last_epoch == epoch) {
             // This node led the epoch. It may have lost records that others have, so it must not write to this epoch
             // again.
             self.become_resigned(Vec::new());
@@ -156,6 +159,7 @@ impl Machine {
             Input::Resign => self.resign(),
             Input::SilentLeader(id) => self.note_silence(id),
         }
+
         self.advance();
         self.record_election();
     }
@@ -164,9 +168,14 @@ impl Machine {
     /// does not lead. The shell keeps the batch until the effect [`Append`](Effect::Append) with [`Content::Records`].
     pub fn append(&mut self, now_ms: u64, records: u32) -> Option<OffsetAndEpoch> {
         self.now_ms = self.now_ms.max(now_ms);
-        let leads = matches!(&self.role, Role::Leader(leader) if !leader.is_resigning) && records > 0;
+        let leads = matches!(&self.role, Role::Leader(leader) if !leader.is_resigning);
+        if !leads || records == 0 {
+            return None;
+        }
+
         let epoch = self.election.epoch;
-        leads.then(|| OffsetAndEpoch { epoch, offset: self.append_batch(Content::Records(records)) })
+        let offset = self.append_batch(Content::Records(records));
+        Some(OffsetAndEpoch { epoch, offset })
     }
 
     /// Returns the next effect, or `None` if there is none or all others wait until `quorum-state` is on disk.
@@ -180,15 +189,19 @@ impl Machine {
 
     /// The time of the next [`Input::Tick`], if there is one.
     pub fn next_tick_ms(&self) -> Option<u64> {
+        if self.is_installing {
+            return None;
+        }
+
         let retry_ms = || self.connections.next_ready_ms(self.now_ms);
         let deadlines = match &self.role {
-            _ if self.is_installing => return None,
             Role::Unattached(unattached) => [Some(unattached.election_ms), retry_ms()],
             Role::Prospective(ballot) | Role::Candidate(ballot) => [Some(ballot.election_ms), retry_ms()],
             Role::Leader(leader) => [leader.next_deadline_ms(self.is_only_voter()), None],
             Role::Follower(follower) => [Some(follower.next_deadline_ms(self.now_ms)), retry_ms()],
             Role::Resigned(resigned) => [Some(resigned.election_ms), retry_ms()],
         };
+
         // A deadline in the past waits for a response.
         deadlines.into_iter().flatten().filter(|at_ms| (self.now_ms + 1..u64::MAX).contains(at_ms)).min()
     }
@@ -257,16 +270,17 @@ impl Machine {
 
     /// Executes everything that is due: timeouts, and requests to other nodes.
     fn advance(&mut self) {
-        loop {
+        // A new role can have due work of its own.
+        while !self.is_installing {
             let role = discriminant(&self.role);
             match &self.role {
-                _ if self.is_installing => return,
                 Role::Unattached(_) => self.advance_unattached(),
                 Role::Prospective(_) | Role::Candidate(_) => self.advance_nominee(),
                 Role::Leader(_) => self.advance_leader(),
                 Role::Follower(_) => self.advance_follower(),
                 Role::Resigned(_) => self.advance_resigned(),
             }
+
             if discriminant(&self.role) == role {
                 return;
             }
@@ -297,6 +311,8 @@ impl Machine {
 
     /// Adds an effect. The effects of a new election state follow it.
     pub(crate) fn effect(&mut self, effect: Effect) {
+        // The state goes first. Otherwise a message could announce a vote that a crash erases, and this node could
+        // vote twice in an epoch.
         self.record_election();
         self.effects.push(effect);
     }
@@ -313,9 +329,9 @@ impl Machine {
     }
 
     pub(crate) fn respond_with(&mut self, token: Token, error: ErrorCode, body: ResponseBody, read: Option<Read>) {
-        // A recovering voter must not confirm a leader for another recovering voter.
         let epoch = self.election.epoch;
-        let leader_id = self.election.leader_id.filter(|_| !self.is_recovering());
+        // A recovering voter must not confirm a leader for another recovering voter.
+        let leader_id = if self.is_recovering() { None } else { self.election.leader_id };
         self.effect(Effect::Respond(token, Response { error, epoch, leader_id, body }, read));
     }
 
@@ -337,6 +353,7 @@ impl Machine {
         );
         let flushed = self.log.flushed();
         assert!(offset <= flushed, "the high watermark {offset} is above the flushed end {flushed}");
+
         self.high_watermark = offset;
         self.effect(Effect::RaiseHighWatermark(offset));
     }

@@ -43,6 +43,7 @@ impl Ballot {
         self.voters_with(Some(true)).count() >= self.needed
     }
 
+    /// Whether the election fails if this voter does not respond, even if all other open votes are granted.
     pub(crate) fn is_lost_without(&self, voter: i32) -> bool {
         self.votes.iter().filter(|(id, vote)| vote.unwrap_or(**id != voter)).count() < self.needed
     }
@@ -137,35 +138,38 @@ impl Machine {
     /// Starts the election without a pre-vote, because a voter with an older version does not know it.
     /// Returns false if there was none.
     pub(crate) fn skip_pre_vote(&mut self) -> bool {
-        let is_prospective = matches!(self.role, Role::Prospective(_));
-        if is_prospective {
-            self.become_candidate();
+        if !matches!(self.role, Role::Prospective(_)) {
+            return false;
         }
-        is_prospective
+
+        self.become_candidate();
+        true
     }
 
     fn request_vote(&mut self, voter: i32) {
         let to = Destination::Node(voter);
         // A voter repeats a vote without comparing logs. So a crash must not shorten the log that won the vote.
-        if self.log.is_flushed() && self.connections.is_ready(to, self.now_ms) {
-            self.send(
-                to,
-                Request::Vote(VoteRequest {
-                    epoch: self.election.epoch,
-                    candidate: self.key(),
-                    voter: self.voters.latest().voter(voter).map(|voter| voter.key),
-                    last: self.log.last(),
-                    pre_vote: matches!(self.role, Role::Prospective(_)),
-                }),
-            );
+        if !self.log.is_flushed() || !self.connections.is_ready(to, self.now_ms) {
+            return;
         }
+
+        let request = VoteRequest {
+            epoch: self.election.epoch,
+            candidate: self.key(),
+            voter: self.voters.latest().voter(voter).map(|voter| voter.key),
+            last: self.log.last(),
+            pre_vote: matches!(self.role, Role::Prospective(_)),
+        };
+        self.send(to, Request::Vote(request));
     }
 
     pub(crate) fn vote_answered(&mut self, from: Destination, granted: bool) -> bool {
         if !granted && self.repeats_pre_votes() {
             return false;
         }
-        if let (Role::Prospective(ballot) | Role::Candidate(ballot), Destination::Node(voter)) = (&mut self.role, from)
+
+        if let Role::Prospective(ballot) | Role::Candidate(ballot) = &mut self.role
+            && let Destination::Node(voter) = from
         {
             ballot.record(voter, granted);
             self.count_votes();

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use protocol::Uuid;
 
 use crate::fault::Fault;
-use crate::follower::Follower;
 use crate::machine::{Machine, Role};
 use crate::{Destination, ReplicaKey};
 
@@ -49,13 +48,14 @@ impl Machine {
 
     /// Notes that the leader has no further records. Its response is the first confirmation.
     pub(crate) fn log_end_reached(&mut self) {
-        let seeks_log_end = self.seeks_log_end();
-        if let (Role::Follower(follower), Some(leader_id), true) =
-            (&mut self.role, self.election.leader_id, seeks_log_end)
-        {
-            follower.confirmed_by = Some(BTreeSet::new());
-            self.add_confirmation(leader_id);
+        if !self.seeks_log_end() {
+            return;
         }
+        let Role::Follower(follower) = &mut self.role else { return };
+        let Some(leader_id) = self.election.leader_id else { return };
+
+        follower.confirmed_by = Some(BTreeSet::new());
+        self.add_confirmation(leader_id);
     }
 
     /// Asks the other voters for their leader, with fetches that they must reject.
@@ -72,13 +72,13 @@ impl Machine {
     pub(crate) fn add_confirmation(&mut self, id: i32) {
         let voters = self.voters.latest();
         let needs_no_majority = self.has(Fault::TrustsLeaderAlone);
-        let Role::Follower(Follower { confirmed_by: known @ Some(_), .. }) = &mut self.role else { return };
-        let confirmed_by = known.get_or_insert_default();
+        let Role::Follower(follower) = &mut self.role else { return };
+        let Some(confirmed_by) = &mut follower.confirmed_by else { return };
+
         confirmed_by.insert(id);
-        if confirmed_by.iter().filter(|id| voters.voter(**id).is_some()).count() >= voters.majority()
-            || needs_no_majority
-        {
-            *known = None;
+        let confirming_voters = confirmed_by.iter().filter(|id| voters.voter(**id).is_some()).count();
+        if confirming_voters >= voters.majority() || needs_no_majority {
+            follower.confirmed_by = None;
             self.election.is_recovering = false;
             // The next fetch must not wait for a dead voter.
             self.connections.reset();

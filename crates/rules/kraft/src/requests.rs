@@ -42,22 +42,29 @@ impl Machine {
 
     /// Checks a request that only voters send.
     pub(crate) fn check_voters_request(&self, sender: i32, epoch: i32) -> Result<(), ErrorCode> {
-        let epoch_max = self.election.epoch.saturating_add(1).clamp(EPOCH_JUMP_MAX, EPOCH_MAX);
-        match epoch {
-            epoch if epoch < self.election.epoch => Err(ErrorCode::FencedLeaderEpoch),
-            _ if epoch > epoch_max || sender < 0 || sender == self.key().id => Err(ErrorCode::InvalidRequest),
-            _ => Ok(()),
+        if epoch < self.election.epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
         }
+
+        let epoch_max = self.election.epoch.saturating_add(1).clamp(EPOCH_JUMP_MAX, EPOCH_MAX);
+        if epoch > epoch_max || sender < 0 || sender == self.key().id {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        Ok(())
     }
 
     /// Checks a request to the leader.
     pub(crate) fn check_leader_request(&self, epoch: i32) -> Result<(), ErrorCode> {
-        match epoch {
-            epoch if epoch < self.election.epoch => Err(ErrorCode::FencedLeaderEpoch),
-            epoch if epoch > self.election.epoch => Err(ErrorCode::UnknownLeaderEpoch),
-            _ if !self.is_leader() => Err(ErrorCode::NotLeaderOrFollower),
-            _ => Ok(()),
+        if epoch < self.election.epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
         }
+        if epoch > self.election.epoch {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        if !self.is_leader() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(())
     }
 
     /// Whether a request was sent to this node. Its log directory may have been replaced.
@@ -75,9 +82,12 @@ impl Machine {
 
     /// Follows a newer epoch, or the leader of this epoch. Returns whether the state has changed.
     pub(crate) fn learn(&mut self, epoch: i32, leader_id: Option<i32>) -> bool {
+        if epoch < self.election.epoch {
+            return false;
+        }
+
         let is_newer = epoch > self.election.epoch;
         match (self.other_leader(leader_id), self.election.leader_id) {
-            _ if epoch < self.election.epoch => false,
             (Some(leader_id), known) if is_newer || self.is_looking_for(leader_id, known) => {
                 self.become_follower(epoch, leader_id);
                 true
@@ -101,9 +111,11 @@ impl Machine {
 
     pub(crate) fn answered(&mut self, id: RequestId, response: Option<Response>) {
         let Some(from) = self.connections.answered(id) else { return };
+
         if response.is_none() && self.election.leader_id.map(Destination::Node) == Some(from) {
             self.request_to_leader_failed();
         }
+
         let has_succeeded = response.is_some_and(|response| self.use_response(from, response));
         if !has_succeeded {
             self.connections.back_off(from, self.now_ms + self.settings.retry_backoff_ms);
@@ -120,33 +132,40 @@ impl Machine {
             }
             _ => {}
         }
+
+        // A voter confirms the leader for a recovering voter by rejecting its fetch and naming the same leader.
         if let (Destination::Node(id), ErrorCode::NotLeaderOrFollower) = (from, response.error)
             && (response.epoch, response.leader_id) == (self.election.epoch, self.election.leader_id)
         {
             self.add_confirmation(id);
         }
-        match self.judge(&response) {
+
+        match self.apply_header(&response) {
             Verdict::Use => self.use_body(from, response.error, response.body),
             Verdict::Done => true,
             Verdict::Failed => false,
         }
     }
 
-    fn judge(&mut self, response: &Response) -> Verdict {
+    /// Follows the epoch and the leader that a response names, and decides whether its body counts.
+    fn apply_header(&mut self, response: &Response) -> Verdict {
         let Response { error, epoch, leader_id, .. } = *response;
         let is_outdated = epoch < self.election.epoch || error == ErrorCode::UnknownLeaderEpoch;
         let is_fenced = matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower);
         if is_outdated || epoch > EPOCH_MAX {
             return Verdict::Failed;
         }
+
         // An epoch without a leader can vanish with the disk of its only voter.
         // An observer could never lead the other voters into it.
         if epoch > self.election.epoch && self.other_leader(leader_id).is_none() && !self.is_electable() {
             return Verdict::Failed;
         }
+
         if epoch > self.election.epoch || is_fenced {
             return if self.learn(epoch, leader_id) { Verdict::Done } else { Verdict::Failed };
         }
+
         match (self.other_leader(leader_id), self.election.leader_id) {
             // An unattached node finds the leader in this way. It fetches again, even if the leader itself responded:
             // the records of this response would have to wait until `quorum-state` is on disk.
@@ -163,7 +182,7 @@ impl Machine {
     }
 
     fn is_looking_for(&self, leader_id: i32, known: Option<i32>) -> bool {
-        known.is_none() || known == Some(leader_id) && matches!(self.role, Role::Unattached(_))
+        known.is_none() || (known == Some(leader_id) && matches!(self.role, Role::Unattached(_)))
     }
 
     fn use_body(&mut self, from: Destination, error: ErrorCode, body: ResponseBody) -> bool {

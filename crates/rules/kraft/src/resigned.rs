@@ -34,6 +34,7 @@ impl Machine {
             self.become_unattached(self.election.epoch + 1);
             return;
         }
+
         let request = EndQuorumEpochRequest {
             epoch: self.election.epoch,
             leader_id: self.key().id,
@@ -44,6 +45,7 @@ impl Machine {
         for voter in ready {
             self.send(voter, Request::EndQuorumEpoch(request.clone()));
         }
+
         // The successor announces itself only to voters.
         if !self.is_voter() && self.log.is_flushed() {
             self.fetch_from_any_server();
@@ -62,13 +64,14 @@ impl Machine {
         if checked.is_ok() {
             self.learn(request.epoch, Some(request.leader_id));
             let election_ms = self.now_ms + self.succession_delay_ms(&request.preferred_successors);
-            if let (Role::Follower(follower), true) =
-                (&mut self.role, self.election.leader_id == Some(request.leader_id))
+            if let Role::Follower(follower) = &mut self.role
+                && self.election.leader_id == Some(request.leader_id)
             {
                 follower.fetch_ms = election_ms;
                 follower.has_leader_resigned = true;
             }
         }
+
         self.respond(token, checked.err().unwrap_or(ErrorCode::None), ResponseBody::EndQuorumEpoch);
     }
 

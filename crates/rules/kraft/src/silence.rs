@@ -13,9 +13,11 @@ impl Machine {
     pub(crate) fn note_silence(&mut self, leader_id: Option<i32>) {
         self.silent_leader = leader_id;
         let Some(leader_id) = leader_id else { return };
+
         let is_current = self.election.leader_id == Some(leader_id);
         match &mut self.role {
             Role::Follower(follower) if is_current => {
+                // The report counts as the last failure, which shortens the fetch timeout.
                 follower.failures = FAILURES_MAX - 1;
                 self.request_to_leader_failed();
                 self.connections.reset();
@@ -34,8 +36,10 @@ impl Machine {
 
     /// Candidates that could win only with the vote of the silent node try again, one after the other.
     pub(crate) fn shorten_split_vote(&mut self) {
-        let turn = self.silent_leader.and_then(|id| Some((id, self.turn_after_ms(Some(id))?)));
-        if let (Role::Candidate(ballot), Some((silent, turn_ms))) = (&mut self.role, turn)
+        let Some(silent) = self.silent_leader else { return };
+        let Some(turn_ms) = self.turn_after_ms(Some(silent)) else { return };
+
+        if let Role::Candidate(ballot) = &mut self.role
             && ballot.is_lost_without(silent)
         {
             ballot.election_ms = ballot.election_ms.min(turn_ms);

@@ -22,8 +22,11 @@ impl Machine {
 
     /// Keeps the time of the next election. Otherwise the candidates of others could delay it again and again.
     fn remaining_election_timeout(&mut self) -> u64 {
+        if !self.is_electable() {
+            return u64::MAX;
+        }
+
         match &self.role {
-            _ if !self.is_electable() => u64::MAX,
             Role::Unattached(unattached) if unattached.election_ms < u64::MAX => unattached.election_ms,
             Role::Prospective(ballot) if !ballot.is_lost() => ballot.election_ms,
             Role::Candidate(ballot) => ballot.election_ms,
@@ -36,6 +39,7 @@ impl Machine {
         // A vote starts the timeout even on an observer, and a snapshot can add or remove this voter.
         let election_ms = self.remaining_election_timeout();
         self.role = Role::Unattached(Unattached { election_ms });
+
         if self.now_ms >= election_ms {
             self.become_prospective();
         } else if self.log.is_flushed() {
@@ -48,6 +52,7 @@ impl Machine {
         if self.connections.is_any_waiting(self.now_ms) {
             return;
         }
+
         let mut servers: Vec<_> = self.servers().collect();
         let first = self.random.below(servers.len() as u64) as usize;
         servers.rotate_left(first);
@@ -59,9 +64,11 @@ impl Machine {
     /// The bootstrap servers and the other voters in the log. All bootstrap servers may have left the quorum.
     fn servers(&self) -> impl Iterator<Item = Destination> {
         // A follower asks other nodes only after a request to its leader has failed.
-        let failed = self.election.leader_id.filter(|_| matches!(self.role, Role::Follower(_)));
-        let logged = self.voters.latest().iter().map(|voter| voter.key.id).filter(|_| self.kraft_version() > 0);
-        let others = logged.filter(move |id| *id != self.key().id && Some(*id) != failed).map(Destination::Node);
+        let failed = if matches!(self.role, Role::Follower(_)) { self.election.leader_id } else { None };
+        let logged = if self.kraft_version() > 0 { Some(self.voters.latest()) } else { None };
+        let ids = logged.into_iter().flat_map(|voters| voters.iter()).map(|voter| voter.key.id);
+        let others = ids.filter(move |id| *id != self.key().id && Some(*id) != failed).map(Destination::Node);
+
         (0..self.settings.bootstrap_servers).map(Destination::BootstrapServer).chain(others)
     }
 }

@@ -31,7 +31,8 @@ enum Stage {
 impl Machine {
     /// The listeners of a voter, also while the leader adds or removes it. Empty for an unknown node.
     pub fn listeners_of(&self, id: i32) -> &[Listener] {
-        let outside = [self.joining_voter(), Some(&self.settings.node).filter(|_| !self.is_voter())];
+        let own = if self.is_voter() { None } else { Some(&self.settings.node) };
+        let outside = [self.joining_voter(), own];
         let mut known =
             outside.into_iter().flatten().chain(self.voters.latest().iter()).chain(self.voters.previous().iter());
         known.find(|voter| voter.key.id == id).map_or(&[], |voter| &voter.listeners)
@@ -46,14 +47,15 @@ impl Machine {
     pub(crate) fn add_voter_requested(&mut self, token: Token, request: AddVoterRequest) {
         let key = request.voter.key;
         let to = Destination::Node(key.id);
-        let ready = self.connections.is_ready(to, self.now_ms).then_some(()).ok_or(VoterRefusal::Busy);
-        match self.check_new_voter(&key).and(ready) {
-            Ok(()) => {
-                self.begin_voter_change(token, ResponseBody::AddVoter, Stage::Asking(request));
-                self.send(to, Request::ApiVersions);
-            }
-            Err(refusal) => self.respond(token, refusal.code(), ResponseBody::AddVoter),
+        if let Err(refusal) = self.check_new_voter(&key) {
+            return self.respond(token, refusal.code(), ResponseBody::AddVoter);
         }
+        if !self.connections.is_ready(to, self.now_ms) {
+            return self.respond(token, VoterRefusal::Busy.code(), ResponseBody::AddVoter);
+        }
+
+        self.begin_voter_change(token, ResponseBody::AddVoter, Stage::Asking(request));
+        self.send(to, Request::ApiVersions);
     }
 
     fn begin_voter_change(&mut self, token: Token, response: ResponseBody, stage: Stage) {
@@ -75,17 +77,24 @@ impl Machine {
         error: ErrorCode,
         versions: Option<KRaftVersions>,
     ) -> bool {
-        let is_wanted = |change: &VoterChange| matches!(&change.stage, Stage::Asking(request) if Destination::Node(request.voter.key.id) == from);
+        let is_wanted = |change: &VoterChange| match &change.stage {
+            Stage::Asking(request) => Destination::Node(request.voter.key.id) == from,
+            Stage::Committing(_) => false,
+        };
         let Some(VoterChange { token, stage: Stage::Asking(request), .. }) = self.take_voter_change(is_wanted) else {
             return true;
         };
+
         let supported = versions.filter(|versions| versions.contain(VOTERS_IN_LOG));
-        let result = match supported {
-            _ if error.is_error() || !self.has_caught_up(&request.voter.key) => Err(ErrorCode::RequestTimedOut),
-            None => Err(ErrorCode::InvalidRequest),
-            Some(kraft_versions) => Ok(Voter { kraft_versions, ..request.voter }),
+        let result = if error.is_error() || !self.has_caught_up(&request.voter.key) {
+            Err(ErrorCode::RequestTimedOut)
+        } else if let Some(kraft_versions) = supported {
+            Ok(Voter { kraft_versions, ..request.voter })
+        } else {
+            Err(ErrorCode::InvalidRequest)
         };
         let voters = result.and_then(|voter| self.voters.latest().with(voter).ok_or(ErrorCode::DuplicateVoter));
+
         match voters {
             Ok(voters) => self.append_voters(token, voters, ResponseBody::AddVoter, request.ack_when_committed),
             Err(error) => self.respond(token, error, ResponseBody::AddVoter),
@@ -112,18 +121,24 @@ impl Machine {
 
     pub(crate) fn update_voter_requested(&mut self, token: Token, request: UpdateVoterRequest) {
         let UpdateVoterRequest { epoch, voter } = request;
-        let checked = self.check_leader_request(epoch).and(match voter.key.directory_id.is_zero() {
-            true => Err(ErrorCode::InvalidRequest),
-            false => Ok(()),
-        });
-        if checked.is_ok() && self.voters.latest_offset().is_none() {
+        if let Err(error) = self.check_leader_request(epoch) {
+            return self.respond(token, error, ResponseBody::UpdateVoter);
+        }
+        if voter.key.directory_id.is_zero() {
+            return self.respond(token, ErrorCode::InvalidRequest, ResponseBody::UpdateVoter);
+        }
+
+        // With `kraft.version` 0, the leader only keeps the description for a later upgrade.
+        if self.voters.latest_offset().is_none() {
             self.describe_voter(voter);
             return self.respond(token, ErrorCode::None, ResponseBody::UpdateVoter);
         }
-        let voters = checked.and_then(|()| match self.changeable_voters(&voter.key).map_err(VoterRefusal::code)? {
-            _ if !voter.kraft_versions.contain(VOTERS_IN_LOG) => Err(ErrorCode::InvalidRequest),
-            voters => voters.updated(&voter).ok_or(ErrorCode::VoterNotFound),
-        });
+
+        let voters = match self.changeable_voters(&voter.key) {
+            Err(refusal) => Err(refusal.code()),
+            Ok(_) if !voter.kraft_versions.contain(VOTERS_IN_LOG) => Err(ErrorCode::InvalidRequest),
+            Ok(voters) => voters.updated(&voter).ok_or(ErrorCode::VoterNotFound),
+        };
         match voters {
             Ok(voters) => self.append_voters(token, voters, ResponseBody::UpdateVoter, false),
             Err(error) => self.respond(token, error, ResponseBody::UpdateVoter),
@@ -131,8 +146,9 @@ impl Machine {
     }
 
     fn describe_voter(&mut self, voter: Voter) {
-        let is_voter = self.voters.latest().contains(&voter.key);
-        if let (Role::Leader(leader), true) = (&mut self.role, is_voter) {
+        if let Role::Leader(leader) = &mut self.role
+            && self.voters.latest().contains(&voter.key)
+        {
             leader.described_voters.insert(voter.key.id, voter);
         }
     }
@@ -149,16 +165,21 @@ impl Machine {
     pub fn log_voters(&mut self, now_ms: u64) -> Result<i64, ErrorCode> {
         self.now_ms = self.now_ms.max(now_ms);
         let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
+
+        if self.voters.latest_offset().is_some() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+
         let configured = self.voters.latest();
         let described = configured.iter().filter_map(|voter| leader.described_voters.get(&voter.key.id));
         let voters: VoterSet = described.cloned().collect();
-        if self.voters.latest_offset().is_some() {
-            return Err(ErrorCode::InvalidRequest);
-        } else if voters.len() < configured.len() || leader.high_watermark.is_none() {
+        if voters.len() < configured.len() || leader.high_watermark.is_none() {
             return Err(ErrorCode::RequestTimedOut);
-        } else if !voters.iter().all(|voter| voter.kraft_versions.contain(VOTERS_IN_LOG)) {
+        }
+        if !voters.iter().all(|voter| voter.kraft_versions.contain(VOTERS_IN_LOG)) {
             return Err(ErrorCode::UnsupportedVersion);
         }
+
         // From now on, the voters have keys with directory ids. Their previous keys would appear as observers.
         leader.replicas.retain(|key, _| !configured.contains(key));
         Ok(self.append_batch(Content::KRaftVersion(voters)))
@@ -172,6 +193,7 @@ impl Machine {
         if let Some(change) = self.take_voter_change(is_committed) {
             self.respond(change.token, ErrorCode::None, change.response);
         }
+
         let is_removed = !self.is_voter() && self.voters.latest_offset().is_some_and(|offset| offset < high_watermark);
         if is_removed {
             self.resign();
@@ -191,7 +213,11 @@ impl Machine {
         let offset = self.voters.latest_offset()?;
         let voters = self.voters.latest();
         let is_needed = offset < 0 || voters.is_outdated(&self.settings.node);
-        is_needed.then(|| voters.updated(&self.settings.node).unwrap_or_else(|| voters.clone()))
+        if !is_needed {
+            return None;
+        }
+
+        Some(voters.updated(&self.settings.node).unwrap_or_else(|| voters.clone()))
     }
 
     /// Sends the listeners and versions of this node to the leader if it needs them. An observer may also join the
@@ -201,38 +227,48 @@ impl Machine {
         if self.connections.is_any_waiting(self.now_ms) || !self.connections.is_ready(leader, self.now_ms) {
             return false;
         }
+
         let request = self.own_voter_request();
         let update_voter_ms = self.now_ms + self.settings.fetch_timeout_ms;
         if let Role::Follower(follower) = &mut self.role {
             follower.update_voter_ms = update_voter_ms;
         }
-        let is_needed = request.is_some();
-        if let Some(request) = request {
-            self.send(leader, request);
-        }
-        is_needed
+
+        let Some(request) = request else { return false };
+        self.send(leader, request);
+        true
     }
 
     /// Ends the automatic join if this node is a committed voter, so that it does not undo its removal (KAFKA-19850).
     /// The caller must know that the high watermark is current.
     pub(crate) fn finish_joining(&mut self) {
         let has_joined = self.voters.before(self.high_watermark).is_some_and(|voters| voters.contains(&self.key()));
-        self.settings.auto_join &= !has_joined;
+        if has_joined {
+            self.settings.auto_join = false;
+        }
     }
 
     fn own_voter_request(&self) -> Option<Request> {
-        let (Role::Follower(follower), false) = (&self.role, self.is_recovering()) else { return None };
+        let Role::Follower(follower) = &self.role else { return None };
+        if self.is_recovering() {
+            return None;
+        }
+
         let voters = self.voters.latest();
         let voter = self.settings.node.clone();
         let are_voters_in_log = self.voters.latest_offset().is_some();
         // With kraft.version 0, each leader collects the listeners for a later upgrade.
         let is_outdated = if are_voters_in_log { voters.is_outdated(&voter) } else { !follower.has_updated_leader };
+
         if self.is_voter() {
             let request = UpdateVoterRequest { epoch: self.election.epoch, voter };
             return is_outdated.then_some(Request::UpdateVoter(request));
         }
-        let joins = self.settings.auto_join && are_voters_in_log;
-        joins.then(|| match voters.voter(voter.key.id) {
+
+        if !self.settings.auto_join || !are_voters_in_log {
+            return None;
+        }
+        Some(match voters.voter(voter.key.id) {
             // The log directory of this node was replaced.
             Some(previous) => Request::RemoveVoter(previous.key),
             None => Request::AddVoter(AddVoterRequest { voter, ack_when_committed: false }),
@@ -241,7 +277,7 @@ impl Machine {
 
     pub(crate) fn voter_updated(&mut self, error: ErrorCode) -> bool {
         let is_done = matches!(error, ErrorCode::None | ErrorCode::UnsupportedVersion);
-        if let (Role::Follower(follower), true) = (&mut self.role, is_done) {
+        if is_done && let Role::Follower(follower) = &mut self.role {
             follower.has_updated_leader = true;
             self.hear_from_leader();
         }

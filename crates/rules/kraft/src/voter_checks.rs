@@ -54,7 +54,10 @@ impl Machine {
     /// again later.
     pub fn check_addition(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
         self.check_new_voter(key)?;
-        (self.has_caught_up(key) && self.is_running(key)).then_some(()).ok_or(VoterRefusal::Lagging)
+        if !self.has_caught_up(key) || !self.is_running(key) {
+            return Err(VoterRefusal::Lagging);
+        }
+        Ok(())
     }
 
     /// Checks whether a request to remove this voter can succeed now.
@@ -66,11 +69,18 @@ impl Machine {
     pub fn check_removal(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
         let remaining = self.voters_without(key)?;
         let running = remaining.iter().filter(|voter| self.is_running(&voter.key)).count();
-        (running >= remaining.majority()).then_some(()).ok_or(VoterRefusal::NoMajority)
+        if running < remaining.majority() {
+            return Err(VoterRefusal::NoMajority);
+        }
+        Ok(())
     }
 
     pub(crate) fn check_new_voter(&self, key: &ReplicaKey) -> Result<(), VoterRefusal> {
-        self.changeable_voters(key)?.voter(key.id).map_or(Ok(()), |_| Err(VoterRefusal::Duplicate))
+        let voters = self.changeable_voters(key)?;
+        if voters.voter(key.id).is_some() {
+            return Err(VoterRefusal::Duplicate);
+        }
+        Ok(())
     }
 
     pub(crate) fn voters_without(&self, key: &ReplicaKey) -> Result<VoterSet, VoterRefusal> {
@@ -81,15 +91,23 @@ impl Machine {
     /// Returns the voters if the leader can add, update or remove this replica now.
     pub(crate) fn changeable_voters(&self, key: &ReplicaKey) -> Result<&VoterSet, VoterRefusal> {
         let Role::Leader(leader) = &self.role else { return Err(VoterRefusal::NotLeader) };
-        let can_overlap = self.has(Fault::OverlapsVoterChanges);
-        let high_watermark = leader.high_watermark.filter(|_| leader.change.is_none() || can_overlap);
-        match (high_watermark, self.voters.latest_offset()) {
-            _ if key.id < 0 || key.directory_id.is_zero() => Err(VoterRefusal::InvalidKey),
-            (None, _) => Err(VoterRefusal::Busy),
-            (_, None) => Err(VoterRefusal::StaticQuorum),
-            (Some(committed), Some(latest)) if latest >= committed && !can_overlap => Err(VoterRefusal::Busy),
-            _ => Ok(self.voters.latest()),
+        if key.id < 0 || key.directory_id.is_zero() {
+            return Err(VoterRefusal::InvalidKey);
         }
+
+        // Until a record of this epoch is committed, a change of a previous leader could still be committed.
+        let Some(high_watermark) = leader.high_watermark else { return Err(VoterRefusal::Busy) };
+        let can_overlap = self.has(Fault::OverlapsVoterChanges);
+        if leader.change.is_some() && !can_overlap {
+            return Err(VoterRefusal::Busy);
+        }
+
+        // With two uncommitted changes, the old and the new voters could form separate majorities.
+        let Some(latest) = self.voters.latest_offset() else { return Err(VoterRefusal::StaticQuorum) };
+        if latest >= high_watermark && !can_overlap {
+            return Err(VoterRefusal::Busy);
+        }
+        Ok(self.voters.latest())
     }
 
     /// Whether a new voter has the log. Otherwise the high watermark would stop until it has.

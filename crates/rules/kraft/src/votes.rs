@@ -17,17 +17,19 @@ impl Machine {
     fn vote(&mut self, request: &VoteRequest) -> Result<bool, ErrorCode> {
         // A candidate's epoch is new, so its log has no record of it. A prospective node stays in an old epoch.
         let OffsetAndEpoch { epoch: last_epoch, offset } = request.last;
-        let has_new_epoch = last_epoch < request.epoch || request.pre_vote && last_epoch == request.epoch;
+        let has_new_epoch = last_epoch < request.epoch || (request.pre_vote && last_epoch == request.epoch);
         if !has_new_epoch || last_epoch < 0 || offset < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
         self.check_voters_request(request.candidate.id, request.epoch)?;
+
         if request.epoch > self.election.epoch {
             self.become_unattached(request.epoch);
         }
         if !self.is_receiver(request.voter) {
             return Err(ErrorCode::InvalidVoterKey);
         }
+
         self.blocks_election |= self.blocks_as_observer(request);
         let is_granted = self.can_vote_for(request);
         if is_granted && !request.pre_vote {
@@ -44,9 +46,13 @@ impl Machine {
     }
 
     fn can_vote_for(&self, request: &VoteRequest) -> bool {
+        // A recovering voter may have forgotten a vote, or records that the candidate lacks.
+        if self.is_recovering() && request.last.offset > 0 && !self.has(Fault::VotesWhileRecovering) {
+            return false;
+        }
+
         let has_new_log = request.last >= self.log.last() || self.has(Fault::IgnoresCandidatesLog);
         match &self.role {
-            _ if self.is_recovering() && request.last.offset > 0 && !self.has(Fault::VotesWhileRecovering) => false,
             Role::Leader(_) => false,
             // A follower with a working leader does not want another one.
             Role::Follower(follower) => request.pre_vote && has_new_log && !follower.has_working_leader(),
@@ -70,12 +76,14 @@ impl Machine {
         // All voters have granted the pre-vote for an empty log, so no record is committed.
         // The candidate may soon have the only record.
         self.election.is_recovering = false;
+
         if self.has(Fault::VotesTwice) {
             self.election.voted = None;
         }
         if self.election.voted.is_some() {
             return;
         }
+
         self.election.vote(candidate);
         let election_ms = self.election_timeout_ms();
         let ballot = self.new_ballot();

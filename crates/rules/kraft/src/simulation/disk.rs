@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::messages::Batch;
 use crate::random::Random;
-use crate::{ElectionState, EpochStart, Loaded, OffsetAndEpoch, VoterSet};
+use crate::{ElectionState, EpochStart, OffsetAndEpoch, StoredState, VoterSet};
 
 /// A batch with a value that no other append has.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -87,7 +87,7 @@ impl LogImage {
         }
     }
 
-    fn load(&self, election: Option<ElectionState>) -> Loaded {
+    fn load(&self, election: Option<ElectionState>) -> StoredState {
         let mut epochs: Vec<EpochStart> = Vec::new();
         let formatted = self.formatted.iter().map(|voters| (-1, voters.clone()));
         let snapshot = self.snapshots.first().filter(|snapshot| snapshot.id.offset == self.start);
@@ -100,7 +100,7 @@ impl LogImage {
             voters.extend(header.voters.clone().map(|voters| (header.end_offset - 1, voters)));
         }
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.id).collect();
-        Loaded {
+        StoredState {
             election,
             start_offset: self.start,
             end_offset: self.end(),
@@ -205,7 +205,7 @@ impl Disk {
         self.writing = None;
     }
 
-    pub fn load(&self) -> Loaded {
-        Loaded { stored_high_watermark: self.high_watermark, ..self.log.load(self.state) }
+    pub fn load(&self) -> StoredState {
+        StoredState { stored_high_watermark: self.high_watermark, ..self.log.load(self.state) }
     }
 }

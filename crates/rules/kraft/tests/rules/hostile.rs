@@ -77,7 +77,7 @@ fn a_snapshot_does_not_replace_records_that_arrived_during_its_fetch() {
 fn a_configured_voter_cannot_describe_itself_without_a_directory_id() {
     let described = Voter { key: ReplicaKey { id: 0, directory_id: Uuid::ZERO }, ..voter(0) };
     let settings = Settings::new(voter(0), [described.clone()].into_iter().collect(), 0);
-    let mut node = Node::with_settings(settings, Loaded::default());
+    let mut node = Node::with_settings(settings, StoredState::default());
     let update = UpdateVoterRequest { epoch: 1, voter: described };
     assert_eq!(node.error_of(Request::UpdateVoter(update)), ErrorCode::InvalidRequest);
 }

@@ -28,8 +28,8 @@ fn voters(ids: &[i32]) -> VoterSet {
 }
 
 /// An empty log with the voters from formatting.
-fn formatted(ids: &[i32]) -> Loaded {
-    Loaded { voters: vec![(-1, voters(ids))], ..Loaded::default() }
+fn formatted(ids: &[i32]) -> StoredState {
+    StoredState { voters: vec![(-1, voters(ids))], ..StoredState::default() }
 }
 
 /// The end of a log.
@@ -43,11 +43,11 @@ impl Node {
         Node::start(id, formatted(ids))
     }
 
-    fn start(id: i32, loaded: Loaded) -> Node {
+    fn start(id: i32, loaded: StoredState) -> Node {
         Node::with_settings(Settings::new(voter(id), VoterSet::default(), 0), loaded)
     }
 
-    fn with_settings(settings: Settings, loaded: Loaded) -> Node {
+    fn with_settings(settings: Settings, loaded: StoredState) -> Node {
         // The simulations test recovering voters and the first election.
         let settings = Settings { is_controller: false, allows_missing_voters: true, ..settings };
         let machine = Machine::new(settings, loaded, 1_000, 1);
@@ -323,7 +323,7 @@ fn batch(base_offset: i64, epoch: i32) -> Batch {
 
 #[test]
 fn the_only_voter_leads_at_once_while_quorum_state_is_being_written() {
-    let loaded = Loaded { voters: vec![(-1, voters(&[0]))], ..Loaded::default() };
+    let loaded = StoredState { voters: vec![(-1, voters(&[0]))], ..StoredState::default() };
     let mut machine = Machine::new(Settings::new(voter(0), VoterSet::default(), 0), loaded, 0, 1);
     let state = ElectionState { epoch: 1, leader_id: Some(0), voted: Some(voter(0).key), is_recovering: false };
     assert_eq!(machine.next_effect(), Some(Effect::PersistState(state)));
@@ -431,7 +431,7 @@ fn a_leader_that_restarts_never_writes_to_its_epoch_again() {
     let mut node = Node::formatted(0, &[0, 1, 2]);
     node.win_election();
     let election = Some(node.machine.election());
-    let loaded = Loaded { election, voters: vec![(-1, voters(&[0, 1, 2]))], ..Loaded::default() };
+    let loaded = StoredState { election, voters: vec![(-1, voters(&[0, 1, 2]))], ..StoredState::default() };
     let mut node = Node::start(0, loaded);
     assert!(!node.machine.is_leader());
     assert_eq!(
@@ -445,7 +445,7 @@ fn a_leader_that_restarts_never_writes_to_its_epoch_again() {
 #[test]
 fn records_of_older_epochs_are_committed_with_the_first_record_of_the_new_one() {
     let epochs = vec![EpochStart { epoch: 3, start_offset: 0 }];
-    let loaded = Loaded { end_offset: 9, epochs, voters: vec![(2, voters(&[0, 1, 2]))], ..Loaded::default() };
+    let loaded = StoredState { end_offset: 9, epochs, voters: vec![(2, voters(&[0, 1, 2]))], ..StoredState::default() };
     let mut node = Node::start(0, loaded);
     node.win_election();
     let epoch = node.machine.election().epoch;
@@ -458,13 +458,13 @@ fn records_of_older_epochs_are_committed_with_the_first_record_of_the_new_one() 
 #[test]
 fn the_leader_tells_followers_to_truncate_or_to_fetch_a_snapshot() {
     let epochs = vec![EpochStart { epoch: 3, start_offset: 10 }, EpochStart { epoch: 5, start_offset: 20 }];
-    let loaded = Loaded {
+    let loaded = StoredState {
         start_offset: 10,
         end_offset: 30,
         epochs,
         snapshots: vec![end(2, 10), end(3, 15)],
         voters: vec![(9, voters(&[0, 1, 2]))],
-        ..Loaded::default()
+        ..StoredState::default()
     };
     let mut node = Node::start(0, loaded);
     node.win_election();
@@ -516,7 +516,7 @@ fn the_leader_makes_one_voter_change_at_a_time() {
 fn the_leader_logs_configured_voters_when_all_have_described_themselves() {
     let without_directory = |id| Voter { key: ReplicaKey { id, directory_id: Uuid::ZERO }, ..voter(id) };
     let settings = Settings::new(voter(0), [0, 1].map(without_directory).into_iter().collect(), 0);
-    let machine = Machine::new(settings, Loaded::default(), 1_000, 1);
+    let machine = Machine::new(settings, StoredState::default(), 1_000, 1);
     let mut node = Node { machine, now_ms: 1_000, effects: Vec::new() };
     node.win_election();
     assert_eq!(node.machine.log_voters(0), Err(ErrorCode::RequestTimedOut));
@@ -565,7 +565,7 @@ fn a_snapshot_replaces_uncommitted_records_of_a_newer_epoch() {
     // This node led epoch 4 without a commit. Then the leader of epoch 5 committed more records of epoch 3.
     for end_offset in [8, 15] {
         let epochs = vec![EpochStart { epoch: 3, start_offset: 0 }, EpochStart { epoch: 4, start_offset: 5 }];
-        let mut node = Node::start(0, Loaded { end_offset, epochs, ..formatted(&[0, 1, 2]) });
+        let mut node = Node::start(0, StoredState { end_offset, epochs, ..formatted(&[0, 1, 2]) });
         node.follow(1, 5);
         node.fetched(16, FetchedContent::Snapshot(end(3, 15)));
         node.snapshot_fetched(end(3, 15));
@@ -577,7 +577,7 @@ fn a_snapshot_replaces_uncommitted_records_of_a_newer_epoch() {
 fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
     let settings = Settings { fetch_timeout_ms: 10_000, ..Settings::new(voter(0), VoterSet::default(), 1) };
     let epochs = vec![EpochStart { epoch: 3, start_offset: 0 }];
-    let mut node = Node::with_settings(settings, Loaded { end_offset: 9, epochs, ..formatted(&[0, 1, 2]) });
+    let mut node = Node::with_settings(settings, StoredState { end_offset: 9, epochs, ..formatted(&[0, 1, 2]) });
     node.follow(1, 5);
     node.wait(2_000);
     // Another address can lead to the leader too.
@@ -595,7 +595,7 @@ fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
 #[test]
 fn a_node_asks_for_votes_only_when_its_log_is_on_disk() {
     let election = Some(ElectionState { epoch: 1, leader_id: Some(1), voted: None, is_recovering: false });
-    let mut node = Node::start(0, Loaded { election, ..formatted(&[0, 1, 2]) });
+    let mut node = Node::start(0, StoredState { election, ..formatted(&[0, 1, 2]) });
     let (id, ..) = node.sent().pop().expect("the follower fetches");
     let content = FetchedContent::Batches(vec![Batch { base_offset: 0, end_offset: 3, epoch: 1, voters: None }]);
     let body = ResponseBody::Fetch(Fetched { high_watermark: None, content });

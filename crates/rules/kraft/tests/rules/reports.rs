@@ -152,7 +152,7 @@ fn an_election_waits_for_the_snapshot_and_uses_its_voters() {
 /// KAFKA-19354, KAFKA-20514: after a fetch timeout, an observer fetched only from the bootstrap servers.
 #[test]
 fn an_observer_returns_to_the_leader_that_a_bootstrap_server_names() {
-    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), Loaded::default());
+    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), StoredState::default());
     node.follow(1, 5);
     node.wait(2_000);
     let (id, to, _) = node.sent().pop().expect("the node fetches");
@@ -204,7 +204,7 @@ fn several_observers_without_a_node_id_can_wait_for_records() {
 /// The observer would then reject the leader of the other voters for ever.
 #[test]
 fn an_observer_enters_no_epoch_without_a_leader() {
-    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), Loaded::default());
+    let mut node = Node::with_settings(Settings::new(voter(3), VoterSet::default(), 1), StoredState::default());
     for (epoch, leader_id) in [(3, None), (2, Some(1))] {
         node.wait(100);
         let (id, ..) = node.sent().pop().expect("the node fetches");
