@@ -21,13 +21,18 @@ pub(crate) fn find(
     if position.offset < log.start {
         return Err(ErrorCode::OffsetOutOfRange);
     }
+
     if let Some(last_fetched_epoch) = position.last_fetched_epoch {
         let end = epoch_end.ok_or(ErrorCode::OffsetOutOfRange)?;
         if end.epoch < last_fetched_epoch || end.end_offset < position.offset {
             return Ok(Some(end));
         }
     }
-    if position.offset > log.end { Err(ErrorCode::OffsetOutOfRange) } else { Ok(None) }
+
+    if position.offset > log.end {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    Ok(None)
 }
 
 /// Returns the offset to which a follower truncates its log. If its log does not have the leader's epoch, it removes

@@ -65,8 +65,11 @@ impl Follower {
 
     /// Whether an answer shows that the leader lacks records below the follower's high watermark.
     pub(crate) fn leader_lacks(&self, log: &LogOffsets, answer: FetchAnswer, high_watermark: i64) -> bool {
+        if !answer.is_possible() || self.asks_for_start(log) {
+            return false;
+        }
+
         let common_end = match answer {
-            _ if !answer.is_possible() || self.asks_for_start(log) => return false,
             FetchAnswer::DivergingEpoch { leader, local } => divergence::truncation_offset(leader, local, log.end),
             FetchAnswer::OutOfRange { log_end, .. } => log_end,
             _ => return false,
@@ -81,22 +84,27 @@ impl Follower {
             && matches!(answer, FetchAnswer::Records { log_start, .. } if log_start == log.end)
     }
 
-    /// Whether the follower keeps the committed records that its leader lacks.
+    /// Whether the follower keeps the committed records that its leader lacks. The first call starts the time limit.
     pub(crate) fn keeps_records(&mut self, now_ms: i64, is_electable: bool, has_elr: bool) -> bool {
-        let has_time = now_ms - *self.keeps_since_ms.get_or_insert(now_ms) < KEEP_MAX_MS;
+        let since_ms = *self.keeps_since_ms.get_or_insert(now_ms);
+        let has_time = now_ms - since_ms < KEEP_MAX_MS;
         (is_electable && self.can_move_leader) || ((is_electable || has_elr) && has_time)
     }
 
     /// Fetches from the end of the log if the disk has all of it. Otherwise the next flush continues.
     pub(crate) fn continue_fetching(&mut self, log: &LogOffsets, backoff: bool) -> Option<Effect> {
+        // The leader takes the fetch offset for the end on disk. With an earlier fetch, it could commit records that
+        // a crash removes from this follower.
         if log.flushed < log.end {
             self.step = Step::Flushing;
             return None;
         }
+
         let leader_epoch = self.leader_epoch;
         let last_fetched_epoch = self.last_epoch(log);
         let offset = if self.probes_since_ms.is_some() || self.doubts_start(log) { OFFSET_MAX } else { log.end };
         let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start: log.start };
+
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
     }
@@ -133,13 +141,21 @@ impl Follower {
     }
 
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
-        self.keeps_since_ms.take_if(|_| matches!(answer, FetchAnswer::Records { .. }));
+        if matches!(answer, FetchAnswer::Records { .. }) {
+            self.keeps_since_ms = None;
+        }
+        if !answer.is_possible() {
+            return self.continue_fetching(log, true);
+        }
+
+        if self.probes_since_ms.is_some() {
+            return match answer {
+                FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } => Some(self.start_anew(log)),
+                _ => self.continue_fetching(log, true),
+            };
+        }
+
         match answer {
-            _ if !answer.is_possible() => self.continue_fetching(log, true),
-            FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } if self.probes_since_ms.is_some() => {
-                Some(self.start_anew(log))
-            }
-            _ if self.probes_since_ms.is_some() => self.continue_fetching(log, true),
             FetchAnswer::Records { log_start, .. }
             | FetchAnswer::OverlappingRecords { log_start }
             | FetchAnswer::OutOfRange { log_start, .. }
@@ -152,7 +168,9 @@ impl Follower {
                 self.knows_start = true;
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start = log_start;
-                self.at_gap_since_ms.take_if(|_| log.end >= high_watermark);
+                if log.end >= high_watermark {
+                    self.at_gap_since_ms = None;
+                }
                 if empty { self.continue_fetching(log, false) } else { Some(self.append()) }
             }
             // Only a log without batches accepts such a batch.
@@ -200,6 +218,7 @@ impl Follower {
             // The shell starts this log from the tier.
             return self.continue_fetching(log, true);
         }
+
         let is_there = (log.start, log.end) == (log_start, log_start);
         if is_there {
             self.continue_fetching(log, false)
@@ -213,6 +232,7 @@ impl Follower {
         if offset < log.start || log.deleted_epoch.is_some() {
             return self.start_again_at(log.full_truncation_offset(offset));
         }
+
         self.step = Step::Truncating;
         Effect::Truncate { offset, leader_epoch: self.leader_epoch }
     }

@@ -122,14 +122,16 @@ impl Isr {
     /// Returns to the committed ISR. If an earlier request got no answer, its members still count for a while.
     pub(crate) fn withdraw(&mut self, now_ms: i64) {
         self.rejected = true;
-        if let Some(proposal) = self.proposal.take().filter(|proposal| proposal.lost_request) {
-            let until_ms = now_ms + REQUEST_LIFETIME_MS;
-            // The requests of earlier proposals can still arrive too.
-            let mut members = self.lost_request.take().map_or_else(Vec::new, |lost| lost.members);
-            members.retain(|id| proposal.members.iter().all(|member| member.broker_id != *id));
-            members.extend(proposal.members.iter().map(|member| member.broker_id));
-            self.lost_request = Some(LostRequest { members, until_ms });
+        let Some(proposal) = self.proposal.take() else { return };
+        if !proposal.lost_request {
+            return;
         }
+
+        // The requests of earlier proposals can still arrive too.
+        let mut members = self.lost_request.take().map_or_else(Vec::new, |lost| lost.members);
+        members.retain(|id| proposal.members.iter().all(|member| member.broker_id != *id));
+        members.extend(proposal.members.iter().map(|member| member.broker_id));
+        self.lost_request = Some(LostRequest { members, until_ms: now_ms + REQUEST_LIFETIME_MS });
     }
 
     /// Allows new proposals after a rejection, and forgets lost requests that can no longer arrive.

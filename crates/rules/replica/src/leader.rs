@@ -46,6 +46,7 @@ impl Leader {
         let caught_up_ms = |broker: &Broker| partition.isr.contains(&broker.id).then_some(now.uptime_ms);
         let follower = |broker: &Broker| RemoteReplica::new(*broker, caught_up_ms(broker));
         let brokers = partition.replicas.iter().filter(|broker| broker.id != broker_id);
+
         Leader {
             broker_id,
             first_epoch,
@@ -77,13 +78,14 @@ impl Leader {
     /// Replaces the list of replicas, and keeps what is known about those that stay.
     pub(crate) fn set_replicas(&mut self, partition: &PartitionState) {
         self.witness = partition.witness;
+
         let known = std::mem::take(&mut self.followers);
-        let follower = |broker: &Broker| {
-            let mut follower = known.iter().find(|follower| follower.broker.id == broker.id).copied();
-            if let Some(follower) = follower.as_mut() {
+        let follower = |broker: &Broker| match known.iter().find(|follower| follower.broker.id == broker.id).copied() {
+            Some(mut follower) => {
                 follower.broker_changed(*broker);
+                follower
             }
-            follower.unwrap_or(RemoteReplica::new(*broker, None))
+            None => RemoteReplica::new(*broker, None),
         };
         self.followers = partition.replicas.iter().filter(|broker| broker.id != self.broker_id).map(follower).collect();
     }
@@ -97,6 +99,7 @@ impl Leader {
             *follower = RemoteReplica::new(follower.broker, None);
             follower.latency = latency;
         }
+
         self.isr = Isr::new(isr.to_vec());
     }
 
@@ -119,10 +122,12 @@ impl Leader {
         let follower = self.followers.iter_mut().find(|follower| follower.broker.id == fetch.broker_id);
         // The follower knows newer metadata than this leader. With this error, it tries again.
         let follower = follower.ok_or(ErrorCode::UnknownLeaderEpoch)?;
+
         // A witness has no store, and needs no history.
         if !is_witness && let Some(diverging) = now.log.compare_with_tier(&fetch.position)? {
             return Ok(Some(diverging));
         }
+
         let diverging = divergence::find(&fetch.position, &now.log, epoch_end)?;
         if diverging.is_none() {
             follower.fetched(now, fetch, settings)?;
@@ -134,17 +139,14 @@ impl Leader {
     /// a producer waits.
     pub(crate) fn note_overdue(&mut self, now_ms: i64, offset: i64, settings: &Settings) {
         let confirmed = self.in_sync_brokers().filter(|follower| follower.end_offset() >= Some(offset)).count();
-        if confirmed + 1 >= self.size_without_slow(settings) {
+        if confirmed + 1 < self.size_without_slow(settings) {
+            return;
+        }
+
+        for follower in &mut self.followers {
             // A follower that only catches up delays nobody.
-            let is_judged = |follower: &&mut RemoteReplica| {
-                self.isr.may_contain(follower.broker.id) || follower.latency.is_slow(now_ms)
-            };
-            let behind = self
-                .followers
-                .iter_mut()
-                .filter(is_judged)
-                .filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
-            for follower in behind {
+            let is_judged = self.isr.may_contain(follower.broker.id) || follower.latency.is_slow(now_ms);
+            if is_judged && follower.end_offset().is_some_and(|end| end < offset) {
                 follower.latency.fell_behind(offset, now_ms);
             }
         }
@@ -153,16 +155,22 @@ impl Leader {
     /// Compares a write of the own disk with the confirmations of the followers, and begins a handover if the disk
     /// stays slower.
     pub(crate) fn disk_measured(&mut self, now: Now, write_ms: i64, settings: &Settings) {
-        let has_new_records = std::mem::replace(&mut self.measured_end, now.log.end) < now.log.end;
+        let has_new_records = self.measured_end < now.log.end;
+        self.measured_end = now.log.end;
+        if !has_new_records {
+            return;
+        }
+
         let slowest_ms = self.in_sync_brokers().map(|follower| follower.confirmation_ms).max();
-        let Some(slowest_ms) = slowest_ms.filter(|_| has_new_records) else { return };
+        let Some(slowest_ms) = slowest_ms else { return };
         if self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings) {
             self.hand_over(now, None);
         }
     }
 
     pub(crate) fn hand_over(&mut self, now: Now, successor: Option<i32>) {
-        if self.in_sync_brokers().next().is_some() && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
+        let has_successor = self.in_sync_brokers().next().is_some();
+        if has_successor && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
             self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms, successor });
         }
     }
@@ -191,8 +199,14 @@ impl Leader {
         let can_join = |follower: &RemoteReplica| self.is_witness(follower) && follower.broker.may_join_isr();
         let can_help =
             self.followers.iter().any(can_join) && self.min_isr(settings) == 2 && self.is_under_min_isr(settings);
-        self.small_isr_since_ms = can_help.then(|| self.small_isr_since_ms.unwrap_or(now.uptime_ms));
-        self.awaits_witness = self.small_isr_since_ms.is_some_and(|since_ms| now.uptime_ms - since_ms < JOIN_MS);
+        if !can_help {
+            self.small_isr_since_ms = None;
+            self.awaits_witness = false;
+            return;
+        }
+
+        let since_ms = *self.small_isr_since_ms.get_or_insert(now.uptime_ms);
+        self.awaits_witness = now.uptime_ms - since_ms < JOIN_MS;
     }
 
     /// Returns the size that the ISR keeps if it removes slow followers.
@@ -205,11 +219,13 @@ impl Leader {
     pub(crate) fn observe_log(&mut self, now: Now) {
         let flushed_end = std::mem::replace(&mut self.flushed_end, now.log.flushed);
         assert!(now.log.end >= flushed_end, "the log of the leader fell from {flushed_end} to {}", now.log.end);
+
         if now.log.end > self.log_end {
             for follower in &mut self.followers {
                 follower.log_grew(self.log_end, now.uptime_ms);
             }
         }
+
         self.log_end = now.log.end;
         self.epoch_start = self.epoch_start.min(now.log.end);
     }
@@ -225,18 +241,22 @@ impl Leader {
     ) -> Option<Vec<IsrMember>> {
         let is_member = |follower: &RemoteReplica| self.isr.committed().contains(&follower.broker.id);
         let lags = |follower: &RemoteReplica| follower.lags(now, settings.replica_lag_time_max_ms);
-        let belongs = |follower: &RemoteReplica| match is_member(follower) {
-            true => !remove_lagging || !lags(follower),
-            // Committed records of earlier epochs may lie above the high watermark that a new leader knows.
-            false => {
-                follower.can_join(high_watermark.max(self.epoch_start))
-                    && !lags(follower)
-                    && !self.must_delete(follower, now)
+        let belongs = |follower: &RemoteReplica| {
+            if is_member(follower) {
+                return !remove_lagging || !lags(follower);
             }
+            // Committed records of earlier epochs may lie above the high watermark that a new leader knows.
+            follower.can_join(high_watermark.max(self.epoch_start))
+                && !lags(follower)
+                && !self.must_delete(follower, now)
         };
+
+        // The witness belongs to the ISR only while no following broker does.
         let has_broker = self.followers.iter().any(|follower| !self.is_witness(follower) && belongs(follower));
         let caught_up =
             self.followers.iter().filter(|follower| belongs(follower) && !(has_broker && self.is_witness(follower)));
+
+        // Slow followers stay out, but only as many as the ISR can spare.
         let mut spare = (caught_up.clone().count() + 1).saturating_sub(self.size_without_slow(settings));
         let stays = move |follower: &&RemoteReplica| {
             let leaves = spare > 0 && follower.latency.is_slow(now.uptime_ms);
@@ -244,9 +264,14 @@ impl Leader {
             !leaves
         };
         let wanted = caught_up.filter(stays).map(RemoteReplica::as_isr_member);
+
         let is_current = wanted.clone().eq(self.in_sync_followers().map(RemoteReplica::as_isr_member));
+        if is_current || !self.isr.can_propose() {
+            return None;
+        }
+
         let leader = IsrMember { broker_id: self.broker_id, broker_epoch: -1 };
-        (self.isr.can_propose() && !is_current).then(|| std::iter::once(leader).chain(wanted).collect())
+        Some(std::iter::once(leader).chain(wanted).collect())
     }
 
     /// Whether a follower must first adopt the log start offset. After a witness, it would lead at once and serve
@@ -265,11 +290,17 @@ impl Leader {
     /// Returns the highest offset that all replicas in sync have on disk.
     /// `None` while the high watermark must not rise.
     pub(crate) fn high_watermark(&self, now: Now, settings: &Settings) -> Option<i64> {
+        // Eligible replicas outside a small ISR must keep having all committed records (KIP-966).
         if self.is_under_min_isr(settings) || self.witness == Some(self.broker_id) {
             return None;
         }
-        let mut ends = self.awaited_followers(now, settings).map(RemoteReplica::end_offset);
-        ends.try_fold(now.log.flushed, |lowest, end| Some(lowest.min(end?)))
+
+        let mut lowest = now.log.flushed;
+        for follower in self.awaited_followers(now, settings) {
+            // The end of a follower is unknown until it fetches in this epoch.
+            lowest = lowest.min(follower.end_offset()?);
+        }
+        Some(lowest)
     }
 
     /// Returns the followers for which the high watermark waits.

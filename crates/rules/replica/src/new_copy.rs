@@ -68,7 +68,7 @@ impl Replica {
     /// [withdraws](Replica::wants_to_withdraw), and waits for a leader epoch that begins while it is not eligible.
     pub fn start_anew(&mut self, now: Now, leader: Option<i32>) {
         let follows = matches!(self.role, Role::Follower(follower) if Some(follower.leader) == leader);
-        self.wants_copy_of = leader.filter(|_| follows && !now.log.is_empty());
+        self.wants_copy_of = if follows && !now.log.is_empty() { leader } else { None };
     }
 
     /// Whether the follower continues with the same log under this metadata. Another leader can have removed a
@@ -83,7 +83,8 @@ impl Replica {
     /// Like [`Replica::fetch_answered`] for records that lack an offset. Starts anew if the follower may have missed a
     /// tombstone or a marker. A witness has no history to copy, and has all deletions since the follower left.
     pub fn gap_fetched(&mut self, now: Now, position: &FetchPosition, answer: FetchAnswer, gap: Gap) {
-        if let (Role::Follower(follower), FetchAnswer::Records { high_watermark, .. }) = (&mut self.role, answer)
+        if let Role::Follower(follower) = &mut self.role
+            && let FetchAnswer::Records { high_watermark, .. } = answer
             && follower.awaits(position)
             && self.witness != Some(follower.leader)
             && gap.can_hide_deletion()
@@ -91,17 +92,23 @@ impl Replica {
             && !now.log.is_empty()
         {
             follower.answered_ms = now.uptime_ms;
+
             // The leader has committed without this follower, so no earlier fetch can return it to the ISR.
             if !self.is_electable && high_watermark > now.log.end {
                 if let Some(copy) = &mut self.new_copy {
                     copy.restarts += 1;
                 }
-                return self.effects.push_back(follower.start_anew(&now.log));
+                self.effects.push_back(follower.start_anew(&now.log));
+                return;
             }
-            if now.uptime_ms - *follower.at_gap_since_ms.get_or_insert(now.uptime_ms) < GAP_WAIT_MS {
-                return self.effects.extend(follower.continue_fetching(&now.log, true));
+
+            let since_ms = *follower.at_gap_since_ms.get_or_insert(now.uptime_ms);
+            if now.uptime_ms - since_ms < GAP_WAIT_MS {
+                self.effects.extend(follower.continue_fetching(&now.log, true));
+                return;
             }
         }
+
         self.fetch_answered(now, position, answer);
     }
 

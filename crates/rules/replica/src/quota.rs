@@ -47,23 +47,28 @@ impl<R: Ord> Quota<R> {
     /// Decides whether a reader may copy now. A new reader queues behind the others.
     pub fn allowance(&mut self, reader: R, now: Duration, rate: u64) -> Allowance {
         self.earn(now, rate);
-        match self.turns.entry(reader).or_insert(self.used).saturating_sub(self.earned) {
-            0 => Allowance::Bytes(usize::try_from(amount(TURN, rate).div_ceil(NANOBYTES)).unwrap_or(usize::MAX)),
-            missing => {
-                let nanos = missing.div_ceil(rate.max(1).into());
-                Allowance::After(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
-            }
+
+        let turn = *self.turns.entry(reader).or_insert(self.used);
+        let missing = turn.saturating_sub(self.earned);
+        if missing > 0 {
+            let nanos = missing.div_ceil(rate.max(1).into());
+            return Allowance::After(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)));
         }
+
+        let bytes = amount(TURN, rate).div_ceil(NANOBYTES);
+        Allowance::Bytes(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
 
     /// Ends the turn of a reader, unless it has copied nothing.
     pub fn record(&mut self, reader: R, now: Duration, rate: u64, bytes: usize) {
-        if bytes > 0 {
-            self.earn(now, rate);
-            self.used += (bytes as u128 * NANOBYTES).min(amount(DELAY_MAX, rate));
-            self.turns.insert(reader, self.used);
-            self.copied_bytes += bytes as u64;
+        if bytes == 0 {
+            return;
         }
+
+        self.earn(now, rate);
+        self.used += (bytes as u128 * NANOBYTES).min(amount(DELAY_MAX, rate));
+        self.turns.insert(reader, self.used);
+        self.copied_bytes += bytes as u64;
     }
 
     /// Returns the sum of all recorded bytes.

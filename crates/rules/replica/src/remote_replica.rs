@@ -68,10 +68,12 @@ impl RemoteReplica {
         if fetch.broker_epoch != -1 && fetch.broker_epoch < newest_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         if self.end_offset().is_some_and(|end| fetch.position.offset > end) {
             self.confirmation_ms = self.caught_up_ms.map_or(0, |at_ms| now.uptime_ms - at_ms);
             self.latency.confirmed(fetch.position.offset, now.uptime_ms, settings);
         }
+
         self.caught_up_ms = self.caught_up_ms.max(self.caught_up_by(now, fetch.position.offset));
         self.last_fetch = Some(LastFetch {
             offset: fetch.position.offset,
@@ -131,7 +133,9 @@ impl RemoteReplica {
     /// The registration of the broker changed. A new process may have lost records that the previous one had.
     pub(crate) fn broker_changed(&mut self, broker: Broker) {
         let has_restarted = broker.epoch != self.broker.epoch;
-        self.last_fetch.take_if(|fetch| has_restarted && fetch.broker_epoch < broker.epoch);
+        if has_restarted {
+            self.last_fetch.take_if(|fetch| fetch.broker_epoch < broker.epoch);
+        }
         self.broker = broker;
     }
 }

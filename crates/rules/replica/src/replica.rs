@@ -94,15 +94,19 @@ impl Replica {
             return;
         }
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
+
         self.set_high_watermark_within(&now.log);
         self.is_in_sync = partition.isr.contains(&self.broker_id);
-        let has_same_source = self.has_same_source(partition);
-        self.new_copy.take_if(|_| self.is_in_sync || !has_same_source);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         self.has_elr = !partition.elr.is_empty();
         self.witness = partition.witness;
         self.replica_count = partition.replicas.len() - usize::from(self.witness.is_some());
+
+        if self.is_in_sync || !self.has_same_source(partition) {
+            self.new_copy = None;
+        }
         self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
+
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
             role if partition.leader == Some(self.broker_id) => Role::Leader(self.lead(role, partition, now)),
             Role::Follower(follower) if new == old && partition.leader.is_some() => Role::Follower(follower),
@@ -110,6 +114,7 @@ impl Replica {
         };
         self.leader_epoch = partition.leader_epoch;
         self.partition_epoch = partition.partition_epoch;
+
         self.leader_changed(now, false);
     }
 
@@ -131,11 +136,18 @@ impl Replica {
 
     fn follow(&mut self, partition: &PartitionState, now: Now) -> Role {
         let has_replica = partition.replicas.iter().any(|broker| broker.id == self.broker_id);
-        let Some(leader) = partition.leader.filter(|_| has_replica) else { return Role::Idle };
+        if !has_replica {
+            return Role::Idle;
+        }
+        let Some(leader) = partition.leader else { return Role::Idle };
+
         let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable, now.uptime_ms);
         // After its withdrawal, a broker stays eligible until the witness has joined.
         let has_left = if self.witness.is_some() { !self.is_in_sync } else { !self.is_electable };
-        follower.probes_since_ms = self.wants_copy_of.filter(|_| has_left).map(|_| now.uptime_ms);
+        if self.wants_copy_of.is_some() && has_left {
+            follower.probes_since_ms = Some(now.uptime_ms);
+        }
+
         self.effects.extend(follower.continue_fetching(&now.log, false));
         Role::Follower(follower)
     }
@@ -180,8 +192,9 @@ impl Replica {
         let reason = match &mut self.role {
             Role::Leader(leader) => {
                 leader.isr.tick(now.uptime_ms);
-                let handover = leader.handover.filter(|handover| handover.is_due(now.uptime_ms, self.high_watermark));
-                handover.map(|_| MoveReason::Unfit)
+                let is_due =
+                    leader.handover.is_some_and(|handover| handover.is_due(now.uptime_ms, self.high_watermark));
+                is_due.then_some(MoveReason::Unfit)
             }
             Role::Follower(follower) => {
                 let is_silent = now.uptime_ms - follower.answered_ms >= self.settings.replica_lag_time_max_ms;
@@ -190,6 +203,7 @@ impl Replica {
             }
             Role::Idle | Role::Offline => None,
         };
+
         self.leader_changed(now, true);
         if let Some(reason) = reason {
             self.move_leader(reason);
@@ -199,8 +213,10 @@ impl Replica {
     fn move_leader(&mut self, reason: MoveReason) {
         let leader_epoch = self.leader_epoch;
         let partition_epoch = self.partition_epoch;
-        let successor =
-            if let Role::Leader(leader) = &self.role { leader.handover.and_then(|it| it.successor) } else { None };
+        let successor = match &self.role {
+            Role::Leader(leader) => leader.handover.and_then(|handover| handover.successor),
+            _ => None,
+        };
         self.effects.push_back(Effect::MoveLeader(LeaderMove { reason, successor, leader_epoch, partition_epoch }));
     }
 
@@ -252,6 +268,7 @@ impl Replica {
     ) -> Result<Option<EpochEnd>, ErrorCode> {
         self.check_leader_epoch(Some(fetch.position.leader_epoch))?;
         let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
+
         leader.observe_log(now);
         let diverging = leader.follower_fetched(now, fetch, epoch_end, &self.settings)?;
         if diverging.is_none() {
@@ -283,14 +300,17 @@ impl Replica {
             Err(error) if awaited => self.isr_rejected(now, error),
             _ => {}
         }
+
         self.leader_changed(now, false);
     }
 
     fn isr_rejected(&mut self, now: Now, error: ErrorCode) {
         let Role::Leader(leader) = &mut self.role else { return };
+
         // The witness can be unregistered without a change of the partition, so no new metadata would end the proposal.
         let has_lost_witness = error == ErrorCode::InvalidRequest && leader.proposes_witness();
-        match if has_lost_witness { Rejection::Withdraw } else { Rejection::of(error) } {
+        let rejection = if has_lost_witness { Rejection::Withdraw } else { Rejection::of(error) };
+        match rejection {
             Rejection::Withdraw => leader.isr.withdraw(now.uptime_ms),
             Rejection::AwaitMetadata => {}
             Rejection::Retry => {
@@ -308,43 +328,60 @@ impl Replica {
         if !follower.awaits(position) {
             return;
         }
+
         if answer != FetchAnswer::Error(ErrorCode::RequestTimedOut) {
             follower.answered_ms = now.uptime_ms;
         }
+
         let leader_lacks = follower.leader_lacks(&now.log, answer, self.high_watermark);
+        // A new copy empties the log. So it must not begin if the leader lacks committed records, or while the
+        // controller can elect this replica.
         if let Some(since_ms) = follower.probes_since_ms
             && (leader_lacks || self.is_electable || self.wants_copy_of.is_none())
         {
             let awaits_witness = self.witness.is_some() && !self.is_in_sync && now.uptime_ms - since_ms < 5 * JOIN_MS;
-            self.wants_copy_of.take_if(|_| leader_lacks || !awaits_witness);
-            follower.probes_since_ms = self.wants_copy_of.and(Some(since_ms));
-            return self.effects.extend(follower.continue_fetching(&now.log, self.wants_copy_of.is_some()));
+            if leader_lacks || !awaits_witness {
+                self.wants_copy_of = None;
+            }
+
+            let still_probes = self.wants_copy_of.is_some();
+            follower.probes_since_ms = still_probes.then_some(since_ms);
+            self.effects.extend(follower.continue_fetching(&now.log, still_probes));
+            return;
         }
+
         // A witness never makes a broker delete committed records.
         let follows_witness = self.witness == Some(follower.leader);
         // An eligible broker can lead instead, and does not know how many of its records it has committed before a
         // crash.
         let is_ahead = follows_witness && self.is_electable && follower.leader_lacks(&now.log, answer, now.log.end);
-        if is_ahead
-            || leader_lacks
-                && (follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) || follows_witness)
-        {
+        let keeps_records = is_ahead
+            || (leader_lacks
+                && (follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) || follows_witness));
+        if keeps_records {
             self.effects.extend(follower.continue_fetching(&now.log, true));
             if self.is_electable {
                 self.move_leader(MoveReason::LacksRecords);
             }
             return;
         }
+
         if !self.is_electable && self.high_watermark < now.log.end && follower.cannot_compare(&now.log, answer) {
             // The state of its producers would take their retries for duplicates of records that the partition never
             // had.
-            return self.effects.extend(follower.follow_start(&now.log, now.log.end));
+            self.effects.extend(follower.follow_start(&now.log, now.log.end));
+            return;
         }
+
         if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
             let has_caught_up = self.is_in_sync || (empty && now.log.end >= high_watermark);
-            let copy = if empty { self.new_copy } else { NewCopy::answered(self.new_copy, now) };
-            self.new_copy = copy.filter(|_| !has_caught_up);
+            if has_caught_up {
+                self.new_copy = None;
+            } else if !empty {
+                self.new_copy = NewCopy::answered(self.new_copy, now);
+            }
         }
+
         let effect = follower.answered(&now.log, answer);
         self.adopt_leader_offsets(&now.log);
         self.effects.extend(effect);
@@ -352,7 +389,10 @@ impl Replica {
 
     /// Notes that the log was truncated, in the leader epoch of the effect.
     pub fn truncated(&mut self, now: Now, leader_epoch: i32) {
-        self.wants_copy_of.take_if(|_| now.log.is_empty());
+        if now.log.is_empty() {
+            self.wants_copy_of = None;
+        }
+
         let Role::Follower(follower) = &mut self.role else { return };
         if leader_epoch == self.leader_epoch {
             let fetch = follower.truncated(&now.log);
@@ -369,19 +409,24 @@ impl Replica {
 
     /// Proposes another ISR and raises the high watermark if the last input allows it. Does nothing on a follower.
     fn leader_changed(&mut self, now: Now, remove_lagging: bool) {
-        if let (Role::Leader(_), Some(tier)) = (&self.role, now.log.tier) {
+        if matches!(self.role, Role::Leader(_))
+            && let Some(tier) = now.log.tier
+        {
             // Tiered records are committed, even if the stored high watermark is older.
             self.raise_high_watermark(tier.end.min(now.log.flushed), &now.log);
         }
+
         let Role::Leader(leader) = &mut self.role else { return };
         leader.observe_log(now);
         leader.observe_isr_size(now, &self.settings);
+
         // First the proposal: its members already count for the high watermark.
         if let Some(isr) = leader.isr_to_propose(now, &self.settings, self.high_watermark, remove_lagging) {
             self.last_request += 1;
             leader.isr.propose(isr, self.last_request);
             self.send_proposal();
         }
+
         let Role::Leader(leader) = &self.role else { return };
         if let Some(offset) = leader.high_watermark(now, &self.settings) {
             self.raise_high_watermark(offset, &now.log);
@@ -402,23 +447,30 @@ impl Replica {
     fn adopt_leader_offsets(&mut self, log: &LogOffsets) {
         let Role::Follower(follower) = &self.role else { return };
         let high_watermark = follower.leader_high_watermark.min(log.flushed);
+
         // First the log start: records that the leader has deleted may differ from its own, and no consumer must see
         // them. The log of a witness can start at a local start of its former leader.
-        let tier = log.tier.filter(|_| self.witness == Some(follower.leader));
-        let offset = tier.map_or(follower.leader_log_start, |tier| tier.start).min(high_watermark);
+        let leader_start = match log.tier {
+            Some(tier) if self.witness == Some(follower.leader) => tier.start,
+            _ => follower.leader_log_start,
+        };
+        let offset = leader_start.min(high_watermark);
         if offset > log.start {
             self.effects.push_back(Effect::RaiseLogStart { offset });
         }
+
         self.raise_high_watermark(high_watermark, log);
     }
 
     fn raise_high_watermark(&mut self, offset: i64, log: &LogOffsets) {
-        if offset > self.high_watermark {
-            assert!(offset <= log.end, "the high watermark {offset} is above the log end {}", log.end);
-            assert!(offset <= log.flushed, "the high watermark {offset} is above the flushed end {}", log.flushed);
-            self.high_watermark = offset;
-            self.effects.push_back(Effect::RaiseHighWatermark { offset });
+        if offset <= self.high_watermark {
+            return;
         }
+        assert!(offset <= log.end, "the high watermark {offset} is above the log end {}", log.end);
+        assert!(offset <= log.flushed, "the high watermark {offset} is above the flushed end {}", log.flushed);
+
+        self.high_watermark = offset;
+        self.effects.push_back(Effect::RaiseHighWatermark { offset });
     }
 
     /// A stored high watermark can be outside the log after a crash, and a known one after a truncation.

@@ -22,6 +22,7 @@ impl Lateness {
             self.lead = self.lead.saturating_sub(1);
             return false;
         }
+
         if self.lead == 0 {
             self.since_ms = now_ms;
         }
@@ -51,6 +52,7 @@ impl FollowerLatency {
         if self.overdue.is_some_and(|(overdue, _)| offset < overdue) {
             return;
         }
+
         let delay_ms = self.overdue.take().map_or(0, |(_, since_ms)| now_ms - since_ms);
         if self.lateness.add(now_ms, delay_ms, settings) {
             self.probation.restart(now_ms, settings.replica_lag_time_max_ms);

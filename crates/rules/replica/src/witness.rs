@@ -34,19 +34,23 @@ impl LogOffsets {
     /// that it has skipped the same ones.
     pub(crate) fn start_of_empty_follower(&self, position: &FetchPosition) -> Option<EpochEnd> {
         let asks_for_start = position.last_fetched_epoch.is_none() && position.offset == OFFSET_MAX;
-        let first = self.after_history().filter(|first| asks_for_start && position.log_start > first.offset)?;
+        let first = self.after_history()?;
+        if !asks_for_start || position.log_start <= first.offset {
+            return None;
+        }
+
         Some(EpochEnd { epoch: first.epoch, end_offset: first.offset + 1 })
     }
 
     /// Rule 7: a witness can neither send nor compare the history.
     /// Any other answer would make the follower delete or skip records.
     pub(crate) fn check_can_serve(&self, position: &FetchPosition) -> Result<(), ErrorCode> {
+        let Some(first) = self.after_history() else { return Ok(()) };
+
         let FetchPosition { offset, last_fetched_epoch, log_start, .. } = *position;
         // A log that has started again at its leader's log start offset has no epoch. It needs no history either.
-        let has = |first: FirstBatch| {
-            offset > first.offset && last_fetched_epoch.map_or(offset == log_start, |epoch| epoch >= first.epoch)
-        };
-        if self.after_history().is_none_or(has) { Ok(()) } else { Err(ErrorCode::ReplicaNotAvailable) }
+        let has_epoch = last_fetched_epoch.map_or(offset == log_start, |epoch| epoch >= first.epoch);
+        if offset > first.offset && has_epoch { Ok(()) } else { Err(ErrorCode::ReplicaNotAvailable) }
     }
 }
 
@@ -84,8 +88,11 @@ impl Replica {
         let FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start } = fetch.position;
         let is_empty = last_fetched_epoch.is_none() && offset == log_start;
         let leads = matches!(self.role, Role::Leader(_)) && leader_epoch == self.leader_epoch;
+        if !leads || self.witness != Some(fetch.broker_id) || !is_empty {
+            return None;
+        }
+
         let last = self.high_watermark - 1;
-        (leads && self.witness == Some(fetch.broker_id) && is_empty && last > offset && last >= now.log.start)
-            .then_some(last)
+        (last > offset && last >= now.log.start).then_some(last)
     }
 }
