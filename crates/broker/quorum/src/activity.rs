@@ -100,6 +100,7 @@ impl LogMeter {
         let recent = |window: &Window| window.recent(now.as_secs()) as f64;
         let seconds = Window::covered_seconds(now.as_secs()) as f64;
         let commits = recent(&self.commits);
+
         Activity {
             state: self.state.unwrap_or("unattached"),
             voted_id: self.voted_id,

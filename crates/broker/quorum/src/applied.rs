@@ -21,7 +21,7 @@ pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The reason why a batch or a record cannot be applied.
 #[derive(Debug, Error)]
-pub(crate) enum Unusable {
+pub(crate) enum BatchProblem {
     #[error("{0}")]
     Batch(#[from] BatchError),
     #[error("{0}")]
@@ -38,12 +38,12 @@ pub(crate) enum Unusable {
     Epoch,
 }
 
-impl Unusable {
+impl BatchProblem {
     /// Adds the place of the record.
     pub(crate) fn at(self, dir: &Path, offset: i64) -> QuorumError {
         let dir = dir.to_owned();
         match self {
-            Unusable::Change(reason @ ApplyError::UnsupportedLevel { .. }) => {
+            BatchProblem::Change(reason @ ApplyError::UnsupportedLevel { .. }) => {
                 QuorumError::UnsupportedLevel { dir, reason }
             }
             reason => QuorumError::Damaged { dir, offset, reason: reason.to_string() },
@@ -53,7 +53,7 @@ impl Unusable {
 
 /// The metadata with the records of the log up to an offset.
 #[derive(Clone, Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedMetadata {
     pub(crate) loader: Loader,
     /// The offset after the last applied record.
     pub(crate) end_offset: i64,
@@ -67,16 +67,18 @@ pub(crate) struct Applied {
     pub(crate) unclean_elections: u64,
 }
 
-impl Applied {
+impl AppliedMetadata {
     /// Returns the metadata in a snapshot. The records from formatting do not count, because they are not in the log
     /// yet.
-    pub(crate) fn of_snapshot(id: OffsetAndEpoch, content: &Snapshot) -> Result<Applied, Unusable> {
+    pub(crate) fn of_snapshot(id: OffsetAndEpoch, content: &Snapshot) -> Result<AppliedMetadata, BatchProblem> {
         check_readable(KRAFT_VERSION, content.kraft_version)?;
+
         let OffsetAndEpoch { offset, epoch } = id;
-        let mut applied = Applied { end_offset: offset, epoch, last_timestamp_ms: -1, ..Applied::default() };
+        let mut applied =
+            AppliedMetadata { end_offset: offset, epoch, last_timestamp_ms: -1, ..AppliedMetadata::default() };
         if offset > 0 {
             for value in content.values.iter() {
-                apply(&mut applied.loader, value).map(drop)?;
+                apply(&mut applied.loader, value)?;
             }
             applied.loader.take_delta();
             applied.last_timestamp_ms = content.last_contained_log_timestamp;
@@ -99,21 +101,22 @@ impl Applied {
         &mut self,
         log: &Log,
         end_offset: i64,
-        mut check: impl FnMut(&Bytes) -> Result<(), Unusable>,
+        mut check: impl FnMut(&Bytes) -> Result<(), BatchProblem>,
     ) -> Result<u64, QuorumError> {
         let mut size = 0;
         while self.end_offset < end_offset {
             let from = self.end_offset;
             let bytes = read_batches(log, from, READ_BYTES)?;
+
             // Another node can report a high watermark within a batch.
-            if BatchHeader::parse(&bytes).is_ok_and(|next| next.next_offset() > end_offset)
-                && end_offset < log.log_end_offset()
-            {
+            let ends_within_batch = BatchHeader::parse(&bytes).is_ok_and(|next| next.next_offset() > end_offset);
+            if ends_within_batch && end_offset < log.log_end_offset() {
                 break;
             }
+
             size += self.apply_batches(log.dir(), &bytes, end_offset, &mut check)?;
             if self.end_offset == from {
-                return Err(Unusable::Missing(end_offset).at(log.dir(), from));
+                return Err(BatchProblem::Missing(end_offset).at(log.dir(), from));
             }
         }
         Ok(size)
@@ -124,20 +127,23 @@ impl Applied {
         dir: &Path,
         bytes: &Bytes,
         end_offset: i64,
-        check: &mut impl FnMut(&Bytes) -> Result<(), Unusable>,
+        check: &mut impl FnMut(&Bytes) -> Result<(), BatchProblem>,
     ) -> Result<u64, QuorumError> {
         let from = self.end_offset;
         let mut size = 0;
         for batch in Batches::new(bytes) {
-            let (header, batch) = batch.map_err(|error| Unusable::from(error).at(dir, self.end_offset))?;
+            let (header, batch) = batch.map_err(|error| BatchProblem::from(error).at(dir, self.end_offset))?;
             self.check_continues(&header).map_err(|reason| reason.at(dir, self.end_offset))?;
             if header.next_offset() > end_offset {
                 break;
             }
+
+            // A read returns whole batches, so the first one can begin with records that are applied already.
             if header.base_offset >= from {
                 let batch = bytes.slice_ref(batch);
-                let applied = check(&batch).and_then(|()| self.apply_batch(&header, &batch));
-                applied.map_err(|reason| reason.at(dir, header.base_offset))?;
+                let damaged = |reason: BatchProblem| reason.at(dir, header.base_offset);
+                check(&batch).map_err(damaged)?;
+                self.apply_batch(&header, &batch).map_err(damaged)?;
                 size += batch.len() as u64;
             }
             self.end_offset = header.next_offset();
@@ -146,18 +152,23 @@ impl Applied {
     }
 
     /// Checks the fields that the checksum of a batch does not cover. The metadata log has no gaps.
-    fn check_continues(&self, header: &BatchHeader) -> Result<(), Unusable> {
+    fn check_continues(&self, header: &BatchHeader) -> Result<(), BatchProblem> {
         if !(header.base_offset..header.next_offset()).contains(&self.end_offset) {
-            return Err(Unusable::Offset(header.base_offset));
+            return Err(BatchProblem::Offset(header.base_offset));
         }
-        if header.partition_leader_epoch == i32::MAX { Err(Unusable::Epoch) } else { Ok(()) }
+        if header.partition_leader_epoch == i32::MAX {
+            return Err(BatchProblem::Epoch);
+        }
+        Ok(())
     }
 
     /// Applies a batch. The machine knows the content of control batches already.
-    fn apply_batch(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), Unusable> {
+    fn apply_batch(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), BatchProblem> {
         if !header.is_control() {
             for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
-                let record = apply(&mut self.loader, &record?.value.ok_or(Unusable::NoValue)?)?;
+                let value = record?.value.ok_or(BatchProblem::NoValue)?;
+                let record = apply(&mut self.loader, &value)?;
+
                 let is_unclean = matches!(&record, MetadataRecord::PartitionChange(change)
                     if change.leader_recovery_state == LeaderRecovery::Recovering.code());
                 self.unclean_elections += u64::from(is_unclean);
@@ -165,6 +176,7 @@ impl Applied {
                     if RECORD_FEATURES.contains(&&*level.name) && level.feature_level == 0);
             }
         }
+
         self.epoch = header.partition_leader_epoch;
         self.last_timestamp_ms = header.max_timestamp;
         Ok(())
@@ -172,7 +184,7 @@ impl Applied {
 }
 
 /// Decodes and applies a record.
-pub(crate) fn apply(loader: &mut Loader, value: &Bytes) -> Result<MetadataRecord, Unusable> {
+pub(crate) fn apply(loader: &mut Loader, value: &Bytes) -> Result<MetadataRecord, BatchProblem> {
     let record = metadata_record::decode(value)?;
     loader.apply(&record)?;
     Ok(record)
@@ -187,6 +199,7 @@ pub(crate) fn read_batches(log: &Log, offset: i64, max_bytes: usize) -> Result<B
         Err(storage::ReadError::Deleted) => return Err(StorageError::Closed),
         Err(storage::ReadError::OffsetOutOfRange { .. }) => return Ok(Bytes::new()),
     };
+
     match read.data {
         SliceData::Memory(mut batches) if batches.len() == 1 => Ok(batches.pop().unwrap_or_default()),
         data => Ok(log.load(data)?.unwrap_or_default()),

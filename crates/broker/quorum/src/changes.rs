@@ -31,7 +31,7 @@ pub(crate) type Outcome = oneshot::Receiver<Result<(), QuorumError>>;
 
 /// The result of a decided change.
 #[derive(Debug)]
-pub(crate) struct Decided<R> {
+pub(crate) struct DecidedChange<R> {
     pub(crate) reply: R,
     /// The offset after the last record of the change.
     pub(crate) end_offset: i64,
@@ -41,7 +41,7 @@ pub(crate) struct Decided<R> {
 
 /// The changes that the leader appends next, in one batch.
 #[derive(Debug)]
-pub(crate) struct Next {
+pub(crate) struct NextBatch {
     /// The offset of the first record.
     pub(crate) base_offset: i64,
     pub(crate) content: NextContent,
@@ -130,6 +130,7 @@ impl PendingChanges {
     /// Accepts changes from now on. All records below `next_offset` are committed and applied.
     pub(crate) fn activate(&mut self, committed: Loader, next_offset: i64, has_voters: bool) {
         assert!(self.batches.is_empty() && self.in_flight.is_none(), "changes of a previous epoch are pending");
+
         self.is_active = true;
         self.metadata = committed;
         self.next_offset = next_offset;
@@ -144,7 +145,13 @@ impl PendingChanges {
     }
 
     fn check_active(&self) -> Result<(), QuorumError> {
-        self.closed().or((!self.is_active).then_some(QuorumError::NotController)).map_or(Ok(()), Err)
+        if let Some(error) = self.closed() {
+            return Err(error);
+        }
+        if !self.is_active {
+            return Err(QuorumError::NotController);
+        }
+        Ok(())
     }
 
     /// Aborts a transaction that a previous leader left open, and adds the first records of a new cluster.
@@ -180,12 +187,13 @@ impl PendingChanges {
         now_ms: i64,
         disk_full: Option<DiskFull>,
         decide: impl FnOnce(&Image, i64) -> (Vec<MetadataRecord>, R),
-    ) -> Result<Decided<R>, QuorumError> {
+    ) -> Result<DecidedChange<R>, QuorumError> {
         self.check_active()?;
+
         let (records, reply) = decide(self.metadata.image(), self.next_offset);
         self.accept(&records, now_ms, disk_full)?;
         let outcome = self.wait_for_last();
-        Ok(Decided { reply, end_offset: self.next_offset, outcome })
+        Ok(DecidedChange { reply, end_offset: self.next_offset, outcome })
     }
 
     /// Applies the records of a change, and queues them for the log.
@@ -204,7 +212,8 @@ impl PendingChanges {
             return Err(QuorumError::DiskFull(error));
         }
 
-        let encoded = Encoded::new(records, self.metadata.image())?;
+        // Only the last step cannot fail. In any other order, a rejected change would leave a part of itself behind.
+        let encoded = EncodedChange::new(records, self.metadata.image())?;
         self.apply(records)?;
         self.add(encoded, now_ms);
         Ok(())
@@ -222,7 +231,9 @@ impl PendingChanges {
         if let Some(full) = disk_full {
             return Err(QuorumError::DiskFull(full.error));
         }
-        if !std::mem::replace(&mut self.has_voters, true) {
+
+        if !self.has_voters {
+            self.has_voters = true;
             self.start_batch(now_ms, Some(voter));
             self.next_offset += VOTERS_RECORDS;
         }
@@ -241,11 +252,14 @@ impl PendingChanges {
     }
 
     /// Appends the records of a change to the last batch or to new batches. Each batch becomes visible as a whole.
-    fn add(&mut self, encoded: Encoded, now_ms: i64) {
-        if !self.batches.back().is_some_and(|last| last.voter.is_none() && encoded.fits(&last.builder)) {
+    fn add(&mut self, encoded: EncodedChange, now_ms: i64) {
+        let fits_last = self.batches.back().is_some_and(|last| last.voter.is_none() && encoded.fits(&last.builder));
+        if !fits_last {
             self.start_batch(now_ms, None);
         }
+
         for value in encoded.values {
+            // Only a transaction continues in another batch.
             if !self.batches.back().is_some_and(|last| fits(&last.builder, value_bytes_max(&value), 1)) {
                 self.start_batch(now_ms, None);
             }
@@ -271,16 +285,17 @@ impl PendingChanges {
     }
 
     /// Removes the next batch, which the caller must append. Then call `committed` or `failed`.
-    pub(crate) fn take(&mut self) -> Option<Next> {
+    pub(crate) fn take(&mut self) -> Option<NextBatch> {
         let PendingBatch { builder, voter, waiters, .. } = self.batches.pop_front()?;
         self.in_flight.get_or_insert_default().extend(waiters);
+
         let records = builder.records_count();
         let base_offset = builder.next_offset() - i64::from(records);
         let content = match voter {
             Some(voter) => NextContent::Voters(voter),
             None => NextContent::Records(builder.build(), records.unsigned_abs()),
         };
-        Some(Next { base_offset, content })
+        Some(NextBatch { base_offset, content })
     }
 
     /// Reports that all taken batches are committed.
@@ -336,34 +351,36 @@ fn notify(waiters: Option<Vec<Waiter>>, outcome: &Result<(), QuorumError>) {
 }
 
 /// The encoded records of one change.
-struct Encoded {
+struct EncodedChange {
     values: Vec<Bytes>,
     /// Upper limit of the bytes that the records add to a batch.
     bytes_max: usize,
 }
 
-impl Encoded {
+impl EncodedChange {
     /// Encodes the records in versions that every node of the cluster can read.
     /// Records that do not fit into one batch become a transaction.
-    fn new(records: &[MetadataRecord], image: &Image) -> Result<Encoded, QuorumError> {
+    fn new(records: &[MetadataRecord], image: &Image) -> Result<EncodedChange, QuorumError> {
         let version = image.features.metadata_version();
         let encode = |record: &MetadataRecord| metadata_record::encode(record, version.record_version(record));
         let values = records.iter().map(encode).collect::<Result<Vec<_>, _>>()?;
-        let encoded = Encoded::of(values);
+        let encoded = EncodedChange::of(values);
         if encoded.fits(&BatchBuilder::new(0, Compression::None)) {
             return Ok(encoded);
         }
+
         if !version.has_transactions() {
             return Err(QuorumError::TooLarge { records: records.len(), bytes: encoded.bytes_max });
         }
+
         let begin = metadata_record::encode(&BeginTransactionRecord { name: None }.into(), 0)?;
         let end = metadata_record::encode(&EndTransactionRecord {}.into(), 0)?;
-        Ok(Encoded::of(std::iter::once(begin).chain(encoded.values).chain([end]).collect()))
+        Ok(EncodedChange::of(std::iter::once(begin).chain(encoded.values).chain([end]).collect()))
     }
 
-    fn of(values: Vec<Bytes>) -> Encoded {
+    fn of(values: Vec<Bytes>) -> EncodedChange {
         let bytes_max = values.iter().map(value_bytes_max).sum();
-        Encoded { values, bytes_max }
+        EncodedChange { values, bytes_max }
     }
 
     fn fits(&self, builder: &BatchBuilder) -> bool {
@@ -413,11 +430,11 @@ mod tests {
         }
     }
 
-    fn decide(changes: &mut PendingChanges, records: Vec<MetadataRecord>) -> Result<Decided<i64>, QuorumError> {
+    fn decide(changes: &mut PendingChanges, records: Vec<MetadataRecord>) -> Result<DecidedChange<i64>, QuorumError> {
         changes.decide(1_000, None, |_, offset| (records, offset))
     }
 
-    fn outcome(decided: &mut Decided<i64>) -> Option<bool> {
+    fn outcome(decided: &mut DecidedChange<i64>) -> Option<bool> {
         decided.outcome.as_mut().and_then(|outcome| outcome.try_recv().ok()).map(|result| result.is_ok())
     }
 

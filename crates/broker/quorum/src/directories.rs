@@ -123,12 +123,14 @@ pub fn load_directories(
     if let Some((path, _)) = known.iter().find(|(_, properties)| properties.is_none()) {
         return Err(VerifyError::NotFormatted(path.clone()));
     }
+
     let mut formatted: Vec<_> = known.into_iter().filter_map(|(path, properties)| Some((path, properties?))).collect();
     check_migrated(&*host.disk, &formatted, metadata_log_dir)?;
     verify(&formatted, None, node_id)?;
     for (path, _) in &formatted {
         check_metadata_location(&*host.disk, path, metadata_log_dir)?;
     }
+
     assign_missing_ids(host, &mut formatted)?;
     let loaded = |(path, properties): (PathBuf, MetaProperties)| LoadedDirectory {
         path,
@@ -182,6 +184,7 @@ pub(crate) fn verify(
             let found = properties.cluster_id.clone();
             return Err(VerifyError::ClusterId { path, expected, found });
         }
+
         if properties.node_id != node_id {
             return Err(VerifyError::NodeId { path, expected: node_id, found: properties.node_id });
         }
@@ -204,10 +207,14 @@ pub(crate) fn check_migrated(
     let has_partitions = |dir: &Path| list(dir).any(|entry| names::partition_in(&entry.name).is_some());
     let has_metadata = |dir: &Path| list(dir).any(|entry| entry.name.starts_with(names::METADATA_DIR));
     let is_migrated = || has_metadata(metadata_log_dir) || formatted.iter().any(|(dir, _)| has_metadata(dir));
-    match formatted.iter().find(|(dir, properties)| properties.is_from_zookeeper && has_partitions(dir)) {
-        Some((dir, _)) if !is_migrated() => Err(VerifyError::NotMigrated(dir.clone())),
-        _ => Ok(()),
+
+    if let Some((dir, _)) =
+        formatted.iter().find(|(dir, properties)| properties.is_from_zookeeper && has_partitions(dir))
+        && !is_migrated()
+    {
+        return Err(VerifyError::NotMigrated(dir.clone()));
     }
+    Ok(())
 }
 
 fn check_directory_id(

@@ -22,10 +22,10 @@ use protocol::messages::MetadataRecord;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
 use tokio::time::sleep;
 
-use crate::applied::Applied;
+use crate::applied::AppliedMetadata;
 use crate::events::{Call, Caller, Event, Events};
 use crate::listener::Publisher;
-use crate::load::Loaded;
+use crate::load::LoadedMetadata;
 use crate::log_writer::LogWriter;
 use crate::network::Addresses;
 use crate::peers::Peers;
@@ -53,7 +53,7 @@ pub(crate) struct Driver {
     /// Whether the only voter is writing `quorum-state` in the background.
     is_persisting: bool,
 
-    applied: Applied,
+    applied: AppliedMetadata,
     publisher: Publisher,
     snapshot_rules: SnapshotRules,
     is_writing_snapshot: bool,
@@ -82,7 +82,7 @@ impl Driver {
     pub(crate) fn new(
         shared: Arc<Shared>,
         machine_settings: kraft::Settings,
-        loaded: Loaded,
+        loaded: LoadedMetadata,
         bootstrap: Bootstrap,
         listener: Arc<dyn MetadataListener>,
         calls: Receiver<Call>,
@@ -94,6 +94,7 @@ impl Driver {
             Peers::new(network, settings, machine_settings.node.listeners.clone(), shared.channel_meter.clone());
         let machine = Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64());
         shared.voter_status.send_replace(VoterStatus::of(&machine));
+
         Driver {
             peers,
             voters: machine.voters().clone(),
@@ -130,11 +131,13 @@ impl Driver {
                 error
             }
         };
+
         let committed = Loader::new(self.shared.image.load().image.clone());
         self.shared.pending.lock().failed(error.clone(), committed, self.shared.log.log_end_offset());
         let epoch = self.shared.leadership.get().epoch;
         self.shared.leadership.send_replace(Leadership { epoch, ..Default::default() });
         self.shared.phase.send_replace(Phase::Ended(error));
+
         // Work in the background still uses the log directory.
         drop((self.events, self.writer, self.peers, self.calls, self.callers));
         while self.arrived.recv().await.is_some() {}
@@ -142,12 +145,15 @@ impl Driver {
 
     async fn serve(&mut self) -> Result<(), QuorumError> {
         self.run_until(|driver| driver.shared.pending.lock().is_closed(), None).await?;
+
+        // The quorum stops. First the pending changes finish.
         let has_finished = |driver: &Driver| !driver.machine.is_leader() || driver.is_everything_applied();
         if self.is_only_voter() {
             self.run_until(has_finished, None).await?;
             self.snapshot_rules.make_due();
             return self.run_until(|driver| !driver.is_writing_snapshot, None).await;
         }
+
         self.run_until(has_finished, Some(self.shared.settings.request_timeout_ms)).await?;
         if self.machine.is_leader() {
             self.input(Input::Resign);
@@ -164,9 +170,15 @@ impl Driver {
         loop {
             self.advance().await?;
             let skips_handover = self.shared.skips_handover.load(Ordering::Acquire);
-            if is_done(self) || deadline_ms.is_some_and(|at_ms| skips_handover || self.uptime_ms() >= at_ms) {
+            if is_done(self) {
                 return Ok(());
             }
+            if let Some(at_ms) = deadline_ms
+                && (skips_handover || self.uptime_ms() >= at_ms)
+            {
+                return Ok(());
+            }
+
             self.wait(deadline_ms).await?;
         }
     }
@@ -177,6 +189,7 @@ impl Driver {
             while let Some(effect) = self.machine.next_effect() {
                 self.execute(effect).await?;
             }
+
             self.activate_if_ready()?;
             self.renew_lease_if_leading();
             self.publish_voters();
@@ -184,6 +197,7 @@ impl Driver {
             self.shared.meter.lock().note_state(&self.machine);
             self.finish_catching_up();
             self.write_snapshot_if_due();
+
             if !self.append_next_changes() {
                 return Ok(());
             }
@@ -202,14 +216,18 @@ impl Driver {
             () = async { sleep(until_tick).await }, if tick_ms.is_some() => {}
             () = self.shared.has_changes.notified() => {}
         }
-        if self.shared.must_resign.swap(false, Ordering::AcqRel) && self.machine.is_leader() && !self.is_only_voter() {
+
+        let must_resign = self.shared.must_resign.swap(false, Ordering::AcqRel);
+        if must_resign && self.machine.is_leader() && !self.is_only_voter() {
             tracing::error!("the active controller resigns, because its disk hangs");
             self.input(Input::Resign);
         }
+
         let silent_leader = *self.shared.silent_leader.lock();
         if silent_leader != self.machine.silent_leader() {
             self.input(Input::SilentLeader(silent_leader));
         }
+
         // Frequent changes must not delay the timeouts.
         if tick_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
             self.input(Input::Tick);
@@ -298,6 +316,7 @@ impl Driver {
         if !self.is_only_voter() {
             return self.handle(Event::StatePersisted(stored.await));
         }
+
         self.is_persisting = true;
         self.events.send_later(async move {
             match stored.await {
@@ -317,11 +336,12 @@ impl Driver {
     fn publish_voters(&mut self) {
         let status = VoterStatus::of(&self.machine);
         if self.shared.voter_status.get() != status {
-            let was_recovering = self.shared.voter_status.send_replace(status) == VoterStatus::Recovering;
-            if was_recovering && !self.machine.is_leader() && self.machine.log_end().offset > 0 {
+            let previous = self.shared.voter_status.send_replace(status);
+            if previous == VoterStatus::Recovering && !self.machine.is_leader() && self.machine.log_end().offset > 0 {
                 tracing::info!("this controller started with an empty metadata log, and has now copied the log");
             }
         }
+
         if self.voters != *self.machine.voters() {
             self.voters = self.machine.voters().clone();
             tracing::info!(voters = describe_voters(&self.voters), "the voters of the metadata quorum have changed");
@@ -337,8 +357,10 @@ impl Driver {
         if self.shared.leadership.get() == current {
             return;
         }
+
         let previous = self.shared.leadership.send_replace(current);
-        if (previous.epoch, previous.leader_id) != (epoch, leader_id) && leader_id.is_some() && !self.is_only_voter() {
+        let has_new_leader = leader_id.is_some() && (previous.epoch, previous.leader_id) != (epoch, leader_id);
+        if has_new_leader && !self.is_only_voter() {
             tracing::info!(
                 node_id = self.shared.settings.node_id,
                 epoch,

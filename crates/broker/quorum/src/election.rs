@@ -82,7 +82,7 @@ fn from_file(state: &QuorumState) -> ElectionState {
 
 /// Returns the content of the file. As in Apache Kafka, it does not contain the vote of a leader for itself.
 pub(crate) fn to_file(state: ElectionState, node_id: i32, machine: &Machine) -> QuorumState {
-    let voted = state.voted.filter(|_| state.leader_id != Some(node_id));
+    let voted = if state.leader_id == Some(node_id) { None } else { state.voted };
     let version = match machine.kraft_version() {
         0 => StateVersion::Voters(machine.voters().iter().map(|voter| voter.key.id).collect()),
         _ => StateVersion::InLog,
@@ -107,6 +107,7 @@ pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState, is_recovering
 
 /// The marker exists from before the first state of a recovering voter until after its last.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_recovering: bool) -> Result<(), QuorumError> {
+    // In another order, a crash could leave the state without the marker, and this node would vote too early.
     if is_recovering {
         store_whole(disk, &dir.join(names::RECOVERING_VOTER), RECOVERING_MARKER_TEXT.as_bytes())?;
     }

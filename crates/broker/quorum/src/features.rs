@@ -63,6 +63,7 @@ pub(crate) fn initial_features(
     for (name, level) in overrides.iter() {
         check(name, *level, dynamic)?;
     }
+
     let requested = |wanted: &str| overrides.iter().rfind(|(name, _)| name == wanted).map(|(_, level)| *level);
     let version = requested(METADATA_VERSION).map_or(version, MetadataVersion);
     if let Some(level) = requested(ELIGIBLE_LEADER_REPLICAS)
@@ -71,6 +72,7 @@ pub(crate) fn initial_features(
     {
         return Err(FeatureError::DependsOn { name: ELIGIBLE_LEADER_REPLICAS, level, needed: needed.0 });
     }
+
     let defaults = bootstrap_features(version);
     let default = |wanted: &str| {
         let level = |record: &MetadataRecord| match record {
@@ -79,6 +81,7 @@ pub(crate) fn initial_features(
         };
         defaults.iter().find_map(level).unwrap_or(0)
     };
+
     let mut names: Vec<&str> = readable_features().map(|(name, ..)| name).collect();
     names.sort_unstable_by_key(|name| (*name != METADATA_VERSION, *name));
     let levels = names
@@ -93,6 +96,7 @@ fn check(name: &str, level: i16, dynamic: bool) -> Result<(), FeatureError> {
     let Some((_, lowest, highest)) = readable_features().find(|(known, ..)| *known == name) else {
         return Err(FeatureError::Unsupported { name: name.to_owned(), supported: supported_names() });
     };
+
     if !(lowest..=highest).contains(&level) {
         return Err(FeatureError::NoSuchLevel { name: name.to_owned(), level });
     }

@@ -59,7 +59,7 @@ impl Formatting {
     /// If they belong to another node or cluster, or a directory id is reserved or occurs twice.
     /// Unreadable directories are skipped.
     pub fn formatted_directory_ids(&self, host: &Host) -> Result<Vec<Uuid>, VerifyError> {
-        let formatted = Found::scan(&*host.disk, self).formatted;
+        let formatted = DirectoryScan::scan(&*host.disk, self).formatted;
         directories::verify(&formatted, Some(&self.cluster_id), self.node_id)?;
         Ok(formatted.iter().filter_map(|(_, properties)| properties.directory_id).collect())
     }
@@ -197,16 +197,19 @@ pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> R
     let dynamic = formatting.voters != VoterSet::Static;
     let mut records = initial_features(formatting.metadata_version, &formatting.features, dynamic)?;
     records.extend(formatting.records.iter().cloned());
-    let found = Found::scan(&*host.disk, formatting);
+
+    let found = DirectoryScan::scan(&*host.disk, formatting);
     directories::check_migrated(&*host.disk, &found.formatted, &formatting.metadata_log_dir)?;
     directories::verify(&found.formatted, Some(&formatting.cluster_id), formatting.node_id)?;
+
     let already: Vec<PathBuf> = found.formatted.into_iter().map(|(path, _)| path).collect();
-    if let Some(first) = already.first().filter(|_| !ignore_formatted) {
+    if !ignore_formatted && let Some(first) = already.first() {
         return Err(FormatError::AlreadyFormatted(first.clone()));
     }
     if found.empty.is_empty() && already.is_empty() {
         return Err(FormatError::NoneAvailable);
     }
+
     let formatter = Formatter { host, formatting, bootstrap: bootstrap_checkpoint(host, &records)? };
     let formatted = found.empty.iter().map(|path| formatter.format(path)).collect::<Result<_, _>>()?;
     Ok(Formatted { records, formatted, already, unreadable: found.unreadable })
@@ -214,15 +217,15 @@ pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> R
 
 /// The state of the directories before formatting.
 #[derive(Default)]
-struct Found {
+struct DirectoryScan {
     formatted: Vec<(PathBuf, MetaProperties)>,
     empty: Vec<PathBuf>,
     unreadable: Vec<PathBuf>,
 }
 
-impl Found {
-    fn scan(disk: &dyn Disk, formatting: &Formatting) -> Found {
-        let mut found = Found::default();
+impl DirectoryScan {
+    fn scan(disk: &dyn Disk, formatting: &Formatting) -> DirectoryScan {
+        let mut found = DirectoryScan::default();
         for path in directories::all_directories(&formatting.log_dirs, &formatting.metadata_log_dir) {
             match meta_properties::load(disk, &path.join(meta_properties::NAME)) {
                 Ok(Some(properties)) => found.formatted.push((path, properties)),
@@ -248,6 +251,7 @@ impl Formatter<'_> {
         let kind = self.kind(path);
         let directory_id = self.directory_id(kind);
         let disk = &*self.host.disk;
+
         make_durable_dir(disk, path).map_err(|source| FormatError::Io { path: path.to_owned(), source })?;
         snapshot::store(disk, &path.join(snapshot::BOOTSTRAP), &self.bootstrap)?;
         if kind != DirectoryKind::Data
@@ -255,6 +259,8 @@ impl Formatter<'_> {
         {
             self.store_voters(path, voters)?;
         }
+
+        // `meta.properties` comes last, because it marks the directory as formatted.
         let Formatting { cluster_id, node_id, .. } = self.formatting;
         let properties = MetaProperties {
             cluster_id: cluster_id.clone(),
@@ -267,8 +273,11 @@ impl Formatter<'_> {
     }
 
     fn kind(&self, path: &Path) -> DirectoryKind {
+        if path != self.formatting.metadata_log_dir {
+            return DirectoryKind::Data;
+        }
+
         match self.formatting.voters {
-            _ if path != self.formatting.metadata_log_dir => DirectoryKind::Data,
             VoterSet::Static | VoterSet::NoInitialControllers => DirectoryKind::Metadata,
             VoterSet::Initial(_) if self.own_voter().is_none() => DirectoryKind::DynamicMetadata,
             VoterSet::Standalone(_) | VoterSet::Initial(_) => DirectoryKind::DynamicMetadataVoter,
@@ -284,8 +293,10 @@ impl Formatter<'_> {
     }
 
     fn directory_id(&self, kind: DirectoryKind) -> Uuid {
-        let own = self.own_voter().filter(|_| kind == DirectoryKind::DynamicMetadataVoter);
-        own.map_or_else(|| new_directory_id(self.host), |voter| voter.directory_id)
+        match self.own_voter() {
+            Some(voter) if kind == DirectoryKind::DynamicMetadataVoter => voter.directory_id,
+            _ => new_directory_id(self.host),
+        }
     }
 
     /// The record with the voters, if this node writes it to its log.

@@ -9,7 +9,7 @@ use protocol::records::{BatchHeader, Batches, records};
 use storage::StorageError;
 use storage::files::{names, snapshot};
 
-use crate::applied::{DECOMPRESSED_BYTES_MAX, Unusable, read_batches};
+use crate::applied::{BatchProblem, DECOMPRESSED_BYTES_MAX, read_batches};
 use crate::{Quorum, QuorumError};
 
 /// Bytes to read from the log at a time. A single batch can be larger.
@@ -42,14 +42,16 @@ impl Quorum {
         if start == 0 {
             return Ok((0, Vec::new()));
         }
+
         let entries =
             disk.list(dir).map_err(|source| StorageError::Io { path: dir.into(), source: Arc::new(source) })?;
         let ids = entries.iter().filter_map(|entry| names::snapshot_in(&entry.name));
-        let missing = || Unusable::Missing(start).at(dir, 0);
+        let missing = || BatchProblem::Missing(start).at(dir, 0);
         let (offset, epoch) = ids.filter(|(offset, _)| *offset >= start).min().ok_or_else(missing)?;
+
         let content = snapshot::load(disk, &dir.join(names::of_snapshot(offset, epoch)))?.ok_or_else(missing)?;
         let records = content.values.iter().map(metadata_record::decode).collect::<Result<_, _>>();
-        Ok((offset, records.map_err(|error| Unusable::from(error).at(dir, offset))?))
+        Ok((offset, records.map_err(|error| BatchProblem::from(error).at(dir, offset))?))
     }
 
     /// Returns committed batches from an offset on, about 1 MiB. Empty at the high watermark and below the log start.
@@ -68,13 +70,14 @@ impl Quorum {
     }
 }
 
-fn past_batch(header: &BatchHeader, batch: &Bytes) -> Result<PastBatch, Unusable> {
+fn past_batch(header: &BatchHeader, batch: &Bytes) -> Result<PastBatch, BatchProblem> {
     let mut decoded = Vec::new();
     if !header.is_control() {
         for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
-            decoded.push(metadata_record::decode(&record?.value.ok_or(Unusable::NoValue)?)?);
+            decoded.push(metadata_record::decode(&record?.value.ok_or(BatchProblem::NoValue)?)?);
         }
     }
+
     let base_offset = header.base_offset;
     let end_offset = header.next_offset();
     Ok(PastBatch { base_offset, end_offset, time_ms: header.max_timestamp, records: decoded })

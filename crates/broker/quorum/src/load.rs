@@ -14,17 +14,17 @@ use storage::files::snapshot::{self, Snapshot};
 use storage::files::{names, remove_if_there};
 use storage::{Log, LogDir, StorageError};
 
-use crate::applied::{Applied, Unusable, apply, read_batches};
+use crate::applied::{AppliedMetadata, BatchProblem, apply, read_batches};
 use crate::snapshots::SnapshotRules;
 use crate::voters::{describe_batch, is_only_voter, voter_set};
 use crate::{QuorumError, QuorumSettings, election, log_writer};
 
 /// The metadata loaded from the log directory.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedMetadata {
     /// The committed metadata: the whole log if this node is the only voter, and otherwise only the snapshot.
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedMetadata,
     /// What the machine must know of the log.
-    pub(crate) log: kraft::Loaded,
+    pub(crate) log: kraft::StoredState,
     /// See [`election::former_voters`].
     pub(crate) former_voters: Vec<i32>,
     /// The first records of the cluster, if it may be new.
@@ -33,7 +33,7 @@ pub(crate) struct Loaded {
     pub(crate) snapshot_rules: SnapshotRules,
 }
 
-impl Loaded {
+impl LoadedMetadata {
     /// The newest voters in the log.
     pub(crate) fn voters(&self) -> Option<&VoterSet> {
         self.log.voters.last().map(|(_, voters)| voters)
@@ -46,24 +46,27 @@ pub(crate) fn load(
     log_dir: &LogDir,
     log: &Arc<Log>,
     settings: &QuorumSettings,
-) -> Result<Loaded, QuorumError> {
+) -> Result<LoadedMetadata, QuorumError> {
     let disk = &*host.disk;
     let dir = log.dir();
     let mut found = find_snapshot(disk, dir)?;
     let voters = found.content.voters.as_ref().map(voter_set);
+
     // A recovering voter has only a part of the log, in which it may be the only voter.
     let is_recovering = election::is_recovering(disk, dir)?;
     let is_only_voter = |voters: Option<&VoterSet>| !is_recovering && is_only_voter(settings, voters);
     if !is_only_voter(voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
         log_writer::restart(log, found.id.offset, found.id.epoch)?;
     }
+
     let start = log.local_log_start_offset();
     let end = log.log_end_offset();
     let snapshot = found.id.offset;
     if !(start..=end).contains(&snapshot) {
         return Err(QuorumError::Gap { dir: dir.to_owned(), start, end, snapshot });
     }
-    let mut shape = kraft::Loaded {
+
+    let mut shape = kraft::StoredState {
         election: None,
         start_offset: start,
         end_offset: end,
@@ -72,34 +75,42 @@ pub(crate) fn load(
         snapshots: found.ids.iter().copied().filter(|id| id.offset >= start).collect(),
         voters: voters.into_iter().map(|voters| (snapshot - 1, voters)).collect(),
     };
-    let in_snapshot = Applied::of_snapshot(found.id, &found.content).map_err(|reason| reason.at(dir, snapshot))?;
+
+    let in_snapshot =
+        AppliedMetadata::of_snapshot(found.id, &found.content).map_err(|reason| reason.at(dir, snapshot))?;
     if snapshot > 0 {
         // The check of the older snapshots needs this memory.
         found.content.values = Vec::new();
     }
+
     // The voters are known only at the end of the log.
     // Applying the records on the way saves the only voter a second pass.
     let mut whole = in_snapshot.clone();
     let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
     let is_only_voter = is_only_voter(shape.voters.last().map(|(_, voters)| voters));
     let (applied, bytes_since_snapshot) = if is_only_voter { (whole, size) } else { (in_snapshot, 0) };
+
     let file = election::load(disk, dir, is_only_voter)?;
     shape.election = election::state(file.as_ref(), is_recovering);
     let former_voters = election::former_voters(file, is_recovering);
+
     let mut snapshot_rules = SnapshotRules::new(settings, bytes_since_snapshot);
     if is_only_voter {
-        found.check_older(disk, dir, start);
+        found.discard_unusable_older(disk, dir, start);
         shape.snapshots.clone_from(&found.ids);
         let has_single_copy = start > 0 && found.ids.len() < 2;
         if has_single_copy || !found.unusable.is_empty() {
             snapshot_rules.make_due();
         }
     }
+
+    // Not earlier: if the log cannot replace these snapshots, the start fails, and must leave them for a repair.
     for path in &found.unusable {
         remove_if_there(disk, path)?;
     }
+
     let formatted = if applied.is_empty() { formatted_records(disk, log_dir.path(), found)? } else { Vec::new() };
-    Ok(Loaded { applied, log: shape, former_voters, formatted, snapshot_rules })
+    Ok(LoadedMetadata { applied, log: shape, former_voters, formatted, snapshot_rules })
 }
 
 /// Whether a crash interrupted the installation of a fetched snapshot. Any other snapshot is a prefix of the log.
@@ -124,7 +135,7 @@ fn epochs_before(log: &Log, offset: i64) -> Vec<EpochStart> {
 }
 
 /// Notes the epoch of a batch and the voters in it.
-fn note_batch(log: &mut kraft::Loaded, batch: &Bytes) -> Result<(), Unusable> {
+fn note_batch(log: &mut kraft::StoredState, batch: &Bytes) -> Result<(), BatchProblem> {
     let batch = describe_batch(batch)?;
     if log.epochs.last().is_none_or(|last| last.epoch < batch.epoch) {
         log.epochs.push(EpochStart { epoch: batch.epoch, start_offset: batch.base_offset });
@@ -135,7 +146,7 @@ fn note_batch(log: &mut kraft::Loaded, batch: &Bytes) -> Result<(), Unusable> {
 
 /// Returns the first records of a new cluster: those from the first snapshot, where Kafka writes them since 4.4, or
 /// from the root of the log directory, or Kafka's defaults if there are none.
-fn formatted_records(disk: &dyn Disk, dir: &Path, found: Found) -> Result<Vec<MetadataRecord>, QuorumError> {
+fn formatted_records(disk: &dyn Disk, dir: &Path, found: FoundSnapshot) -> Result<Vec<MetadataRecord>, QuorumError> {
     let mut values = if found.id.offset == 0 { found.content.values } else { Vec::new() };
     if values.is_empty() {
         values = snapshot::load(disk, &dir.join(snapshot::BOOTSTRAP))?.map(|found| found.values).unwrap_or_default();
@@ -143,6 +154,7 @@ fn formatted_records(disk: &dyn Disk, dir: &Path, found: Found) -> Result<Vec<Me
     if values.is_empty() {
         return Ok(bootstrap_features(MetadataVersion::LATEST));
     }
+
     let mut checked = Loader::default();
     let records = values.iter().map(|value| apply(&mut checked, value));
     records.collect::<Result<_, _>>().map_err(|reason| reason.at(dir, 0))
@@ -150,7 +162,7 @@ fn formatted_records(disk: &dyn Disk, dir: &Path, found: Found) -> Result<Vec<Me
 
 /// The newest valid snapshot.
 #[derive(Default)]
-struct Found {
+struct FoundSnapshot {
     id: OffsetAndEpoch,
     content: Snapshot,
     /// This snapshot and the older ones, ascending.
@@ -159,9 +171,10 @@ struct Found {
     unusable: Vec<PathBuf>,
 }
 
-impl Found {
-    /// Finds the older snapshots that are no second copy, because they are damaged or the log does not continue them.
-    fn check_older(&mut self, disk: &dyn Disk, dir: &Path, log_start: i64) {
+impl FoundSnapshot {
+    /// Moves older snapshots to `unusable` if they are no second copy: they are damaged, or the log does not continue
+    /// them.
+    fn discard_unusable_older(&mut self, disk: &dyn Disk, dir: &Path, log_start: i64) {
         let path = |id: OffsetAndEpoch| dir.join(names::of_snapshot(id.offset, id.epoch));
         let warn = |error: &_| tracing::warn!(%error, "removing a damaged older metadata snapshot. Check the disk");
         let is_usable =
@@ -171,22 +184,25 @@ impl Found {
 }
 
 /// Finds the newest valid snapshot. Removes unfinished snapshots and snapshots that are marked for deletion.
-fn find_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Found, QuorumError> {
+fn find_snapshot(disk: &dyn Disk, dir: &Path) -> Result<FoundSnapshot, QuorumError> {
     let io_error = |source| StorageError::Io { path: dir.to_owned(), source: Arc::new(source) };
     let entries = disk.list(dir).map_err(io_error)?;
     for entry in entries.iter().filter(|entry| is_leftover(&entry.name)) {
         remove_if_there(disk, &dir.join(&entry.name))?;
     }
-    let mut found = Found { ids: ids_in(&entries), ..Found::default() };
+
+    let mut found = FoundSnapshot { ids: ids_in(&entries), ..FoundSnapshot::default() };
     while let Some(id) = found.ids.last().copied() {
         let path = dir.join(names::of_snapshot(id.offset, id.epoch));
         match snapshot::load(disk, &path) {
-            Ok(Some(content)) => return Ok(Found { id, content, ..found }),
+            Ok(Some(content)) => return Ok(FoundSnapshot { id, content, ..found }),
             Ok(None) => {}
             Err(error) => {
                 tracing::error!(%error, "ignoring a damaged metadata snapshot; trying an older one");
                 // The log does not contain the records from formatting.
-                found.unusable.extend(Some(path).filter(|_| id.offset > 0));
+                if id.offset > 0 {
+                    found.unusable.push(path);
+                }
             }
         }
         found.ids.pop();

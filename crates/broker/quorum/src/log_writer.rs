@@ -35,6 +35,7 @@ impl Write {
             let epoch = headers_below(&self.bytes, offset).last().map_or(0, |last| last.partition_leader_epoch);
             return Ok((pending, OffsetAndEpoch { epoch, offset }));
         }
+
         // The first batch of an epoch starts it. This changes nothing for later ones. The stored high watermark must
         // stay below uncommitted records.
         log.lead_followers(self.epoch)?;
@@ -45,8 +46,15 @@ impl Write {
 
     /// Returns the fetched batches from an offset on, if there are any.
     fn rest(self, base_offset: i64) -> Option<Write> {
-        let bytes = self.is_fetched.then(|| self.bytes.slice(size_below(&self.bytes, base_offset)..))?;
-        (!bytes.is_empty()).then_some(Write { bytes, base_offset, ..self })
+        if !self.is_fetched {
+            return None;
+        }
+
+        let bytes = self.bytes.slice(size_below(&self.bytes, base_offset)..);
+        if bytes.is_empty() {
+            return None;
+        }
+        Some(Write { bytes, base_offset, ..self })
     }
 }
 
@@ -56,7 +64,9 @@ fn headers_below(bytes: &[u8], end_offset: i64) -> impl Iterator<Item = BatchHea
     // Any batches can follow in a response, even with lower offsets.
     let mut reached = i64::MIN;
     headers.take_while(move |header| {
-        std::mem::replace(&mut reached, header.next_offset()) < end_offset && reached <= end_offset
+        let was_below = reached < end_offset;
+        reached = header.next_offset();
+        was_below && reached <= end_offset
     })
 }
 
@@ -103,6 +113,7 @@ impl LogWriter {
         let Some(write) = self.writes.front() else { return Ok(()) };
         let Shared { host, log, .. } = &*self.shared;
         assert_eq!(log.log_end_offset(), write.base_offset, "the log does not end where the quorum appends");
+
         match write.start(log, host.clock.now_ms()) {
             Ok((pending, end)) => {
                 let events = self.events.clone();
@@ -122,7 +133,8 @@ impl LogWriter {
     ) -> Result<Option<OffsetAndEpoch>, QuorumError> {
         match result {
             Ok(end) => {
-                if let Some(rest) = self.writes.pop_front().and_then(|write| write.rest(end.offset)) {
+                let finished = self.writes.pop_front();
+                if let Some(rest) = finished.and_then(|write| write.rest(end.offset)) {
                     self.writes.push_front(rest);
                 }
                 self.write()?;
@@ -146,6 +158,7 @@ async fn wait_for_space(shared: &Shared, error: StorageError) -> Result<(), Stor
         if log_dir.failure().is_some() || pending.lock().is_closed() {
             return Err(error);
         }
+
         // There is no notification for free space or for the reset of the log.
         sleep(RETRY).await;
         if log_dir.essential_refusal().is_none() && log.durable_end_offset() >= log.log_end_offset() {

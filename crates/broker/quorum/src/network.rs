@@ -118,9 +118,11 @@ impl Addresses {
     pub(crate) fn of_listener(&self, machine: &Machine, id: i32, name: &str) -> Option<Address> {
         let listener = machine.listeners_of(id).iter().find(|listener| listener.name == name).cloned();
         let of_voter = listener.map(|Listener { host, port, .. }| Address { host, port });
+
         let applies =
             |known: &Announcement| known.leader_id == id && name == self.listener_name && is_current(known, machine);
         let announced = self.announcement.clone().filter(applies).map(|known| known.address);
+
         if machine.kraft_version() == 0 { of_voter.or(announced) } else { announced.or(of_voter) }
     }
 }

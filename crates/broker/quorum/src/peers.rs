@@ -78,6 +78,7 @@ impl Peers {
             security: network.security.clone(),
             ..ClientOptions::default()
         };
+
         let cluster_id = network.cluster_id.clone();
         let sender = Arc::new(Sender { cluster_id, listeners, fetch_bytes_max, fetch_snapshot_bytes_max });
         Peers { options, sender, meter, peers: BTreeMap::new(), in_flight: JoinSet::new() }
@@ -90,6 +91,7 @@ impl Peers {
         let options = self.options.clone();
         let sender = self.sender.clone();
         let meter = self.meter.clone();
+
         self.in_flight.spawn(async move {
             let exchanged = async {
                 let connection = match idle {
@@ -110,13 +112,22 @@ impl Peers {
         if self.peers.len() >= PEERS_MAX {
             self.peers.clear();
         }
-        Some((id, self.peers.entry(address.clone()).or_default().finish(&address, exchanged)))
+
+        let peer = self.peers.entry(address.clone()).or_default();
+        Some((id, peer.finish(&address, exchanged)))
     }
 }
 
 impl Peer {
     fn finish(&mut self, address: &Address, exchanged: Exchanged) -> Option<Reply> {
-        let (reply, connection) = exchanged.inspect_err(|error| self.warn(address, error)).ok()?;
+        let (reply, connection) = match exchanged {
+            Ok(exchanged) => exchanged,
+            Err(error) => {
+                self.warn(address, &error);
+                return None;
+            }
+        };
+
         let refusals = self.refusals + u32::from(reply.response.error != ErrorCode::None);
         *self = if refusals < ERRORS_PER_CONNECTION_MAX {
             Peer { idle: Some(connection), refusals, ..Peer::default() }
@@ -127,16 +138,23 @@ impl Peer {
     }
 
     fn warn(&mut self, address: &Address, error: &Failure) {
-        // The client logs the failures of TLS and SASL itself.
-        let is_logged = matches!(error, Failure::Connection(ClientError::Security(_)));
         // A follower sends nothing to a former leader, so an old failure says nothing about the time since.
         let recent = self.failures.filter(|(_, last)| last.elapsed() < RESTART_DURATION_MAX);
         let first = recent.map_or_else(Instant::now, |(first, _)| first);
         self.failures = Some((first, Instant::now()));
+
         let is_brief = matches!(error, Failure::Connection(_)) && first.elapsed() < RESTART_DURATION_MAX;
-        if is_logged || self.warning.replace((error.to_string(), is_brief)) == self.warning {
+
+        // The client logs the failures of TLS and SASL itself.
+        if matches!(error, Failure::Connection(ClientError::Security(_))) {
             return;
         }
+        let warning = Some((error.to_string(), is_brief));
+        if self.warning == warning {
+            return;
+        }
+        self.warning = warning;
+
         if is_brief {
             tracing::info!(%address, %error, "a controller does not answer; retrying");
         } else {
@@ -172,6 +190,7 @@ async fn exchange(
         Request::RemoveVoter(key) => call::<RemoveRaftVoterRequest>(connection, sender, meter, key).await?,
         Request::ApiVersions => Some(kraft_versions(connection).await?),
     };
+
     reply.ok_or(Failure::Response(ErrorCode::UnsupportedVersion))
 }
 
@@ -193,6 +212,7 @@ async fn call<A: Api>(
 ) -> Result<Option<Reply>, Failure> {
     let Ok(version) = connection.version::<A>(A::MAX_VERSION) else { return Ok(None) };
     let Some(request) = A::request(content, sender, version) else { return Ok(None) };
+
     meter.requests.note(&request, version);
     let response = connection.call(&request).await?;
     meter.responses.note(&response, version);

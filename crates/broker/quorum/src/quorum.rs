@@ -20,7 +20,7 @@ use crate::changes::PendingChanges;
 use crate::driver::Driver;
 use crate::events::Call;
 use crate::format::voter_record;
-use crate::load::{self, Loaded};
+use crate::load::{self, LoadedMetadata};
 use crate::shared::{Phase, Shared};
 use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter, voter_ids};
 use crate::wire::METADATA_TOPIC;
@@ -82,15 +82,17 @@ async fn open(
     log_dir: Arc<LogDir>,
     settings: QuorumSettings,
     network: QuorumNetwork,
-) -> Result<(Shared, Loaded), QuorumError> {
+) -> Result<(Shared, LoadedMetadata), QuorumError> {
     let id = TopicIdPartition::new(METADATA_TOPIC, Uuid::METADATA_TOPIC_ID, 0);
     let log = log_dir.create_log(&id, settings.log_config.clone())?;
+
     let loading = spawn_blocking(move || {
         let loaded = load::load(&host, &log_dir, &log, &settings)?;
         let voters = voter_ids(&settings, None);
         if loaded.voters().is_none() && log.log_end_offset() > 0 && voters.contains(&settings.node_id) {
             election::refuse_split(log.dir(), &loaded.former_voters, &voters)?;
         }
+
         let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
         let shared = Shared {
             voter_status: watch::channel(VoterStatus::Observer).0,
@@ -160,6 +162,7 @@ impl Quorum {
     ) -> Result<Arc<Quorum>, QuorumError> {
         let (shared, loaded) = open(host, log_dir, settings, QuorumNetwork::isolated()).await?;
         reject_other_voters(&shared.settings, loaded.voters())?;
+
         let quorum = Quorum::spawn(Arc::new(shared), loaded, bootstrap, listener)?;
         if let Err(error) = quorum.caught_up().await {
             quorum.stop().await;
@@ -171,13 +174,14 @@ impl Quorum {
     /// Starts the task of the quorum.
     fn spawn(
         shared: Arc<Shared>,
-        mut loaded: Loaded,
+        mut loaded: LoadedMetadata,
         bootstrap: impl Fn(Vec<MetadataRecord>) -> Vec<MetadataRecord> + Send + 'static,
         listener: Arc<dyn MetadataListener>,
     ) -> Result<Arc<Quorum>, QuorumError> {
         let machine_settings = machine_settings(&shared.settings, &shared.network, loaded.voters())?;
         let formatted = std::mem::take(&mut loaded.formatted);
         let bootstrap = Box::new(move || bootstrap(formatted.clone()));
+
         let (calls, called) = mpsc::channel(CALLS_MAX);
         let driver = Driver::new(shared.clone(), machine_settings, loaded, bootstrap, listener, called);
         let driver = tokio::sync::Mutex::new(Some(tokio::spawn(driver.run())));
@@ -207,6 +211,7 @@ impl Quorum {
             // A task that panics reports no last phase.
             () = self.calls.closed() => {}
         }
+
         match phase.get() {
             Phase::CaughtUp => Ok(()),
             Phase::CatchingUp => Err(QuorumError::Stopped),
@@ -255,6 +260,7 @@ impl Quorum {
         let inspected =
             self.inspect(|machine| (machine.voters().clone(), machine.is_voter() && machine.needs_all_voters()));
         let (voters, are_all_needed) = inspected.await?;
+
         if voters.is_empty() {
             let nodes: Vec<_> = network.bootstrap_servers.iter().map(|address| (None, address.clone())).collect();
             return Ok(OtherVoters {
@@ -264,6 +270,7 @@ impl Quorum {
                 are_all_needed,
             });
         }
+
         let nodes = voters.iter().filter(|voter| voter.key.id != settings.node_id).filter_map(|voter| {
             let listener = voter.listeners.iter().find(|listener| listener.name == network.listener_name)?;
             Some((Some(voter.key.id), Address { host: listener.host.clone(), port: listener.port }))
@@ -302,6 +309,7 @@ impl Quorum {
     ) -> Result<Changed<R>, QuorumError> {
         let now_ms = self.shared.host.clock.now_ms();
         let decided = self.shared.pending.lock().decide(now_ms, self.shared.disk_full(), decide)?;
+
         if let Some(outcome) = decided.outcome {
             self.shared.has_changes.notify_one();
             outcome.await.unwrap_or(Err(QuorumError::Stopped))?;
@@ -320,8 +328,9 @@ impl Quorum {
     /// observer asks other nodes for the successor. The leader stays while a majority hears from it.
     pub fn set_silent_leader(&self, leader_id: Option<i32>) {
         // Without a backoff, a request that fails at once would repeat without end.
-        let leader_id = leader_id.filter(|_| self.shared.settings.retry_backoff_ms > 0);
-        if std::mem::replace(&mut *self.shared.silent_leader.lock(), leader_id) != leader_id {
+        let leader_id = if self.shared.settings.retry_backoff_ms > 0 { leader_id } else { None };
+        let previous = std::mem::replace(&mut *self.shared.silent_leader.lock(), leader_id);
+        if previous != leader_id {
             self.shared.has_changes.notify_one();
         }
     }
@@ -351,11 +360,14 @@ impl Quorum {
         if self.shared.settings.voters.len() > 1 {
             self.check_other_voters().await?;
         }
+
         let id = self.shared.settings.node_id;
         let own = self.shared.settings.voters.iter().filter(|voter| voter.id == id);
         let endpoint =
             |voter: &Voter| Endpoint { name: listener.to_owned(), host: voter.host.clone(), port: voter.port };
-        let voter = voter(&voter_record(id, self.directory_id(), &own.map(endpoint).collect::<Vec<_>>()));
+        let endpoints: Vec<_> = own.map(endpoint).collect();
+        let voter = voter(&voter_record(id, self.directory_id(), &endpoints));
+
         let now_ms = self.shared.host.clock.now_ms();
         let disk_full = self.shared.disk_full();
         let outcome = self.shared.pending.lock().log_voters(now_ms, disk_full, voter)?;

@@ -69,6 +69,7 @@ impl Survivor {
                 "the metadata log {dir} is empty. Use a node that has kept its log"
             )));
         }
+
         let election = loaded.log.election.unwrap_or_default();
         let known_epoch = election.epoch.max(loaded.applied.epoch);
         let epochs = loaded.log.epochs.iter().map(|start| start.epoch);
@@ -99,11 +100,16 @@ impl Survivor {
     /// The reason why this node may lack committed metadata, with the remedy.
     pub fn other_voter(&self) -> Result<(i32, Vec<Address>), String> {
         let remedy = "Start it without --take-over. If the other voters are lost for good, see `yeoul storage recover-quorum --help`";
+        if self.is_incomplete {
+            return Err(format!("this node has copied only a part of the metadata log. {remedy}"));
+        }
+        if self.image().cluster.witness().is_some() {
+            return Err(format!("this cluster has a witness. {remedy}"));
+        }
+
         let is_one_of_two = self.voters.len() == 2 && self.voter_set.contains(&self.settings.key());
         let address = |listener: &kraft::Listener| Address { host: listener.host.clone(), port: listener.port };
         match self.voter_set.iter().find(|voter| voter.key.id != self.settings.node_id) {
-            _ if self.is_incomplete => Err(format!("this node has copied only a part of the metadata log. {remedy}")),
-            _ if self.image().cluster.witness().is_some() => Err(format!("this cluster has a witness. {remedy}")),
             Some(other) if is_one_of_two => Ok((other.key.id, other.listeners.iter().map(address).collect())),
             _ => Err(format!(
                 "this node is not one of exactly two voters: its metadata log has the voters {:?}. {remedy}",
@@ -136,6 +142,7 @@ impl Survivor {
     fn recover(&self, records: &[MetadataRecord], endpoints: &[Endpoint]) -> Result<(), QuorumError> {
         let now_ms = self.host.clock.now_ms();
         let QuorumSettings { node_id, directory_id, .. } = &self.settings;
+
         let mut changes = PendingChanges::default();
         changes.activate(self.metadata.clone(), self.end_offset, true);
         // The next leader would abort an open transaction together with these records.
@@ -146,8 +153,12 @@ impl Survivor {
         while let Some(NextContent::Records(batch, _)) = changes.take().map(|next| next.content) {
             self.append(batch)?;
         }
+
+        // The voters come last. Otherwise this node could lead alone after a crash, with a part of the records.
         let voters = [voter(&voter_record(*node_id, *directory_id, endpoints))].into_iter().collect();
-        self.append(control_batch(0, 0, now_ms, &control_records(*node_id, &Content::KRaftVersion(voters)))?)?;
+        let voter_records = control_records(*node_id, &Content::KRaftVersion(voters));
+        self.append(control_batch(0, 0, now_ms, &voter_records)?)?;
+
         let state = QuorumState {
             leader_id: -1,
             leader_epoch: self.new_epoch,
@@ -179,9 +190,11 @@ fn recovery_records(image: &Image, survivor: Option<i32>) -> Vec<MetadataRecord>
         let broker_epoch = broker.broker_epoch;
         BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into()
     });
+
     let partitions =
         image.topics.iter().flat_map(|topic| topic.partitions().map(|(number, it)| it.to_record(topic.id, number)));
     let partitions = partitions.map(|record| without_leader(record, survivor, image.features.elr_enabled()).into());
+
     let ProducerIds { broker_id, broker_epoch, next_producer_id } = image.producer_ids;
     let ids = ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: next_producer_id + PRODUCER_ID_STEP };
     fences.chain(partitions).chain([ids.into()]).collect()
@@ -200,6 +213,7 @@ fn without_leader(mut record: PartitionRecord, survivor: Option<i32>, has_elr: b
     } else if let Some(id) = survivor.filter(|id| record.isr.contains(id)) {
         record.isr = vec![id];
     }
+
     PartitionRecord {
         leader: -1,
         leader_epoch: record.leader_epoch.saturating_add(PARTITION_EPOCH_STEP),

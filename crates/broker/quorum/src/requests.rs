@@ -89,6 +89,7 @@ impl Quorum {
         if !describe_quorum::is_valid(request) {
             return Ok(describe_quorum::rejection(request, ErrorCode::UnknownTopicOrPartition));
         }
+
         let own_key = self.shared.settings.key();
         let clock = &self.shared.host.clock;
         let description =
@@ -107,6 +108,7 @@ impl Quorum {
             Ok(incoming) => incoming,
             Err(error) => return Ok(A::rejection(error)),
         };
+
         let listener_name = context.listener_name.to_owned();
         let bytes_max = incoming.bytes_max;
         let reply = self.call(|reply| Call::Request(incoming, Caller { listener_name, bytes_max, reply })).await?;

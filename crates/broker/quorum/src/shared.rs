@@ -88,7 +88,9 @@ impl Shared {
                 Err(QuorumError::Storage(error)) if self.log_dir.failure().is_none() => error.to_string(),
                 result => return result,
             };
-            if !std::mem::replace(&mut has_warned, true) {
+
+            if !has_warned {
+                has_warned = true;
                 tracing::warn!(%error, "the metadata quorum cannot write; trying again until there is space");
             }
             if self.pending.lock().is_closed() {
@@ -107,7 +109,11 @@ impl Shared {
 
     /// Returns the error for new changes if the disk is full.
     pub(crate) fn disk_full(&self) -> Option<DiskFull> {
-        let error = self.log_dir.refusal().filter(|_| self.log_dir.failure().is_none())?;
+        let error = self.log_dir.refusal()?;
+        if self.log_dir.failure().is_some() {
+            return None;
+        }
+
         Some(DiskFull { error, has_reserve: self.log_dir.essential_refusal().is_none() })
     }
 }

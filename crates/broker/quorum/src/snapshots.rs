@@ -13,7 +13,7 @@ use protocol::{ErrorCode, metadata_record};
 use storage::files::snapshot::{self, SnapshotWriter};
 use storage::files::{names, remove_if_there};
 
-use crate::applied::Applied;
+use crate::applied::AppliedMetadata;
 use crate::events::WrittenSnapshot;
 use crate::shared::Shared;
 use crate::voters::voter_set;
@@ -77,6 +77,7 @@ impl SnapshotRules {
         if self.bytes >= self.bytes_max {
             return Some(0);
         }
+
         let delay_ms = self.interval_ms.into_iter().chain(is_only_voter.then_some(SINGLE_COPY_MS)).min()?;
         Some(changed_ms + delay_ms)
     }
@@ -100,9 +101,13 @@ pub(crate) struct NewSnapshot {
 /// previous snapshot remains, and the next attempt follows when the next snapshot is due. Blocks on the disk.
 pub(crate) fn create(shared: &Shared, new: &NewSnapshot) -> Option<WrittenSnapshot> {
     let _files = shared.snapshot_files.lock();
-    let written = write(shared, new);
-    written.inspect_err(|error| tracing::error!(%error, "cannot write a metadata snapshot")).ok()?;
-    Some(WrittenSnapshot { id: new.id, log_start: expire(shared, new) })
+    if let Err(error) = write(shared, new) {
+        tracing::error!(%error, "cannot write a metadata snapshot");
+        return None;
+    }
+
+    let log_start = expire(shared, new);
+    Some(WrittenSnapshot { id: new.id, log_start })
 }
 
 /// Writes a snapshot and flushes it. Until this function returns, the snapshot is invalid.
@@ -112,6 +117,7 @@ fn write(shared: &Shared, new: &NewSnapshot) -> Result<(), QuorumError> {
     let image = &new.image.image;
     let version = image.features.metadata_version();
     let values = image.records().map(|record| metadata_record::encode(&record, version.record_version(&record)));
+
     let path = path_of(shared, new.id);
     writer.store(&*shared.host.disk, &path, values)?;
     tracing::debug!(path = %path.display(), "wrote a metadata snapshot");
@@ -130,19 +136,24 @@ pub(crate) fn install(
     id: OffsetAndEpoch,
     content: &Bytes,
     epoch: i32,
-) -> Result<(Applied, Option<VoterSet>), QuorumError> {
+) -> Result<(AppliedMetadata, Option<VoterSet>), QuorumError> {
     let damaged =
         |error| QuorumError::failed(format!("the leader's snapshot at offset {} is damaged: {error}", id.offset));
     let decoded = snapshot::decode(content).map_err(damaged)?;
-    let applied = Applied::of_snapshot(id, &decoded).map_err(|reason| reason.at(shared.log.dir(), id.offset))?;
+    let applied =
+        AppliedMetadata::of_snapshot(id, &decoded).map_err(|reason| reason.at(shared.log.dir(), id.offset))?;
+
     let _files = shared.snapshot_files.lock();
     let path = path_of(shared, id);
+    // The snapshot must be durable before the log is emptied. Otherwise a crash would lose committed records.
     snapshot::store(&*shared.host.disk, &path, content)?;
     shared.flush_directory_entry()?;
     log_writer::restart(&shared.log, id.offset, epoch)?;
+
     for old in list(shared).iter().filter(|old| old.end_offset < id.offset) {
         remove(shared, old);
     }
+
     tracing::info!(path = %path.display(), "replaced the metadata log by a snapshot of the leader");
     Ok((applied, decoded.voters.as_ref().map(voter_set)))
 }
@@ -157,6 +168,7 @@ pub(crate) fn read_part(
     let file = shared.host.disk.open(&path_of(shared, id), host::OpenMode::Read).map_err(unreadable)?;
     let size = file.len().map_err(unreadable)?;
     let position = u64::try_from(position).ok().filter(|at| *at < size).ok_or(ErrorCode::PositionOutOfRange)?;
+
     let mut part = vec![0; (size - position).min(bytes_max as u64) as usize];
     file.read_exact_at(&mut part, position).map_err(unreadable)?;
     Ok((part.into(), size as i64))
@@ -185,22 +197,31 @@ struct SnapshotFile {
 /// if the log has a new start. Failed removals are retried later.
 fn expire(shared: &Shared, new: &NewSnapshot) -> Option<OffsetAndEpoch> {
     let snapshots = list(shared);
-    let count_max = snapshots.len().saturating_sub(if new.is_of_only_voter { 2 } else { 1 });
-    let count = match new.replaces_history {
-        true => snapshots.partition_point(|old| old.end_offset < new.id.offset),
-        false => {
-            expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings).min(count_max)
-        }
+    let count = if new.replaces_history {
+        snapshots.partition_point(|old| old.end_offset < new.id.offset)
+    } else {
+        let count_max = snapshots.len().saturating_sub(if new.is_of_only_voter { 2 } else { 1 });
+        expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings).min(count_max)
     };
+
     for old in snapshots[..count].iter() {
         remove(shared, old);
     }
-    if new.is_of_only_voter && count == 0 {
-        superseded(&snapshots, shared.log.local_log_start_offset()).inspect(|old| remove(shared, old));
+    if new.is_of_only_voter
+        && count == 0
+        && let Some(old) = superseded(&snapshots, shared.log.local_log_start_offset())
+    {
+        remove(shared, old);
     }
-    let oldest = snapshots.get(count).filter(|_| count > 0 || new.replaces_history)?;
-    let advanced = shared.log.advance_log_start(oldest.end_offset);
-    advanced.inspect_err(|error| tracing::warn!(%error, "cannot remove the old part of the metadata log")).ok()?;
+
+    if count == 0 && !new.replaces_history {
+        return None;
+    }
+    let oldest = snapshots.get(count)?;
+    if let Err(error) = shared.log.advance_log_start(oldest.end_offset) {
+        tracing::warn!(%error, "cannot remove the old part of the metadata log");
+        return None;
+    }
     Some(OffsetAndEpoch { epoch: oldest.epoch, offset: oldest.end_offset })
 }
 
@@ -240,6 +261,7 @@ fn list(shared: &Shared) -> Vec<SnapshotFile> {
         let written_ms = written_ms(shared, &entry.name)?;
         Some(SnapshotFile { end_offset, epoch, bytes: entry.len, written_ms })
     };
+
     let mut all: Vec<SnapshotFile> = entries.into_iter().filter_map(snapshot_file).collect();
     all.sort_unstable_by_key(|snapshot| (snapshot.end_offset, snapshot.epoch));
     all

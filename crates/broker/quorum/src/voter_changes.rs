@@ -31,15 +31,16 @@ impl Quorum {
     ) -> Result<AddRaftVoterResponse, QuorumError> {
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         // A controller that adds itself does not fetch while it waits for the response.
-        let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|_| request.ack_when_committed);
-        let patience = Duration::from_millis(timeout_ms.unwrap_or(0) / 2).min(PATIENCE);
+        let timeout_ms = if request.ack_when_committed { u64::try_from(request.timeout_ms).unwrap_or(0) } else { 0 };
+        let patience = Duration::from_millis(timeout_ms / 2).min(PATIENCE);
+
         let checked = self.check_change(request, key, Machine::check_addition, patience).await?;
         let voters = self.inspect(|machine| machine.voters().clone()).await?;
-        if let Err((error, message)) =
-            checked.and_then(|()| check_endpoint(request, &voters, &self.shared.network.listener_name))
-        {
+        let checked = checked.and_then(|()| check_endpoint(request, &voters, &self.shared.network.listener_name));
+        if let Err((error, message)) = checked {
             return Ok(AddRaftVoterResponse { error_message: Some(message), ..AddRaftVoterRequest::rejection(error) });
         }
+
         let response = self.answer(request, context).await?;
         Ok(AddRaftVoterResponse { error_message: explain_addition(response.error_code.into(), key.id), ..response })
     }
@@ -74,6 +75,7 @@ impl Quorum {
         if let Err(error) = wire::admit(request, &network.cluster_id, &network.listener_name) {
             return Ok(Err((error, explain_invalid(error, request.cluster_id().unwrap_or_default(), network))));
         }
+
         let explained = move |machine: &Machine| {
             check(machine, &key).map_err(|refusal| (refusal.code(), explain(refusal, &key, machine.voters())))
         };

@@ -8,7 +8,7 @@ use protocol::Uuid;
 use protocol::messages::{KRaftVersionRecord, LeaderChangeMessage, VotersRecord, leader_change_message, voters_record};
 use protocol::records::{ControlRecord, records, verify};
 
-use crate::applied::Unusable;
+use crate::applied::BatchProblem;
 use crate::format::voter_record;
 use crate::{Endpoint, QuorumError, QuorumNetwork, QuorumSettings};
 
@@ -33,11 +33,14 @@ pub enum VoterStatus {
 
 impl VoterStatus {
     pub(crate) fn of(machine: &Machine) -> VoterStatus {
-        match machine.is_voter() {
-            _ if machine.is_recovering() => VoterStatus::Recovering,
-            _ if machine.is_only_voter() => VoterStatus::OnlyVoter,
-            true => VoterStatus::Voter,
-            false => VoterStatus::Observer,
+        if machine.is_recovering() {
+            VoterStatus::Recovering
+        } else if machine.is_only_voter() {
+            VoterStatus::OnlyVoter
+        } else if machine.is_voter() {
+            VoterStatus::Voter
+        } else {
+            VoterStatus::Observer
         }
     }
 }
@@ -52,10 +55,12 @@ pub(crate) fn machine_settings(
     let configured = configured_voters(settings, &network.listener_name);
     let servers = network.servers_to_ask(settings).len();
     check_voters(settings, logged.unwrap_or(&configured), servers)?;
+
     // Without listeners, this node must not replace its entry in the log.
     let own = logged.and_then(|voters| voters.voter(settings.node_id)).cloned();
     let own = own.filter(|own| network.endpoints.is_empty() && own.key.matches(&settings.key()));
     let own = own.unwrap_or_else(|| voter(&voter_record(settings.node_id, settings.directory_id, &network.endpoints)));
+
     let defaults = Settings::new(own, configured, servers);
     // An idle leader must respond well before any timeout.
     let wait_ms_max = settings.fetch_timeout_ms.min(settings.request_timeout_ms) / 4;
@@ -119,18 +124,18 @@ pub(crate) fn reject_other_voters(settings: &QuorumSettings, logged: Option<&Vot
 }
 
 /// Verifies a batch, and returns its offsets, its epoch and the voters in it.
-pub(crate) fn describe_batch(batch: &Bytes) -> Result<Batch, Unusable> {
+pub(crate) fn describe_batch(batch: &Bytes) -> Result<Batch, BatchProblem> {
     let header = verify(batch)?;
     let voters = if header.is_control() { voters_in(batch)? } else { None };
     let epoch = header.partition_leader_epoch;
     Ok(Batch { base_offset: header.base_offset, end_offset: header.next_offset(), epoch, voters })
 }
 
-fn voters_in(control_batch: &Bytes) -> Result<Option<VoterSet>, Unusable> {
+fn voters_in(control_batch: &Bytes) -> Result<Option<VoterSet>, BatchProblem> {
     let mut found = None;
     for record in records(control_batch, CONTROL_BYTES_MAX)? {
         let record = record?;
-        let value = record.value.ok_or(Unusable::NoValue)?;
+        let value = record.value.ok_or(BatchProblem::NoValue)?;
         match ControlRecord::decode(&record.key.unwrap_or_default(), &value)? {
             ControlRecord::KRaftVersion(version) => check_readable(KRAFT_VERSION, version.k_raft_version)?,
             ControlRecord::KRaftVoters(voters) => found = Some(voter_set(&voters)),

@@ -112,8 +112,10 @@ impl Reply {
 
     /// Builds the field `node_endpoints`, if the version has it.
     fn endpoints<T>(&self, has_field: bool, endpoint: impl Fn(i32, String, u16) -> T) -> Vec<T> {
-        let leader = self.announcement().filter(|_| has_field).into_iter();
-        leader.map(|leader| endpoint(leader.leader_id, leader.address.host, leader.address.port)).collect()
+        match self.announcement() {
+            Some(leader) if has_field => vec![endpoint(leader.leader_id, leader.address.host, leader.address.port)],
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ impl Driver {
         // The log removes only records below its own high watermark.
         self.shared.log.raise_high_watermark(end_offset);
         self.shared.meter.lock().note_commit(end_offset, self.shared.host.clock.monotonic());
+
         let unclean_before = self.applied.unclean_elections;
         let size = self.apply(end_offset).await?;
         if self.active_epoch.is_some() {
@@ -27,12 +28,15 @@ impl Driver {
         if size == 0 {
             return Ok(());
         }
+
         self.snapshot_rules.applied(size, self.uptime_ms());
         let previous = self.shared.image.load_full();
         let image = self.store_image();
         self.snapshot_rules.compare_features(&previous.image.features, &image.image.features);
+
         self.remove_own_records(&image).await;
         self.publisher.publish(&image, self.applied.loader.take_delta());
+
         // A caller must find its change in the listener.
         self.finish_catching_up();
         if self.is_everything_applied() {
@@ -46,8 +50,10 @@ impl Driver {
     /// Returns the size of the applied batches.
     async fn apply(&mut self, end_offset: i64) -> Result<u64, QuorumError> {
         let mut applied = std::mem::take(&mut self.applied);
-        let read =
-            self.shared.read_log(applied.end_offset, move |log| (applied.read(log, end_offset, |_| Ok(())), applied));
+        let read = self.shared.read_log(applied.end_offset, move |log| {
+            let size = applied.read(log, end_offset, |_| Ok(()));
+            (size, applied)
+        });
         let (size, applied) = read.await?;
         self.applied = applied;
         size
@@ -56,8 +62,8 @@ impl Driver {
     /// Makes the applied metadata visible to readers.
     pub(super) fn store_image(&self) -> Arc<CommittedImage> {
         let image = Arc::new(self.applied.image());
-        let has_voters = self.machine.snapshot_at(image.offset).1.is_some();
-        self.shared.kraft_version.store(i16::from(has_voters), Ordering::Release);
+        let (_, voters) = self.machine.snapshot_at(image.offset);
+        self.shared.kraft_version.store(i16::from(voters.is_some()), Ordering::Release);
         self.shared.image.store(image.clone());
         image
     }
@@ -86,6 +92,7 @@ impl Driver {
         if self.next_snapshot_ms().is_none_or(|due_ms| self.uptime_ms() < due_ms) {
             return;
         }
+
         self.snapshot_rules.taken();
         self.is_writing_snapshot = true;
         let shared = self.shared.clone();
@@ -102,6 +109,7 @@ impl Driver {
         if !self.applied.has_dropped_feature || self.applied.loader.in_transaction() {
             return;
         }
+
         let shared = self.shared.clone();
         let new = self.new_snapshot(image.clone(), true);
         if let Ok(Some(written)) = spawn_blocking(move || snapshots::create(&shared, &new)).await {

@@ -19,6 +19,7 @@ impl Driver {
             }
             _ => self.input(Input::Answered(id, response)),
         }
+
         if let Some(reply) = &reply {
             self.addresses.learn(&self.machine, reply.announcement());
             self.note_high_watermark(id, &reply.response);
@@ -47,13 +48,17 @@ impl Driver {
     pub(super) fn write_fetched(&mut self, end_offset: i64) -> Result<(), QuorumError> {
         self.fetched_snapshot = Vec::new();
         let Reply { data, response, .. } = self.take_reply();
+
         let records = u64::try_from(end_offset.saturating_sub(self.shared.log.log_end_offset())).unwrap_or(0);
         self.shared.meter.lock().note_fetch(records, self.shared.host.clock.monotonic());
-        self.writer.append_fetched(data.slice(..size_below(&data, end_offset)), response.epoch)
+
+        let batches = data.slice(..size_below(&data, end_offset));
+        self.writer.append_fetched(batches, response.epoch)
     }
 
     pub(super) async fn truncate(&mut self, offset: i64) -> Result<(), QuorumError> {
         assert!(self.writer.is_idle(), "a follower fetches only when its log is on disk");
+
         let epoch = self.machine.election().epoch;
         self.shared.write_when_possible(move |shared| log_writer::truncate(&shared.log, offset, epoch)).await?;
         tracing::info!(offset, "truncated uncommitted records of the metadata log");
@@ -70,14 +75,17 @@ impl Driver {
 
     pub(super) async fn install_snapshot(&mut self, id: OffsetAndEpoch) -> Result<(), QuorumError> {
         assert!(self.writer.is_idle(), "a follower fetches only when its log is on disk");
+
         let content = Bytes::from(std::mem::take(&mut self.fetched_snapshot));
         let epoch = self.machine.election().epoch;
         let installed = self.shared.write_when_possible(move |shared| snapshots::install(shared, id, &content, epoch));
         let (applied, voters) = installed.await?;
+
         self.applied = applied;
         self.snapshot_rules.taken();
         self.input(Input::SnapshotInstalled(id, voters));
-        self.publisher.replace(&self.store_image());
+        let image = self.store_image();
+        self.publisher.replace(&image);
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use protocol::records::control_batch;
 
 use super::{Driver, OWN_REQUEST};
 use crate::QuorumError;
-use crate::changes::{Next, NextContent};
+use crate::changes::{NextBatch, NextContent};
 use crate::voters::control_records;
 
 impl Driver {
@@ -20,16 +20,19 @@ impl Driver {
         if self.active_epoch.is_some() || !self.machine.is_leader() || !self.is_everything_applied() {
             return Ok(());
         }
+
         let now_ms = self.shared.host.clock.now_ms();
         let disk_full = self.shared.disk_full();
         let mut pending = self.shared.pending.lock();
         if pending.is_closed() {
             return Ok(());
         }
+
         pending.activate(self.applied.loader.clone(), self.applied.end_offset, self.machine.kraft_version() > 0);
         // With other voters, a failed write makes this node resign instead.
-        let disk_full = disk_full.filter(|_| self.is_only_voter());
+        let disk_full = if self.is_only_voter() { disk_full } else { None };
         let end_offset = pending.decide_first(now_ms, disk_full, &self.bootstrap)?;
+
         self.publisher.start_offset = Some(end_offset);
         self.active_epoch = Some(self.machine.election().epoch);
         Ok(())
@@ -38,19 +41,25 @@ impl Driver {
     /// Fails the pending changes before this node commits anything else.
     /// The next leader may put other records at their offsets.
     pub(super) fn deactivate_if_deposed(&mut self) {
-        let led_epoch = self.machine.is_leader().then_some(self.machine.election().epoch);
-        if self.active_epoch.take_if(|epoch| Some(*epoch) != led_epoch).is_some() {
-            self.shared.pending.lock().deactivate();
-            self.publisher.start_offset = None;
-            self.publish_leadership();
+        let Some(active_epoch) = self.active_epoch else { return };
+        if self.machine.is_leader() && self.machine.election().epoch == active_epoch {
+            return;
         }
+
+        self.active_epoch = None;
+        self.shared.pending.lock().deactivate();
+        self.publisher.start_offset = None;
+        self.publish_leadership();
     }
 
     /// Appends the next batch when the previous batch is committed, so that changes share batches.
     /// Returns whether there was a batch.
     pub(super) fn append_next_changes(&mut self) -> bool {
-        let next = self.is_everything_applied().then(|| self.shared.pending.lock().take());
-        let Some(next) = next.flatten() else { return false };
+        if !self.is_everything_applied() {
+            return false;
+        }
+        let Some(next) = self.shared.pending.lock().take() else { return false };
+
         self.append(next);
         self.deactivate_if_deposed();
         true
@@ -60,24 +69,30 @@ impl Driver {
     /// The decided changes go first, because they already know their offsets.
     pub(super) fn input_between_changes(&mut self, input: Input) {
         let shared = self.shared.clone();
+        // The lock stays held until `continue_at`. Otherwise a new change could take the offsets of the voters.
         let mut pending = shared.pending.lock();
         while let Some(next) = pending.take() {
             self.append(next);
         }
+
         self.machine.handle(self.uptime_ms(), input);
         pending.continue_at(self.machine.log_end().offset);
         drop(pending);
+
         self.deactivate_if_deposed();
     }
 
     /// Lets the machine append decided changes. If it refuses, this node resigns, because all later changes depend on
     /// them.
-    fn append(&mut self, Next { base_offset, content }: Next) {
+    fn append(&mut self, NextBatch { base_offset, content }: NextBatch) {
         let now_ms = self.uptime_ms();
         let appended = match content {
             NextContent::Records(batch, records) => {
                 let appended = self.machine.append(now_ms, records);
-                appended.inspect(|_| self.batches.push_back(batch)).map(|appended| appended.offset)
+                if appended.is_some() {
+                    self.batches.push_back(batch);
+                }
+                appended.map(|appended| appended.offset)
             }
             NextContent::Voters(voter) => {
                 // The leader learns its own listeners in the same way as those of the other voters.
@@ -86,6 +101,7 @@ impl Driver {
                 self.machine.log_voters(now_ms).ok()
             }
         };
+
         match appended {
             Some(offset) => assert_eq!(offset, base_offset, "changes were decided for other offsets"),
             None => self.machine.handle(now_ms, Input::Resign),

@@ -60,6 +60,7 @@ impl Driver {
     fn majority_fetch_ms(&self) -> Option<u64> {
         let voters = self.machine.voters();
         let others = voters.majority() - usize::from(self.machine.is_voter());
+
         let fetchers = self.machine.replicas().filter(|(key, _)| voters.contains(key));
         let mut times_ms: Vec<u64> = fetchers.map(|(_, progress)| progress.last_fetch_ms).collect();
         times_ms.sort_unstable();

@@ -34,6 +34,7 @@ impl Driver {
         if self.machine.is_leader() && self.machine.next_tick_ms().is_some_and(|at_ms| at_ms < self.uptime_ms()) {
             self.input(Input::Tick);
         }
+
         self.last_token.0 += 1;
         self.callers.insert(self.last_token, caller);
         match request {
@@ -42,6 +43,7 @@ impl Driver {
             }
             _ => self.input(Input::Received(self.last_token, request)),
         }
+
         self.addresses.learn(&self.machine, announcement);
     }
 
@@ -51,16 +53,20 @@ impl Driver {
         response: Response,
         read: Option<Read>,
     ) -> Result<(), QuorumError> {
-        let Some(caller) = self.callers.remove(&token).filter(|caller| !caller.reply.is_closed()) else {
+        let Some(caller) = self.callers.remove(&token) else { return Ok(()) };
+        if caller.reply.is_closed() {
             return Ok(());
-        };
+        }
+
         let address = |id| self.addresses.of_listener(&self.machine, id, &caller.listener_name);
         let leader_address = response.leader_id.and_then(address);
         let log_start_offset = self.shared.log.local_log_start_offset();
         let mut reply = Reply { response, leader_address, data: Bytes::new(), log_start_offset };
         if let Some(read) = read {
-            add_data(self.shared.clone(), &mut reply, read, caller.bytes_max.clamp(1, DATA_BYTES_MAX) as usize).await?;
+            let bytes_max = caller.bytes_max.clamp(1, DATA_BYTES_MAX) as usize;
+            add_data(self.shared.clone(), &mut reply, read, bytes_max).await?;
         }
+
         // The connection may be closed.
         let _ = caller.reply.send(reply);
         Ok(())

@@ -16,8 +16,12 @@ impl Api for AddRaftVoterRequest {
 
     fn request(content: &Self::Content, sender: &Sender, version: i16) -> Option<Self> {
         let AddVoterRequest { voter, ack_when_committed } = content.clone();
+        if !ack_when_committed && version < EARLY_RESPONSE_SINCE {
+            return None;
+        }
+
         let listener = |Listener { name, host, port }| request::Listener { name, host, port };
-        (ack_when_committed || version >= EARLY_RESPONSE_SINCE).then(|| Self {
+        Some(Self {
             cluster_id: Some(sender.cluster_id.clone()),
             // Leaders use their own request timeout.
             timeout_ms: 0,

@@ -41,9 +41,11 @@ impl Api for BeginQuorumEpochRequest {
         let partition = only(&topic.partitions, |partition| partition.partition_index == 0)?;
         let epoch = partition.leader_epoch;
         let leader_id = partition.leader_id;
+
         let endpoint = self.leader_endpoints.iter().find(|endpoint| endpoint.name == listener_name);
         let address = endpoint.and_then(|endpoint| address(endpoint.host.clone(), endpoint.port.into()));
         let announcement = address.map(|address| Announcement { epoch, leader_id, address });
+
         let content = Self::Content { epoch, leader_id, voter: receiver(self.voter_id, partition.voter_directory_id) };
         Some(Incoming { announcement, ..Request::BeginQuorumEpoch(content).into() })
     }
@@ -71,6 +73,7 @@ impl Api for BeginQuorumEpochRequest {
         let topic = only(&response.topics, |topic| topic.topic_name == METADATA_TOPIC);
         let partition = topic.and_then(|topic| only(&topic.partitions, |partition| partition.partition_index == 0));
         let partition = accepted(response.error_code, partition)?;
+
         let body = ResponseBody::BeginQuorumEpoch;
         let endpoints = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port.into()));
         Ok(Reply::new(partition.error_code, partition.leader_epoch, partition.leader_id, body)

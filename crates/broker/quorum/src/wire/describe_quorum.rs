@@ -22,10 +22,14 @@ pub(crate) struct Description {
 impl Description {
     /// Returns `None` if this node does not lead.
     pub(crate) fn of(&self, machine: &Machine) -> Option<DescribeQuorumResponse> {
-        let nodes = machine.voters().iter().filter(|_| self.version >= NODES_SINCE).map(node);
-        let partitions = vec![machine.is_leader().then(|| self.partition(machine))?];
-        let topics = vec![TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions }];
-        Some(DescribeQuorumResponse { nodes: nodes.collect(), ..response(topics) })
+        if !machine.is_leader() {
+            return None;
+        }
+
+        let nodes = if self.version >= NODES_SINCE { machine.voters().iter().map(node).collect() } else { Vec::new() };
+        let topics =
+            vec![TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![self.partition(machine)] }];
+        Some(DescribeQuorumResponse { nodes, ..response(topics) })
     }
 
     fn partition(&self, machine: &Machine) -> PartitionData {
@@ -46,7 +50,8 @@ impl Description {
 
     fn voter(&self, machine: &Machine, key: &ReplicaKey) -> ReplicaState {
         if !key.matches(&self.own_key) {
-            return self.replica(key, machine.replicas().find(|(known, _)| *known == key).map(|found| found.1));
+            let found = machine.replicas().find(|(known, _)| *known == key);
+            return self.replica(key, found.map(|(_, progress)| progress));
         }
         ReplicaState {
             log_end_offset: machine.log_end().offset,

@@ -8,7 +8,7 @@ use protocol::records::{BatchError, Batches};
 use protocol::{ErrorCode, Uuid};
 
 use super::{Api, Incoming, METADATA_TOPIC, Reply, Sender, accepted, bytes_of, only};
-use crate::applied::Unusable;
+use crate::applied::BatchProblem;
 use crate::voters::describe_batch;
 
 const TOPIC_ID_SINCE: i16 = 13;
@@ -30,6 +30,7 @@ impl Api for FetchRequest {
             high_watermark: content.high_watermark,
             ..Default::default()
         }];
+
         let topic = METADATA_TOPIC.to_owned();
         let topic_id = Uuid::METADATA_TOPIC_ID;
         let mut request = Self {
@@ -39,6 +40,7 @@ impl Api for FetchRequest {
             topics: vec![request::FetchTopic { topic, topic_id, partitions }],
             ..Default::default()
         };
+
         match version {
             REPLICA_STATE_SINCE.. => request.replica_state.replica_id = content.replica.id,
             TOPIC_ID_SINCE.. => request.replica_id = content.replica.id,
@@ -54,6 +56,7 @@ impl Api for FetchRequest {
     fn read_request(&self, _listener_name: &str) -> Option<Incoming> {
         let topic = only(&self.topics, |topic| topic.topic_id == Uuid::METADATA_TOPIC_ID)?;
         let partition = only(&topic.partitions, |partition| partition.partition == 0)?;
+
         // The field that the version lacks is -1.
         let id = self.replica_id.max(self.replica_state.replica_id);
         let content = Self::Content {
@@ -86,6 +89,7 @@ impl Api for FetchRequest {
         let topic = only(&response.responses, |topic| topic.topic_id == Uuid::METADATA_TOPIC_ID);
         let partition = topic.and_then(|topic| only(&topic.partitions, |partition| partition.partition_index == 0));
         let partition = accepted(response.error_code, partition)?;
+
         let high_watermark = Some(partition.high_watermark).filter(|offset| *offset >= 0);
         let body = ResponseBody::Fetch(Fetched { high_watermark, content: content(partition)? });
         let leader = &partition.current_leader;
@@ -106,6 +110,7 @@ fn partition(reply: Reply) -> response::PartitionData {
         records: reply.data.into(),
         ..Default::default()
     };
+
     let ResponseBody::Fetch(fetched) = reply.response.body else { return partition };
     partition.high_watermark = fetched.high_watermark.unwrap_or(-1);
     match fetched.content {
@@ -123,12 +128,13 @@ fn partition(reply: Reply) -> response::PartitionData {
 fn content(partition: &response::PartitionData) -> Result<FetchedContent, ErrorCode> {
     let diverging = &partition.diverging_epoch;
     let snapshot = &partition.snapshot_id;
+    // A response has a diverging epoch, a snapshot or batches. An absent field has negative values.
     match ((diverging.epoch, diverging.end_offset), (snapshot.epoch, snapshot.end_offset)) {
         ((epoch @ 0.., offset @ 0..), _) => Ok(FetchedContent::Diverging(OffsetAndEpoch { epoch, offset })),
         ((..0, _), (epoch @ 0.., offset @ 1..)) => Ok(FetchedContent::Snapshot(OffsetAndEpoch { epoch, offset })),
         ((..0, _), (..0, ..0)) => match batches(&bytes_of(&partition.records)) {
             Ok(batches) => Ok(FetchedContent::Batches(batches)),
-            Err(Unusable::Change(_)) => Err(ErrorCode::UnsupportedVersion),
+            Err(BatchProblem::Change(_)) => Err(ErrorCode::UnsupportedVersion),
             Err(_) => Err(ErrorCode::CorruptMessage),
         },
         _ => Err(ErrorCode::CorruptMessage),
@@ -136,7 +142,7 @@ fn content(partition: &response::PartitionData) -> Result<FetchedContent, ErrorC
 }
 
 /// Verifies the batches. A response of Apache Kafka can end with a part of a batch.
-fn batches(bytes: &Bytes) -> Result<Vec<Batch>, Unusable> {
+fn batches(bytes: &Bytes) -> Result<Vec<Batch>, BatchProblem> {
     let whole = Batches::new(bytes).take_while(|batch| !matches!(batch, Err(BatchError::Short { .. })));
     whole.map(|batch| describe_batch(&bytes.slice_ref(batch?.1))).collect()
 }

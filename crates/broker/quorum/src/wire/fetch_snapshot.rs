@@ -39,6 +39,7 @@ impl Api for FetchSnapshotRequest {
     fn read_request(&self, _listener_name: &str) -> Option<Incoming> {
         let topic = only(&self.topics, |topic| topic.name == METADATA_TOPIC)?;
         let partition = only(&topic.partitions, |partition| partition.partition == 0)?;
+
         let content = Self::Content {
             epoch: partition.current_leader_epoch,
             replica: ReplicaKey { id: self.replica_id, directory_id: partition.replica_directory_id },
@@ -61,6 +62,7 @@ impl Api for FetchSnapshotRequest {
             position: part.position,
             unaligned_records: reply.data.clone().into(),
         }];
+
         let endpoint = |node_id, host, port| response::NodeEndpoint { node_id, host, port };
         FetchSnapshotResponse {
             topics: vec![response::TopicSnapshot { name: METADATA_TOPIC.to_owned(), partitions }],
@@ -80,6 +82,7 @@ impl Api for FetchSnapshotRequest {
         if partition.size > SNAPSHOT_BYTES_MAX {
             return Err(ErrorCode::MessageTooLarge);
         }
+
         let data = bytes_of(&partition.unaligned_records);
         let leader = &partition.current_leader;
         let body = ResponseBody::FetchSnapshot(SnapshotPart {

@@ -14,6 +14,10 @@ impl Api for VoteRequest {
     type Content = messages::VoteRequest;
 
     fn request(content: &Self::Content, sender: &Sender, version: i16) -> Option<Self> {
+        if content.pre_vote && version < PRE_VOTE_SINCE {
+            return None;
+        }
+
         let voter = content.voter.unwrap_or(NO_VOTER);
         let partitions = vec![request::PartitionData {
             partition_index: 0,
@@ -25,7 +29,7 @@ impl Api for VoteRequest {
             last_offset: content.last.offset,
             pre_vote: content.pre_vote,
         }];
-        (!content.pre_vote || version >= PRE_VOTE_SINCE).then(|| Self {
+        Some(Self {
             cluster_id: Some(sender.cluster_id.clone()),
             topics: vec![request::TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions }],
             voter_id: voter.id,
@@ -39,6 +43,7 @@ impl Api for VoteRequest {
     fn read_request(&self, _listener_name: &str) -> Option<Incoming> {
         let topic = only(&self.topics, |topic| topic.topic_name == METADATA_TOPIC)?;
         let partition = only(&topic.partitions, |partition| partition.partition_index == 0)?;
+
         let content = Self::Content {
             epoch: partition.replica_epoch,
             candidate: ReplicaKey { id: partition.replica_id, directory_id: partition.replica_directory_id },
@@ -73,6 +78,7 @@ impl Api for VoteRequest {
         let topic = only(&response.topics, |topic| topic.topic_name == METADATA_TOPIC);
         let partition = topic.and_then(|topic| only(&topic.partitions, |partition| partition.partition_index == 0));
         let partition = accepted(response.error_code, partition)?;
+
         let body = ResponseBody::Vote { granted: partition.vote_granted };
         let endpoints = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port.into()));
         Ok(Reply::new(partition.error_code, partition.leader_epoch, partition.leader_id, body)
