@@ -25,6 +25,7 @@ const MATCHES_MAX: usize = 10 * RECORDS_MAX;
 pub fn create_acls(context: &mut Context<'_>, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
     let image = context.image;
     let outcomes: Vec<_> = request.creations.iter().map(|creation| validated(image, creation)).collect();
+
     let mut missing: BTreeSet<Acl<'_>> = outcomes.iter().flatten().copied().collect();
     for known in image.security.acls() {
         missing.remove(&Acl::from(&**known));
@@ -34,6 +35,7 @@ pub fn create_acls(context: &mut Context<'_>, request: &CreateAclsRequest) -> De
         let results = vec![creation_result(Some(refusal)); outcomes.len()];
         return Decision::unchanged(CreateAclsResponse { results, ..Default::default() });
     }
+
     let records = missing.iter().map(|acl| acl.to_record(context.random_uuid()).into()).collect();
     let results = outcomes.into_iter().map(|outcome| creation_result(outcome.err())).collect();
     Decision { records, reply: CreateAclsResponse { results, ..Default::default() } }
@@ -55,30 +57,38 @@ fn validated<'a>(image: &Image, creation: &'a AclCreation) -> Result<Acl<'a>, Re
         operation: creation.operation.into(),
         permission: creation.permission_type.into(),
     };
-    fault(&acl).map_or(Ok(()), |message| Err(invalid(message)))?;
-    check_range(image, acl.host).map(|()| acl)
+    if let Some(message) = fault(&acl) {
+        return Err(invalid(message));
+    }
+    check_range(image, acl.host)?;
+    Ok(acl)
 }
 
 /// Returns Kafka's message for an invalid ACL.
 fn fault(acl: &Acl<'_>) -> Option<String> {
     let Acl { resource, name, pattern, principal, host, operation, permission } = *acl;
-    Some(match () {
-        () if resource == ResourceType::Cluster && name != CLUSTER_NAME => {
-            format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
-        }
-        () if name.is_empty() => "Invalid empty resource name".to_owned(),
-        () if !ResourceType::VALUES.contains(&resource) => format!("Invalid resourceType {resource}"),
-        () if !matches!(pattern, PatternType::Literal | PatternType::Prefixed) => {
-            format!("Invalid patternType {pattern}")
-        }
-        () if !Operation::VALUES.contains(&operation) => format!("Invalid operation {operation}"),
-        () if !Permission::VALUES.contains(&permission) => format!("Invalid permissionType {permission}"),
-        () if !principal.contains(':') => format!(
+    let message = if resource == ResourceType::Cluster && name != CLUSTER_NAME {
+        format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
+    } else if name.is_empty() {
+        "Invalid empty resource name".to_owned()
+    } else if !ResourceType::VALUES.contains(&resource) {
+        format!("Invalid resourceType {resource}")
+    } else if !matches!(pattern, PatternType::Literal | PatternType::Prefixed) {
+        format!("Invalid patternType {pattern}")
+    } else if !Operation::VALUES.contains(&operation) {
+        format!("Invalid operation {operation}")
+    } else if !Permission::VALUES.contains(&permission) {
+        format!("Invalid permissionType {permission}")
+    } else if !principal.contains(':') {
+        format!(
             "Could not parse principal from `{principal}` (no colon is present separating the principal type from the principal name)"
-        ),
-        () if host.is_empty() => "Host pattern cannot be null or empty".to_owned(),
-        () => return None,
-    })
+        )
+    } else if host.is_empty() {
+        "Host pattern cannot be null or empty".to_owned()
+    } else {
+        return None;
+    };
+    Some(message)
 }
 
 fn check_range(image: &Image, host: &str) -> Result<(), Refusal> {
@@ -89,8 +99,11 @@ fn check_range(image: &Image, host: &str) -> Result<(), Refusal> {
         let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
-    let malformed = || invalid(format!("Invalid CIDR notation '{host}': write a range as 10.0.0.0/8 or 2001:db8::/32"));
-    is_valid_range(host).then_some(()).ok_or_else(malformed)
+    if !is_valid_range(host) {
+        let message = format!("Invalid CIDR notation '{host}': write a range as 10.0.0.0/8 or 2001:db8::/32");
+        return Err(invalid(message));
+    }
+    Ok(())
 }
 
 fn invalid(message: impl Into<String>) -> Refusal {
@@ -112,13 +125,17 @@ fn deletions(
     let mut ids = BTreeSet::new();
     let mut results = Vec::new();
     let mut matches = 0;
+
     for filter in &request.filters {
-        let result = matching(image, filter_of(filter)).map(|acls| {
-            ids.extend(acls.iter().map(|acl| acl.id));
-            matches += acls.len();
-            DeleteAclsFilterResult { matching_acls: acls.into_iter().map(deleted).collect(), ..Default::default() }
-        });
-        results.push(result.unwrap_or_else(refused_filter));
+        match matching(image, filter_of(filter)) {
+            Ok(acls) => {
+                ids.extend(acls.iter().map(|acl| acl.id));
+                matches += acls.len();
+                let matching_acls = acls.into_iter().map(deleted).collect();
+                results.push(DeleteAclsFilterResult { matching_acls, ..Default::default() });
+            }
+            Err(refusal) => results.push(refused_filter(refusal)),
+        }
         if ids.len() > RECORDS_MAX || matches > MATCHES_MAX {
             return Err(invalid(format!("Cannot remove more than {RECORDS_MAX} acls in a single delete operation.")));
         }
@@ -145,6 +162,7 @@ fn matching<'a>(image: &'a Image, filter: Filter<'_>) -> Result<Vec<&'a AccessCo
     if filter.operation == Operation::Unknown || filter.permission == Permission::Unknown {
         return Err(invalid("Unknown entryFilter."));
     }
+
     Ok(image.security.acls().map(|acl| &**acl).filter(|acl| filter.matches(&Acl::from(*acl))).collect())
 }
 
@@ -194,6 +212,7 @@ fn by_resource(acls: &[&AccessControlEntryRecord]) -> Vec<DescribeAclsResource> 
             permission_type: acl.permission_type,
         });
     }
+
     let resource = |((resource_type, name, pattern_type), acls): ((i8, &str, i8), _)| DescribeAclsResource {
         resource_type,
         resource_name: name.to_owned(),

@@ -62,10 +62,12 @@ impl ActiveController {
     /// Starts the sessions of all unfenced brokers. The image must contain all records of earlier leaders.
     pub fn new(context: &Context<'_>, cluster_id: &str, now_ms: i64) -> ActiveController {
         let settings = context.config.values();
-        let preferred_ms = match settings.get(AUTO_LEADER_REBALANCE_ENABLE) {
-            true => settings.get(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).saturating_mul(1000),
-            false => i64::MAX,
+        let preferred_ms = if settings.get(AUTO_LEADER_REBALANCE_ENABLE) {
+            settings.get(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).saturating_mul(1000)
+        } else {
+            i64::MAX
         };
+
         ActiveController {
             cluster_id: cluster_id.to_owned(),
             sessions: Sessions::new(context.image, settings.long(BROKER_SESSION_TIMEOUT_MS), now_ms),
@@ -88,26 +90,33 @@ impl ActiveController {
         let known = context.image.cluster.broker(request.broker_id);
         let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.now_ms);
         let checked = check_registration(image, &self.cluster_id, request, is_alive)
-            .and_then(|()| witness::check_voter(context, request, kraft_version));
-        if let Err(refusal) = checked.and_then(|()| check_cluster_member(image, request, kraft_version)) {
+            .and_then(|()| witness::check_voter(context, request, kraft_version))
+            .and_then(|()| check_cluster_member(image, request, kraft_version));
+        if let Err(refusal) = checked {
             let response = BrokerRegistrationResponse { error_code: refusal.error.code(), ..Default::default() };
             return Decision::unchanged((response, Some(refusal)));
         }
+
         let is_repeated = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
         let is_clean = known.is_some_and(|known| clean_epochs(known).contains(&request.previous_broker_epoch));
         let mut records =
             if is_repeated { Vec::new() } else { departures::end_incarnation(context, request, is_clean) };
+
         let mut record = registration(image, request, arrival.next_offset);
-        if let Some(known) = known.filter(|_| is_clean) {
+        if is_clean && let Some(known) = known {
             inherit_clean_epochs(&mut record, known);
         }
         let broker_epoch = record.broker_epoch;
         let is_new_witness = witness::is_witness(request) && known.is_none();
-        records.extend(is_new_witness.then(|| witness::feature_record(true)));
+        if is_new_witness {
+            records.push(witness::feature_record(true));
+        }
+
         let mut registered = Draft::new(context);
         registered.add(|_| vec![record.into()]);
         registered.add(|context| defaults::raised_minimums(context, is_new_witness));
         records.extend(registered.finish(()).records);
+
         self.sessions.forget_unregistered(image);
         let session = self.sessions.of(request.broker_id, broker_epoch);
         session.registration_offset = arrival.last_offset(records.len());
@@ -128,19 +137,22 @@ impl ActiveController {
                 return Decision::unchanged(BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() });
             }
         };
+
         self.sessions.renew(broker, request.current_metadata_offset, connection, arrival.now_ms);
-        let is_caught_up = request.current_metadata_offset
-            >= self.sessions.of(broker.broker_id, broker.broker_epoch).registration_offset;
+        let session = self.sessions.of(broker.broker_id, broker.broker_epoch);
+        let is_caught_up = request.current_metadata_offset >= session.registration_offset;
         let transition = self.transition(context.image, broker, request, is_caught_up);
+
         let mut draft = Draft::new(context);
         draft.add(|context| backups::backup_from_file(context, broker.broker_id, arrival.next_offset));
         // The directories come first, so that an unfenced broker does not become the leader in a failed directory.
         draft.add(|context| directory_changes(context, broker, request));
         draft.add(|context| transition.records(context, broker));
+
         let is_fenced = transition.is_fenced(broker);
         if transition == Transition::StartShutdown {
-            self.sessions.of(broker.broker_id, broker.broker_epoch).shutdown_offset =
-                Some(arrival.last_offset(draft.record_count()));
+            let session = self.sessions.of(broker.broker_id, broker.broker_epoch);
+            session.shutdown_offset = Some(arrival.last_offset(draft.record_count()));
         }
         let should_shut_down = transition == Transition::ShutDown;
         if should_shut_down {
@@ -162,12 +174,14 @@ impl ActiveController {
             let waits = !broker.fenced && offset.is_some_and(|offset| !self.sessions.all_applied(image, offset));
             return if waits { Transition::Stay } else { Transition::ShutDown };
         }
+
         // No record can express that all directories are offline.
         let has_failed =
             !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|id| request.offline_log_dirs.contains(id));
         // A broker with a hanging disk asks for the fence. The last broker can still serve reads from its memory.
         let is_last = || image.cluster.brokers().all(|other| other.fenced || other.broker_id == broker.broker_id);
         let wants_fence = request.want_fence && (broker.fenced || !is_last());
+
         match (broker.fenced, wants_fence || has_failed, request.want_shut_down) {
             (false, false, true) if departures::leads_followers(image, broker.broker_id) => Transition::StartShutdown,
             (_, _, true) => Transition::ShutDown,
@@ -275,7 +289,9 @@ fn directory_changes(
     let online: Vec<_> = broker.log_dirs.iter().copied().filter(|id| !request.offline_log_dirs.contains(id)).collect();
     let has_new_failure = !online.is_empty() && online.len() < broker.log_dirs.len();
     let mut records = if has_new_failure { take_offline(context, broker, &online).records } else { Vec::new() };
-    records.extend(request.cordoned_log_dirs.as_ref().and_then(|cordoned| cordon(context.image, broker, cordoned)));
+    if let Some(cordoned) = &request.cordoned_log_dirs {
+        records.extend(cordon(context.image, broker, cordoned));
+    }
     records
 }
 

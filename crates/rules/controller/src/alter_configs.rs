@@ -87,15 +87,21 @@ impl SecurityChange {
     fn find(image: &Image, config: &BrokerConfig, all: Vec<RequestedResource<'_>>) -> Option<SecurityChange> {
         let own = ConfigResource::broker(config.node.id);
         let mut found = all.iter().enumerate().filter(|(_, requested)| requested.resource == own);
-        let ((index, requested), None) = (found.next()?, found.next()) else { return None };
-        let removed = config.values().node.keys().map(String::as_str).filter(|_| requested.replaces);
-        requested
-            .changes
-            .iter()
-            .map(|change| change.name)
-            .chain(removed)
-            .find(|name| name.contains("ssl.") || is_sasl_setting(name))?;
-        Some(SecurityChange { index, proposed: broker::check_broker(image, config, requested).ok()? })
+        let (index, requested) = found.next()?;
+        // The other checks reject a resource that occurs twice.
+        if found.next().is_some() {
+            return None;
+        }
+
+        let is_security = |name: &str| name.contains("ssl.") || is_sasl_setting(name);
+        let names_one = requested.changes.iter().any(|change| is_security(change.name));
+        let replaces_one = requested.replaces && config.values().node.keys().any(|name| is_security(name));
+        if !names_one && !replaces_one {
+            return None;
+        }
+
+        let proposed = broker::check_broker(image, config, requested).ok()?;
+        Some(SecurityChange { index, proposed })
     }
 }
 
@@ -117,6 +123,7 @@ pub fn incremental_alter_configs(
     use incremental_alter_configs_response::AlterConfigsResourceResponse;
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::incremental).collect();
     let (records, outcomes) = decide(context, &requested, listener, now_ms);
+
     let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
         let (error, error_message) = error_fields(outcome);
         AlterConfigsResourceResponse {
@@ -127,6 +134,7 @@ pub fn incremental_alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
+
     let records = if request.validate_only { Vec::new() } else { backups::with_switches(context, records) };
     Decision { records, reply: IncrementalAlterConfigsResponse { responses, ..Default::default() } }
 }
@@ -141,6 +149,7 @@ pub fn alter_configs(
     use alter_configs_response::AlterConfigsResourceResponse;
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::replacing).collect();
     let (records, outcomes) = decide(context, &requested, listener, now_ms);
+
     let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
         let (error, error_message) = error_fields(outcome);
         AlterConfigsResourceResponse {
@@ -151,6 +160,7 @@ pub fn alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
+
     let records = if request.validate_only { Vec::new() } else { backups::with_switches(context, records) };
     Decision { records, reply: AlterConfigsResponse { responses, ..Default::default() } }
 }
@@ -170,18 +180,22 @@ fn decide(
 ) -> (Vec<MetadataRecord>, Outcomes) {
     let mut records = Vec::new();
     let prechecks = precheck(context.image, context.config, requested, listener);
-    let outcomes = requested.iter().zip(prechecks).map(|(resource, precheck)| match precheck {
-        Precheck::Accepted => Ok(()),
-        Precheck::Rejected(refusal) => Err(refusal),
-        Precheck::Undecided => of_resource(context, resource, now_ms).map(|more| records.extend(more)),
-    });
-    let outcomes: Outcomes = outcomes.collect();
+    let mut outcomes = Outcomes::new();
+    for (resource, precheck) in requested.iter().zip(prechecks) {
+        outcomes.push(match precheck {
+            Precheck::Accepted => Ok(()),
+            Precheck::Rejected(refusal) => Err(refusal),
+            Precheck::Undecided => of_resource(context, resource, now_ms).map(|more| records.extend(more)),
+        });
+    }
+
     if context.image.features.elr_enabled() {
         records.extend(cleared_elrs(&records));
     }
     if records.len() > RECORDS_MAX {
         return (Vec::new(), requested.iter().map(|_| Err(too_many_records())).collect());
     }
+
     records.extend(restored_elrs(context.image, &records));
     let sets_minimum = |it: &ConfigRecord| it.name == MIN_INSYNC_REPLICAS.name && it.resource_name.is_empty();
     if records.iter().any(|record| matches!(record, MetadataRecord::Config(it) if sets_minimum(it))) {
@@ -212,15 +226,23 @@ fn precheck(
     for resource in requested {
         *counts.entry(&resource.resource).or_default() += 1;
     }
+
     let check = |requested: &RequestedResource<'_>| {
+        if counts[&requested.resource] > 1 {
+            return Precheck::Rejected(duplicate_resource(listener));
+        }
+
         let is_local = requested.resource.resource_type == ResourceType::BROKER_LOGGER && !requested.replaces;
         let checked = match listener {
-            _ if counts[&requested.resource] > 1 => Err(duplicate_resource(listener)),
             Listener::Broker => broker::check(image, config, requested),
             Listener::Controller if is_local => loggers::check(config.node.id, requested),
             Listener::Controller => check_type(requested),
         };
-        checked.map_or_else(Precheck::Rejected, |()| if is_local { Precheck::Accepted } else { Precheck::Undecided })
+        match checked {
+            Err(refusal) => Precheck::Rejected(refusal),
+            Ok(()) if is_local => Precheck::Accepted,
+            Ok(()) => Precheck::Undecided,
+        }
     };
     requested.iter().map(check).collect()
 }
@@ -271,17 +293,16 @@ fn restored_elrs(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecor
 }
 
 fn restored_elrs_of(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
-    topic.partitions().filter(|(_, partition)| partition.brokers_in_sync().next().is_none()).map(
-        |(partition_id, partition)| {
-            MetadataRecord::from(PartitionChangeRecord {
-                topic_id: topic.id,
-                partition_id,
-                eligible_leader_replicas: Some(partition.elr.clone()),
-                last_known_elr: Some(partition.last_known_elr.clone()),
-                ..Default::default()
-            })
-        },
-    )
+    let without_isr = topic.partitions().filter(|(_, partition)| partition.brokers_in_sync().next().is_none());
+    without_isr.map(|(partition_id, partition)| {
+        MetadataRecord::from(PartitionChangeRecord {
+            topic_id: topic.id,
+            partition_id,
+            eligible_leader_replicas: Some(partition.elr.clone()),
+            last_known_elr: Some(partition.last_known_elr.clone()),
+            ..Default::default()
+        })
+    })
 }
 
 fn cleared_elr(record: &ConfigRecord) -> MetadataRecord {

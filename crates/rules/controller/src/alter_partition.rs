@@ -40,11 +40,13 @@ pub(crate) fn decide_each(
     if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
         return Decision::unchanged(AlterPartitionResponse { error_code: refusal.error.code(), ..Default::default() });
     }
+
     let mut decide = |context: &Context<'_>, topic_id: Uuid, proposal: &Proposal| {
         let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let old = topic.partition(proposal.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         decide(&TopicRules::new(context, topic), old, proposal)
     };
+
     // A request can contain a partition twice. The second proposal must see the new partition epoch.
     let mut draft = Draft::new(context);
     let of_topic = |topic: &TopicProposals| {
@@ -72,19 +74,23 @@ fn decide(
     if loss_report(sender, proposal.partition_index, old).as_ref() == Some(proposal) {
         return disqualify(rules, sender, old, proposal);
     }
+
     check_leader(old, sender, proposal)?;
     if *proposal == epoch_renewal(proposal.partition_index, old) {
         return renew_epoch(rules, old, proposal);
     }
+
     let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
     let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
     check_isr(rules.image, old, &isr, recovery)?;
     check_members(rules.image, old, proposal)?;
+
     let cause = Cause::Proposal(&isr, recovery);
     let Some(change) = rules.change(proposal.partition_index, old, cause) else {
         return Ok(Decision::unchanged(accepted(proposal, old)));
     };
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
+
     // The proposal can complete a reassignment that removes the leader, or end the leadership of a witness.
     let reply =
         if new.leader == sender { accepted(proposal, &new) } else { refused(proposal, ErrorCode::NewLeaderElected) };
@@ -97,9 +103,13 @@ fn decide(
 /// The proposal omits its sender and has the state `RECOVERING`.
 /// No Apache Kafka broker sends this, and its controller rejects it.
 pub fn withdrawal(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
-    let others = partition.isr.iter().filter(|id| **id != broker_id);
     let is_last_broker = partition.brokers_in_sync().eq([broker_id]);
-    (!is_last_broker && partition.isr.contains(&broker_id)).then(|| Proposal {
+    if is_last_broker || !partition.isr.contains(&broker_id) {
+        return None;
+    }
+
+    let others = partition.isr.iter().filter(|id| **id != broker_id);
+    Some(Proposal {
         partition_index: number,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
@@ -122,6 +132,7 @@ fn withdraw(
     // No earlier fetch can then return the sender to the ISR, so it may empty its log.
     change.leader = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?.leader;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
+
     let cluster = &rules.image.cluster;
     let can_continue = match cluster.witness() {
         // Producers then get an error at once, and do not wait for a full witness.
@@ -141,8 +152,10 @@ fn withdraw(
 /// `min.insync.replicas`. `None` if it is in neither, or if no other broker is. Apache Kafka rejects it.
 pub fn loss_report(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
     let has_other = partition.replicas.iter().any(|id| *id != broker_id && partition.has_committed_records(*id));
-    (has_other && partition.has_committed_records(broker_id))
-        .then(|| Proposal { leader_recovery_state: LOSS, ..epoch_renewal(number, partition) })
+    if !has_other || !partition.has_committed_records(broker_id) {
+        return None;
+    }
+    Some(Proposal { leader_recovery_state: LOSS, ..epoch_renewal(number, partition) })
 }
 
 fn disqualify(

@@ -30,7 +30,10 @@ pub fn backup_features(config: &BrokerConfig) -> impl Iterator<Item = (&'static 
 
 /// Whether a broker has a store outside its log directories, as a backup and its restore need.
 pub(crate) fn has_separate_store(image: &Image, broker_id: i32) -> bool {
-    let broker = image.cluster.broker(broker_id).filter(|_| image.cluster.has_tier_store(broker_id));
+    if !image.cluster.has_tier_store(broker_id) {
+        return false;
+    }
+    let broker = image.cluster.broker(broker_id);
     broker.is_some_and(|broker| broker.features.iter().all(|it| it.name != DEFAULT_STORE))
 }
 
@@ -75,6 +78,7 @@ pub(crate) fn check_record(
     if record.name != ENABLE {
         return Ok(());
     }
+
     let is_cluster = *resource == ConfigResource::all_brokers();
     match parse(record.value.as_deref()) {
         Some(true) if resource.resource_type == ResourceType::TOPIC => check_topic(context, &resource.name),
@@ -112,6 +116,7 @@ fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
             ));
         }
     }
+
     if let Some(id) = cluster.nodes_below(TIER_VERSION, LEVEL).next() {
         return invalid(format!(
             "Node {id} runs Apache Kafka or an older Yeoul, which cannot back up topics. Start it with this version of \
@@ -153,6 +158,7 @@ pub(crate) fn with_switches(context: &mut Context<'_>, records: Vec<MetadataReco
     if affected.is_empty() {
         return records;
     }
+
     let mut draft = Draft::new(context);
     draft.add(|_| records);
     draft.add(|after| {
@@ -192,12 +198,14 @@ pub fn backup_from_file(context: &Context<'_>, broker_id: i32, next_offset: i64)
     if !is_asked || of_cluster(image).is_some() || check_nodes(context).is_err() {
         return Vec::new();
     }
+
     // A heartbeat draws no random numbers, but the incarnation id is random.
     let mut state = broker.incarnation_id;
     let mut random = || {
         state = key_hash(state, &next_offset.to_be_bytes());
         u128::from_be_bytes(state.0) as u64
     };
+
     let record = ConfigRecord {
         resource_type: ResourceType::BROKER.0,
         resource_name: String::new(),
@@ -209,8 +217,11 @@ pub fn backup_from_file(context: &Context<'_>, broker_id: i32, next_offset: i64)
 
 /// Returns why the `true` in this node's file has no effect. `None` if it has, or will have with the next heartbeat.
 pub fn obstacle_to_backup(image: &Image, config: &BrokerConfig) -> Option<String> {
+    if !is_in_file(config) {
+        return None;
+    }
+
     match of_cluster(image) {
-        _ if !is_in_file(config) => None,
         Some(true) => None,
         Some(false) => Some("The cluster has the value `false`. Change it with `yeoul configs`.".to_owned()),
         None => check_nodes(&Context { image, config, random: &mut || 0 }).err().map(|refusal| refusal.message),

@@ -16,6 +16,7 @@ pub fn bootstrap(formatted: Vec<MetadataRecord>, config: &BrokerConfig) -> Vec<M
     if formatted.iter().any(precedes_transactions) {
         return formatted;
     }
+
     let elr = |record: &MetadataRecord| {
         matches!(record, MetadataRecord::FeatureLevel(level)
             if level.name == ELIGIBLE_LEADER_REPLICAS && level.feature_level > 0)

@@ -32,6 +32,7 @@ pub fn register_broker(
     if let Err(refusal) = check_registration(image, cluster_id, request, is_alive) {
         return Decision::unchanged(Err(refusal));
     }
+
     // In a cluster, the first heartbeat reports the cordoned directories.
     let cordoned_log_dirs = image.features.metadata_version().has_cordoned_directories().then(Vec::new);
     let record = RegisterBrokerRecord { cordoned_log_dirs, ..registration(image, request, next_offset) };
@@ -49,18 +50,21 @@ pub(crate) fn check_registration(
         let message = format!("Expected cluster ID {cluster_id}, but got cluster ID {}", request.cluster_id);
         return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
     }
+
     let other = |known: &RegisterBrokerRecord| is_alive && known.incarnation_id != request.incarnation_id;
     if image.cluster.broker(request.broker_id).is_some_and(|known| other(known)) {
         let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
                        should self-resolve once the heartbeat manager expires the broker's session.";
         return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, message));
     }
+
     if request.is_migrating_zk_broker {
         return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, "Brokers that use ZooKeeper cannot register."));
     }
     if request.broker_id < 0 {
         return invalid("The broker id must not be negative.");
     }
+
     check_witness(image, request)?;
     check_directories(image, request)?;
     for listener in request.listeners.iter() {
@@ -111,13 +115,19 @@ fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<
     if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
         return invalid("The broker does not name its levels of metadata.version.");
     }
+
     // The registration of a witness enables its feature.
-    for feature in request.features.iter().filter(|feature| ![KRAFT_VERSION, WITNESS_VERSION].contains(&&*feature.name))
-    {
+    for feature in &request.features {
+        if [KRAFT_VERSION, WITNESS_VERSION].contains(&&*feature.name) {
+            continue;
+        }
         let level = image.features.level(&feature.name);
         check_level(&feature.name, level, (feature.min_supported_version, feature.max_supported_version))?;
     }
-    image.features.iter().try_for_each(|(name, level)| check_feature(request, name, level))
+    for (name, level) in image.features.iter() {
+        check_feature(request, name, level)?;
+    }
+    Ok(())
 }
 
 fn check_feature(request: &BrokerRegistrationRequest, name: &str, level: i16) -> Result<(), Refusal> {
@@ -164,6 +174,7 @@ pub(crate) fn registration(
 ) -> RegisterBrokerRecord {
     let same = image.cluster.broker(request.broker_id).filter(|known| known.incarnation_id == request.incarnation_id);
     let version = image.features.metadata_version();
+
     let endpoint = |listener: &protocol::messages::broker_registration_request::Listener| BrokerEndpoint {
         name: listener.name.clone(),
         host: listener.host.clone(),
@@ -175,6 +186,7 @@ pub(crate) fn registration(
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,
     };
+
     RegisterBrokerRecord {
         broker_id: request.broker_id,
         incarnation_id: request.incarnation_id,

@@ -38,6 +38,7 @@ pub fn alter_client_quotas(
     if request.entries.iter().map(|entry| entry.ops.len()).sum::<usize>() > RECORDS_MAX {
         return Err(Refusal::too_many_records());
     }
+
     let mut changes = BTreeMap::new();
     for entry in &request.entries {
         let entity = entity_of(entry);
@@ -48,8 +49,9 @@ pub fn alter_client_quotas(
         };
         changes.insert(entity, change);
     }
+
     let entries = changes.iter().map(|(entity, change)| result(entity, change.as_ref().err())).collect();
-    let records = changes.into_values().flatten().flatten().filter(|_| !request.validate_only).collect();
+    let records = if request.validate_only { Vec::new() } else { changes.into_values().flatten().flatten().collect() };
     Ok(Decision { records, reply: AlterClientQuotasResponse { entries, ..Default::default() } })
 }
 
@@ -84,7 +86,11 @@ fn records(image: &Image, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<Me
     for op in ops.iter().filter(|op| !op.remove) {
         check_value(is_address, op)?;
     }
-    let is_change = |op: &&OpData| image.quotas.get(entity, &op.key) != (!op.remove).then_some(op.value);
+
+    let is_change = |op: &&OpData| {
+        let new_value = if op.remove { None } else { Some(op.value) };
+        image.quotas.get(entity, &op.key) != new_value
+    };
     Ok(ops.iter().filter(is_change).map(|op| record(entity, op)).collect())
 }
 
@@ -104,6 +110,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
             return Err(invalid(format!("Empty {kind} not supported")));
         }
     }
+
     match entity.iter().find(|(kind, _)| kind == IP) {
         None if entity.is_empty() => Err(invalid("Invalid empty client quota entity")),
         Some(_) if entity.len() > 1 => {
@@ -117,9 +124,10 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
 }
 
 fn check_value(is_address: bool, OpData { key, value, .. }: &OpData) -> Result<(), Refusal> {
-    let kind = match is_address {
-        true => (key == CONNECTION_RATE).then_some(Kind::Int),
-        false => setting(Scope::Quota, key).map(|row| row.kind),
+    let kind = if is_address {
+        (key == CONNECTION_RATE).then_some(Kind::Int)
+    } else {
+        setting(Scope::Quota, key).map(|row| row.kind)
     };
     let message = match kind {
         None => format!("Invalid configuration key {key}"),
@@ -153,6 +161,7 @@ pub fn describe_client_quotas(
 ) -> Result<DescribeClientQuotasResponse, Refusal> {
     let components = &request.components;
     check_filter(components)?;
+
     let is_selected = |entity: &QuotaEntity| {
         components.iter().all(|component| matches(component, entity))
             && (!request.strict || entity.len() == components.len())
@@ -186,6 +195,7 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
         }
         check_match(component)?;
     }
+
     if kinds.contains(IP) && kinds.len() > 1 {
         return Err(invalid(
             "Invalid entity filter component combination. IP filter component should not be used with user or clientId \

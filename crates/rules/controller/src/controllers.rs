@@ -39,6 +39,7 @@ pub fn controller_registration(
         let error_message = Some(message);
         return Decision::unchanged(ControllerRegistrationResponse { error_code, error_message, ..Default::default() });
     }
+
     let record = RegisterControllerRecord {
         controller_id: request.controller_id,
         incarnation_id: request.incarnation_id,
@@ -74,10 +75,11 @@ fn check_unregistration(context: &Context<'_>, id: i32) -> Result<(), Refusal> {
         let message = "Controllers can be unregistered only with metadata.version 4.4-IV2 or later.";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
-    let unknown = || {
-        Refusal::new(ErrorCode::ControllerIdNotRegistered, format!("Controller ID {id} is not currently registered."))
-    };
-    context.image.cluster.controller(id).map(drop).ok_or_else(unknown)
+    if context.image.cluster.controller(id).is_none() {
+        let message = format!("Controller ID {id} is not currently registered.");
+        return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, message));
+    }
+    Ok(())
 }
 
 fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), Refusal> {
@@ -88,12 +90,17 @@ fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), R
     if image.cluster.witness().is_some() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
+
     let lacks = |name: &&str| image.features.level(name) > 0 && request.features.iter().all(|it| it.name != *name);
     if let Some(feature) = RECORD_FEATURES.into_iter().find(lacks) {
         let message = format!("This node does not support {feature}. Run Yeoul on it, or disable the feature.");
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
-    request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))
+
+    for listener in &request.listeners {
+        check_security_protocol(listener.security_protocol)?;
+    }
+    Ok(())
 }
 
 fn unless_known(image: &Image, record: RegisterControllerRecord) -> Vec<MetadataRecord> {

@@ -34,10 +34,12 @@ pub fn register_copy(
         let error_code = ErrorCode::UnknownTopicOrPartition.code();
         return Decision::unchanged(ConfirmErasureResponse { error_code, ..Default::default() });
     };
+
     let known = sources(image, &target);
     let mut new = sources(image, &source);
     new.insert(&request.copy_source);
     new.retain(|name| !known.iter().any(|it| covers(it, name)) && *name != request.copy_target);
+    // A known indirect source needs a record too, because it has become a direct one.
     if image
         .configs
         .of(&target)
@@ -45,10 +47,12 @@ pub fn register_copy(
     {
         new.insert(&request.copy_source);
     }
+
     let cannot_erase = || obstacle_to_raising(image, config, ERASURE_VERSION, "erase records").is_some();
     if new.is_empty() || cannot_erase() {
         return Decision::unchanged(ConfirmErasureResponse::default());
     }
+
     let mut records = if !new.is_subset(&known) && known.union(&new).count() > SOURCES_MAX {
         let prefix = known.union(&new).copied().reduce(common_prefix).unwrap_or_default();
         vec![record(&target, &format!("{prefix}*"), Some(ConfigResource::DIRECT_SOURCE))]
@@ -58,6 +62,7 @@ pub fn register_copy(
         };
         new.into_iter().map(|name| record(&target, name, Some(value(name)))).collect()
     };
+
     // Each registration removes one of a deleted topic, so these cannot pile up.
     if let Some(deleted) = image.configs.of_type(ResourceType::COPY).find(|it| topic_name(image, it).is_none()) {
         records.extend(sources(image, deleted).into_iter().map(|name| record(deleted, name, None)));

@@ -26,12 +26,14 @@ pub fn create_partitions(
 ) -> Decision<CreatePartitionsResponse> {
     let duplicates = duplicate_names(request.topics.iter().map(|topic| &*topic.name));
     let unique = || request.topics.iter().filter(|topic| !duplicates.contains(&*topic.name));
-    if unique().map(|topic| missing_partitions(context.image, topic)).fold(0, usize::saturating_add) > PARTITIONS_MAX {
+    let total = unique().map(|topic| missing_partitions(context.image, topic)).fold(0, usize::saturating_add);
+    if total > PARTITIONS_MAX {
         let message = "Excessively large number of additional partitions per request.";
         let refusal = Refusal::new(ErrorCode::PolicyViolation, message);
         let results = request.topics.iter().map(|topic| result(&topic.name, Err(refusal.clone()))).collect();
         return Decision::unchanged(CreatePartitionsResponse { results, ..Default::default() });
     }
+
     let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     let mut results: Vec<_> = duplicates.iter().map(|name| result(name, Err(duplicate.clone()))).collect();
     let mut records = Vec::new();
@@ -39,6 +41,7 @@ pub fn create_partitions(
         let added = add_partitions(context, topic);
         results.push(result(&topic.name, added.map(|added| records.extend(added))));
     }
+
     if request.validate_only {
         records.clear();
     }
@@ -57,20 +60,21 @@ pub fn store_growths(
     let ordered: BTreeMap<&str, _> = ordered.map(|topic| (&*topic.name, topic)).collect();
     let mut settings = Vec::new();
     for result in decision.reply.results.iter_mut().filter(|result| result.error_code == 0) {
-        let Some((requested, topic)) = ordered.get(&*result.name).zip(image.topics.by_name(&result.name)) else {
-            continue;
-        };
+        let Some(requested) = ordered.get(&*result.name) else { continue };
+        let Some(topic) = image.topics.by_name(&result.name) else { continue };
+
         result.keeps_key_order = true;
         let from = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
         let step = Step { from, to: requested.count, at_ms: now_ms, delay_ms: requested.key_order_delay_ms };
-        settings.extend(Growth::of(image, topic).unwrap_or_default().settings_with(topic.id, step).map(
-            |(name, value)| {
-                let resource_type = ResourceType::TOPIC.0;
-                let resource_name = result.name.clone();
-                MetadataRecord::from(ConfigRecord { resource_type, resource_name, name: name.to_owned(), value })
-            },
-        ));
+        let growth = Growth::of(image, topic).unwrap_or_default();
+        for (name, value) in growth.settings_with(topic.id, step) {
+            let resource_type = ResourceType::TOPIC.0;
+            let resource_name = result.name.clone();
+            let record = ConfigRecord { resource_type, resource_name, name: name.to_owned(), value };
+            settings.push(MetadataRecord::from(record));
+        }
     }
+
     if !request.validate_only {
         decision.records.splice(..0, settings);
     }
@@ -109,12 +113,14 @@ fn add_partitions(
     let is_compacted = TopicRules::new(context, topic).is_compacted();
     growth::check(context.image, topic, requested.count, requested.key_order_delay_ms >= 0, is_compacted)
         .map_err(|obstacle| Refusal::new(ErrorCode::InvalidPartitions, obstacle.to_string()))?;
+
     let first_number = topic.partition_count();
     let mut partitions = match &requested.assignments {
         Some(_) => assigned(context, topic, requested)?,
         None => placed(context, topic, additional)?,
     };
     set_initial_elrs(context.image, &mut partitions, TopicRules::new(context, topic).min_insync_replicas());
+
     let numbered = (first_number..).zip(partitions);
     let record = |(number, partition): (usize, Partition)| {
         partition.to_record(topic.id, i32::try_from(number).unwrap_or(i32::MAX)).into()
@@ -136,6 +142,7 @@ fn additional(topic: &Topic, requested: &CreatePartitionsTopic) -> Result<usize,
             requested.name
         ));
     }
+
     let additional = usize::try_from(count - current).unwrap_or(usize::MAX);
     match &requested.assignments {
         Some(assignments) if assignments.len() != additional => {

@@ -44,6 +44,7 @@ fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Cr
     let allowed = |topic: &&CreatableTopic| topic.name != METADATA_TOPIC && !duplicates.contains(&*topic.name);
     let topics: Vec<&CreatableTopic> = request.topics.iter().filter(allowed).collect();
     check_partition_count(&topics, context)?;
+
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.topics.len());
     for topic in topics {
@@ -55,6 +56,7 @@ fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Cr
             return Err(Refusal::too_many_records());
         }
     }
+
     let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     results.extend(duplicates.iter().map(|name| refused(name, &duplicate)));
     if !duplicates.contains(METADATA_TOPIC) && request.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
@@ -91,12 +93,15 @@ fn create_topic(
     }
     check_collision(&topic.name, topics)?;
     check_topic_case(&topic.name, context.image, records)?;
+
     let overrides = overrides(context, topic)?;
     let tier = tiers::first_record(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;
     set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
+
     let topic_id = context.random_uuid();
     let result = created(context, topic, topic_id, &partitions, &overrides);
+
     records.push(TopicRecord { name: topic.name.clone(), topic_id }.into());
     records.extend(config_records(context.image, &topic.name, overrides));
     let numbered = (0..).zip(&partitions);
@@ -114,6 +119,7 @@ fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides,
     if !nulls.is_empty() {
         return Err(invalid(format!("Null value not supported for topic configs: {}", nulls.join(","))));
     }
+
     let settings: Overrides =
         settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
     crate::coordinator_topics::check_lookups(&topic.name, &settings).map_err(invalid)?;
@@ -133,6 +139,7 @@ fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<P
         let message = "Number of partitions was set to an invalid non-positive value.";
         return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     }
+
     let defaults = &context.config.topics;
     let count = if topic.num_partitions == -1 { defaults.partitions } else { topic.num_partitions };
     let replication_factor = if topic.replication_factor == -1 {
@@ -156,6 +163,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
     if topic.num_partitions != -1 {
         return not_default("numPartitions");
     }
+
     let invalid = |message: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, message);
     let mut partitions = BTreeMap::new();
     let mut replication_factor = None;
@@ -168,6 +176,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
         }
         check_manual(context.image, replicas, replication_factor)?;
         replication_factor = Some(replicas.len());
+
         let partition = new_partition(context.image, replicas.clone()).ok_or_else(|| {
             invalid(format!(
                 "All brokers specified in the manual partition assignment for partition {number} are fenced or in \
@@ -176,6 +185,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
         })?;
         partitions.insert(number, partition);
     }
+
     if !partitions.keys().copied().eq((0..).take(partitions.len())) {
         return Err(invalid("partitions should be a consecutive 0-based integer sequence".into()));
     }
@@ -215,6 +225,7 @@ fn created(
         config_source: row.source.code(),
         is_sensitive: row.is_sensitive,
     });
+
     let replicas = partitions.first().map_or(0, |partition| partition.replicas.len());
     CreatableTopicResult {
         name: topic.name.clone(),

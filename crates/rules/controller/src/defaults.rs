@@ -68,7 +68,8 @@ pub(crate) fn first_minimum(config: &BrokerConfig) -> Vec<MetadataRecord> {
 /// Returns the record that makes the stored minimum final, unless it is final.
 pub(crate) fn end_default_minimum(image: &Image) -> Option<MetadataRecord> {
     let marker = ConfigResource::default_minimum_marker();
-    image.configs.get(&marker, MIN_INSYNC_REPLICAS.name).is_some().then(|| minimum(marker, None))
+    let is_default = image.configs.get(&marker, MIN_INSYNC_REPLICAS.name).is_some();
+    is_default.then(|| minimum(marker, None))
 }
 
 /// Raises stored minimums of 1 after a registration.
@@ -82,12 +83,17 @@ pub(crate) fn raised_minimums(context: &Context<'_>, has_new_witness: bool) -> V
     let knows_all_files = image.cluster.nodes_without(WITNESS_VERSION).next().is_none();
     let has_spare = has_new_witness || (knows_all_files && image.cluster.brokers().count() >= REPLICAS_MAX);
     let wanted = in_any_file(context.config, &image.cluster, MINIMUM).or(has_spare.then_some(2));
+
     let is_one = |text: Option<&str>| text.map(str::trim) == Some("1");
-    let mut records = Vec::from_iter(wanted.and_then(|_| end_default_minimum(image)));
+    let mut records = Vec::new();
+    if wanted.is_some() {
+        records.extend(end_default_minimum(image));
+    }
     let may_change = has_new_witness || !records.is_empty();
     if may_change && wanted > Some(1) && is_one(image.configs.of_all_brokers().text(MIN_INSYNC_REPLICAS)) {
         records.push(minimum(ConfigResource::all_brokers(), wanted));
     }
+
     for (topic, of_file) in [
         (ConfigResource::topic("__transaction_state"), file.text(TRANSACTION_STATE_LOG_MIN_ISR)),
         (ConfigResource::topic("__share_group_state"), file.text(SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),

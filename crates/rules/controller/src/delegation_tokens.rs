@@ -56,6 +56,7 @@ pub fn create_token(
 ) -> Result<Decision<DelegationTokenRecord>, ErrorCode> {
     check_supported(context.image)?;
     let mut records = make_room(context.image, &token.owner, now_ms)?;
+
     let lifetime_ms = at_most(context.config, DELEGATION_TOKEN_MAX_LIFETIME_MS, token.lifetime_max_ms);
     let max_timestamp = now_ms.saturating_add(lifetime_ms);
     let record = DelegationTokenRecord {
@@ -79,6 +80,7 @@ fn make_room(image: &Image, owner: &Principal, now_ms: i64) -> Result<Vec<Metada
     if !is_owner_full && security.token_usage().count < TOKENS_MAX {
         return Ok(Vec::new());
     }
+
     let candidates = security.tokens().filter(|token| !is_owner_full || token.owner == owner.as_str());
     let expired = candidates.filter(|token| check_unexpired(token, now_ms).is_err());
     let removals: Vec<_> = expired.take(REMOVALS_MAX).map(|token| removal(token)).collect();
@@ -120,7 +122,10 @@ pub fn remove_expired_tokens(image: &Image, now_ms: i64) -> Decision<usize> {
 }
 
 fn check_supported(image: &Image) -> Result<(), ErrorCode> {
-    image.features.metadata_version().has_delegation_tokens().then_some(()).ok_or(ErrorCode::UnsupportedVersion)
+    if !image.features.metadata_version().has_delegation_tokens() {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    Ok(())
 }
 
 fn find<'a>(image: &'a Image, change: TokenChange<'_>) -> Result<&'a DelegationTokenRecord, ErrorCode> {
@@ -130,13 +135,18 @@ fn find<'a>(image: &'a Image, change: TokenChange<'_>) -> Result<&'a DelegationT
 }
 
 fn check_unexpired(token: &DelegationTokenRecord, now_ms: i64) -> Result<(), ErrorCode> {
-    let is_valid = now_ms <= token.expiration_timestamp.min(token.max_timestamp);
-    is_valid.then_some(()).ok_or(ErrorCode::DelegationTokenExpired)
+    if now_ms > token.expiration_timestamp.min(token.max_timestamp) {
+        return Err(ErrorCode::DelegationTokenExpired);
+    }
+    Ok(())
 }
 
 fn check_renewer(token: &DelegationTokenRecord, principal: &Principal) -> Result<(), ErrorCode> {
     let is_allowed = token.renewers.iter().chain([&token.owner]).any(|allowed| allowed == principal.as_str());
-    is_allowed.then_some(()).ok_or(ErrorCode::DelegationTokenOwnerMismatch)
+    if !is_allowed {
+        return Err(ErrorCode::DelegationTokenOwnerMismatch);
+    }
+    Ok(())
 }
 
 fn renewed_expiry(config: &BrokerConfig, period_ms: i64, now_ms: i64) -> i64 {

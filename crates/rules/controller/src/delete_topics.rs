@@ -38,13 +38,16 @@ pub fn delete_topics(
     if !context.config.topics.may_be_deleted {
         return Decision::unchanged(disabled(&references, version));
     }
+
     let mut counts: BTreeMap<&TopicReference, usize> = BTreeMap::new();
     for topic in &references {
         *counts.entry(topic).or_default() += 1;
     }
+
     let mut records = Vec::new();
     let mut responses = Vec::new();
     for topic in &references {
+        // Only the first occurrence of a reference gets a result.
         let Some(count) = counts.remove(topic) else { continue };
         match find(context, topic, count) {
             Ok(found) if is_also_referenced_otherwise(&references, found) => {
@@ -59,16 +62,11 @@ pub fn delete_topics(
             Ok(found) => {
                 records.push(RemoveTopicRecord { topic_id: found.id }.into());
                 // The records of other topics keep their schema ids, so a new `_schemas` must continue above them.
-                let highest_id = context
-                    .image
-                    .configs
-                    .of_topic(&found.name)
-                    .get(YEOUL_REGISTRY_HIGHEST_ID)
-                    .filter(|_| &*found.name == coordinator_topics::SCHEMAS);
-                records.extend(
-                    highest_id
-                        .map(|id| config_record(&found.name, YEOUL_REGISTRY_HIGHEST_ID.to_string(), id.to_string())),
-                );
+                if &*found.name == coordinator_topics::SCHEMAS
+                    && let Some(id) = context.image.configs.of_topic(&found.name).get(YEOUL_REGISTRY_HIGHEST_ID)
+                {
+                    records.push(config_record(&found.name, YEOUL_REGISTRY_HIGHEST_ID.to_string(), id.to_string()));
+                }
                 responses.push(deleted(found));
             }
             Err(refusal) => responses.push(refused(topic, &refusal)),
@@ -99,6 +97,7 @@ fn find<'a>(context: &Context<'a>, reference: &TopicReference, count: usize) -> 
         TopicReference::Name(name) => (topics.by_name(name), ErrorCode::UnknownTopicOrPartition),
         TopicReference::Id(id) => (topics.by_id(*id), ErrorCode::UnknownTopicId),
     };
+
     let message = match error {
         ErrorCode::UnknownTopicId => "This server does not host this topic ID.",
         _ => "This server does not host this topic-partition.",

@@ -47,6 +47,7 @@ pub(crate) fn end_incarnation(
         if is_replicated(partition) && (!is_clean || is_replaceable) {
             return partition.has_committed_records(id).then_some(Cause::UncleanShutdown(id));
         }
+
         let leaves = is_replicated(partition) || lacks_directory;
         (leaves && partition.isr.contains(&id)).then_some(Cause::Offline(id))
     });
@@ -63,9 +64,8 @@ pub fn unregister_broker(
     let cluster = &context.image.cluster;
     let unknown =
         || Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker_id} is not currently registered"));
-    let broker = match witness::check_unregistration(context.image, broker_id)
-        .and(cluster.broker(broker_id).ok_or_else(unknown))
-    {
+    let checked = witness::check_unregistration(context.image, broker_id);
+    let broker = match checked.and_then(|()| cluster.broker(broker_id).ok_or_else(unknown)) {
         Ok(broker) => broker,
         Err(refusal) => {
             let error_code = refusal.error.code();
@@ -73,6 +73,7 @@ pub fn unregister_broker(
             return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
         }
     };
+
     let feature = (cluster.witness() == Some(broker_id)).then(|| witness::feature_record(false));
     let cause = Cause::Offline(broker_id);
     let changes = change_partitions(context, Index::Broker(broker_id), |_, partition| {

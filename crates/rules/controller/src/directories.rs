@@ -44,6 +44,7 @@ pub fn assign_replicas_to_dirs(
     if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
         return refused(refusal.error);
     }
+
     let mut draft = Draft::new(context);
     let of_directory = |directory: &requested::DirectoryData| {
         let topics =
@@ -73,6 +74,7 @@ pub fn assignment_request(
     mut assignments: Vec<Assignment>,
 ) -> AssignReplicasToDirsRequest {
     assignments.sort_by_key(|assignment| (assignment.directory, assignment.topic_id));
+
     let topic = |same: &[Assignment]| requested::TopicData {
         topic_id: same[0].topic_id,
         partitions: same
@@ -95,12 +97,9 @@ fn assign(context: &Context<'_>, broker_id: i32, assignment: &Assignment) -> Res
     if !partition.replicas.contains(&broker_id) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let causes = [Cause::Directory(broker_id, directory)].into_iter().chain(loss(
-        context.image,
-        partition,
-        broker_id,
-        directory,
-    ));
+
+    let loss = loss(context.image, partition, broker_id, directory);
+    let causes = [Cause::Directory(broker_id, directory)].into_iter().chain(loss);
     let rules = TopicRules::new(context, topic);
     Ok(causes.filter_map(|cause| rules.change(number, partition, cause)).map(Into::into).collect())
 }
@@ -111,10 +110,11 @@ fn loss(image: &Image, partition: &Partition, broker_id: i32, directory: Uuid) -
     if !is_online(directory) {
         return Some(Cause::Offline(broker_id));
     }
+
     // A broker cannot copy a replica from an offline directory, so the new replica may be empty.
     let is_new = !is_online(partition.directory_of(broker_id));
-    (is_new && is_replicated(partition) && partition.elr.contains(&broker_id))
-        .then_some(Cause::UncleanShutdown(broker_id))
+    let may_lack_records = is_new && is_replicated(partition) && partition.elr.contains(&broker_id);
+    may_lack_records.then_some(Cause::UncleanShutdown(broker_id))
 }
 
 /// Sets the online log directories of a broker. Its replicas in other directories lose their leadership and leave the
@@ -137,6 +137,7 @@ pub(crate) fn take_offline(context: &Context<'_>, broker: &RegisterBrokerRecord,
     });
     let mut records: Vec<_> = changes.collect();
     let count = records.len();
+
     // An empty list means no change. A broker without online directories stops.
     if broker.log_dirs.iter().any(|id| !online.contains(id)) && !online.is_empty() {
         records.push(BrokerRegistrationChangeRecord { log_dirs: online.to_vec(), ..change_of(broker) }.into());
@@ -162,6 +163,9 @@ pub fn cordon_directories(
 pub(crate) fn cordon(image: &Image, broker: &RegisterBrokerRecord, cordoned: &[Uuid]) -> Option<MetadataRecord> {
     let is_supported = image.features.metadata_version().has_cordoned_directories();
     let is_known = broker.cordoned_log_dirs.as_ref().map(BTreeSet::from_iter) == Some(BTreeSet::from_iter(cordoned));
-    let record = || BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned.to_vec()), ..change_of(broker) };
-    (is_supported && !is_known).then(|| record().into())
+    if !is_supported || is_known {
+        return None;
+    }
+
+    Some(BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned.to_vec()), ..change_of(broker) }.into())
 }

@@ -33,7 +33,9 @@ impl DiskHealth {
 
     /// Notes for how long the oldest write or probe has been waiting. Each relapse doubles the probation.
     pub fn observe(&mut self, now_ms: i64, stall_ms: i64) {
-        if self.is_hanging(if self.hangs { 4 * stall_ms } else { stall_ms }) {
+        // During the probation, a quarter of the limit already counts as a fault.
+        let stall_ms = if self.hangs { 4 * stall_ms } else { stall_ms };
+        if self.is_hanging(stall_ms) {
             self.probation.restart(now_ms, PROBATION_MIN_MS);
         }
         self.hangs = self.probation.lasts(now_ms);

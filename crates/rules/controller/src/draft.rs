@@ -24,6 +24,7 @@ impl<'a> Draft<'a> {
             debug_assert!(applied.is_ok(), "the record was decided for this image");
         }
         self.applied = self.records.len();
+
         // A step cannot draw random numbers through a shared reference.
         let decision = decide(&Context { image: &self.image, config: self.config, random: &mut || 0 });
         self.records.extend(decision.records);

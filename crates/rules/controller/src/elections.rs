@@ -44,6 +44,7 @@ pub fn elect_leaders(
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
     };
+
     let mut records = Vec::new();
     let mut result_of = |topic: &str, partition_id: i32| {
         let elected = elect_leader(context, topic, partition_id, election);
@@ -91,6 +92,7 @@ fn elect_leader(
     let partition = topic
         .partition(partition_id)
         .ok_or_else(|| unknown(format!("No such partition as {}-{partition_id}", topic.name)))?;
+
     let is_preferred = election == Cause::PreferredElection;
     // A partition with one replica keeps its fenced leader, but clients see no leader.
     let is_away = !is_replicated(partition) && !context.image.cluster.is_active(partition.leader);
@@ -99,7 +101,11 @@ fn elect_leader(
         let message = "Leader election not needed for topic partition.";
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
     }
-    let cause = empty_leader(context.image, partition).filter(|_| !is_preferred).map_or(election, Cause::EmptyLeader);
+
+    let cause = match empty_leader(context.image, partition) {
+        Some(leader) if !is_preferred => Cause::EmptyLeader(leader),
+        _ => election,
+    };
     match TopicRules::new(context, topic).change(partition_id, partition, cause) {
         Some(change) if partition.replicas.contains(&change.leader) => Ok(change),
         _ if is_preferred => {
@@ -120,10 +126,9 @@ pub fn empty_leader(image: &Image, partition: &Partition) -> Option<i32> {
     let cluster = &image.cluster;
     let is_lost =
         |id: &i32| cluster.broker(*id).is_none() || !cluster.is_directory_online(*id, partition.directory_of(*id));
-    partition
-        .replicas
-        .iter()
-        .copied()
-        .find(|id| cluster.is_active(*id))
-        .filter(|_| partition.replicas.iter().all(is_lost))
+    if !partition.replicas.iter().all(is_lost) {
+        return None;
+    }
+
+    partition.replicas.iter().copied().find(|id| cluster.is_active(*id))
 }

@@ -58,22 +58,30 @@ fn accept(
 ) -> Result<Decision<EraseRecordsResponse>, Refusal> {
     let image = context.image;
     if let Some(known) = image.erasures.get(request.erasure_id) {
-        return check_repetition(&known.request, request).map(|()| Decision::unchanged(acceptance(context, request)));
+        check_repetition(&known.request, request)?;
+        return Ok(Decision::unchanged(acceptance(context, request)));
     }
+
     let topic = check_request(image, request)?;
     let dead_letter_topics = crate::copies::remaining_copies(image, request);
     let request = &EraseRecordsRequest { dead_letter_topics, ..request.clone() };
     check_nodes(image, context.config)?;
     room::check_erasure(image, requester, request)?;
+
     let reply = acceptance(context, request);
     if request.validate_only {
         return Ok(Decision::unchanged(reply));
     }
+
     let record = ErasureRecord { waits_for_table: reply.has_table, ..new_record(image, request, requester, now_ms) };
     let places = change(&record, first_places(image, &record), None);
-    let level = FeatureLevelRecord { name: ERASURE_VERSION.to_owned(), feature_level: 1 };
-    let records = reply.raised_feature.then(|| level.into()).into_iter().chain([record.into(), places]);
-    Ok(Decision { records: records.chain(new_epochs(topic, &request.entries)).collect(), reply })
+    let mut records: Vec<MetadataRecord> = Vec::new();
+    if reply.raised_feature {
+        records.push(FeatureLevelRecord { name: ERASURE_VERSION.to_owned(), feature_level: 1 }.into());
+    }
+    records.extend([record.into(), places]);
+    records.extend(new_epochs(topic, &request.entries));
+    Ok(Decision { records, reply })
 }
 
 fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
@@ -98,8 +106,10 @@ pub fn offsets_to_check(image: &Image, request: &EraseRecordsRequest) -> Result<
         return Ok(highest);
     }
     if let Some(known) = image.erasures.get(request.erasure_id) {
-        return check_repetition(&known.request, request).map(|()| highest);
+        check_repetition(&known.request, request)?;
+        return Ok(highest);
     }
+
     let topic = check_request(image, request)?;
     for entry in request.entries.iter().filter(|entry| entry.key_hash.is_zero()) {
         let current_epoch = topic.partition(entry.partition).map(|known| known.leader_epoch);
@@ -125,6 +135,7 @@ pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<M
         dead_letter_topics: old.dead_letter_topics.clone(),
         ..Default::default()
     };
+
     let restored = context.image.tiers.id().map(crate::restored_generation);
     if context.image.erasures.get(erasure_id).is_none() && context.image.tiers.generation(topic_id) != restored {
         return invalid("Only a restored topic can import an erasure.");
@@ -149,14 +160,12 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
     let configs = &context.image.configs;
     let resource = ConfigResource::topic(&request.topic_name);
     let overrides = configs.of(&resource).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+
+    let topic = context.image.topics.by_name(&request.topic_name);
     EraseRecordsResponse {
         raised_feature: context.image.features.level(ERASURE_VERSION) == 0,
         is_compacted: TopicConfig::resolve(context.config, &overrides).cleanup_policy.compact,
-        is_backed_up: context
-            .image
-            .topics
-            .by_name(&request.topic_name)
-            .is_some_and(|it| context.image.tiers.is_backed_up(it.id)),
+        is_backed_up: topic.is_some_and(|topic| context.image.tiers.is_backed_up(topic.id)),
         has_table: configs.of_topic(&request.topic_name).get(YEOUL_TABLE_ENABLE) == Some(true)
             || !locations(context.image, &request.topic_name).is_empty(),
         ..Default::default()
@@ -196,10 +205,12 @@ fn new_location<'a>(
     let is_printable = (1..=LOCATION_BYTES_MAX).contains(&location.len()) && !location.contains(char::is_control);
     let has_room = requester.room(LOCATIONS_MAX, known.iter().map(|(_, principal)| (principal.as_str(), 1))) > 0;
     let name = if is_printable && has_room { location } else { FURTHER_LOCATIONS };
+
     if known.iter().any(|(it, _)| it == location || it == name) {
         return Ok(None);
     }
-    room::check_table(image, requester, topic, name).map(|()| Some(name))
+    room::check_table(image, requester, topic, name)?;
+    Ok(Some(name))
 }
 
 fn refused(Refusal { error, message }: Refusal) -> Decision<ConfirmErasureResponse> {
@@ -271,13 +282,13 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
 }
 
 fn check_repetition(known: &ErasureRecord, request: &EraseRecordsRequest) -> Result<(), Refusal> {
-    match known.topic_id == request.topic_id
+    let is_same = known.topic_id == request.topic_id
         && known.topic_name == request.topic_name
-        && known.entries == request.entries
-    {
-        true => Ok(()),
-        false => invalid(format!("Erasure {} exists with other records. Use a new id.", known.erasure_id)),
+        && known.entries == request.entries;
+    if !is_same {
+        return invalid(format!("Erasure {} exists with other records. Use a new id.", known.erasure_id));
     }
+    Ok(())
 }
 
 fn check_form(request: &EraseRecordsRequest) -> Result<(), Refusal> {
@@ -339,6 +350,7 @@ fn new_record(image: &Image, request: &EraseRecordsRequest, requester: Requester
     let passed_groups = cut_list(&request.passed_groups, bytes_max);
     let dead_letter_topics = cut_list(&request.dead_letter_topics, bytes_max);
     let is_uncut = passed_groups == request.passed_groups && dead_letter_topics == request.dead_letter_topics;
+
     ErasureRecord {
         erasure_id: request.erasure_id,
         topic_id: request.topic_id,
@@ -359,11 +371,14 @@ fn cut(text: &str) -> String {
 }
 
 fn cut_list(names: &[String], bytes_max: usize) -> Vec<String> {
-    let fitting = names.iter().scan(bytes_max, |room, name| {
-        *room = room.checked_sub(room::name_bytes(name))?;
-        Some(name.clone())
-    });
-    fitting.collect()
+    let mut room_left = bytes_max;
+    let mut fitting = Vec::new();
+    for name in names {
+        let Some(rest) = room_left.checked_sub(room::name_bytes(name)) else { break };
+        room_left = rest;
+        fitting.push(name.clone());
+    }
+    fitting
 }
 
 /// A node without a replica must confirm too, because it can have a former replica.
@@ -422,10 +437,11 @@ fn tier_after(
     if request.tier_partitions.is_empty() && !reported.is_pending() {
         return open.is_empty().then(|| ErasurePlace { keeps_versions: request.keeps_versions, ..reported.clone() });
     }
+
     let rewritten = BTreeSet::from_iter(&request.tier_partitions);
     let pending_partitions = open.iter().copied().filter(|number| !rewritten.contains(number)).collect();
-    Some(ErasurePlace { pending_partitions, obstacle: reported.obstacle.clone(), ..known.clone() })
-        .filter(|it| it != known)
+    let place = ErasurePlace { pending_partitions, obstacle: reported.obstacle.clone(), ..known.clone() };
+    (place != *known).then_some(place)
 }
 
 /// Returns the brokers to which the affected partitions are assigned.
@@ -463,6 +479,7 @@ fn confirmation(
     let reported = reported_place(image, request, requester.principal, now_ms);
     let ids = BTreeSet::from_iter(&request.erasure_ids);
     let erasures = Vec::from_iter(ids.into_iter().filter_map(|id| image.erasures.get(*id)));
+
     let mut records = Vec::new();
     let mut text_bytes = 0;
     for erasure in &erasures {
@@ -472,14 +489,18 @@ fn confirmation(
             _ => is_news(erasure, &reported).then(|| reported.clone()),
         };
         let Some(place) = place else { continue };
+
         text_bytes += place.obstacle.len() + room::list_bytes(&place.strays);
         if text_bytes > CONFIRMATION_BYTES_MAX {
             let count = ConfirmErasureRequest::ERASURES_AT_ONCE;
             return invalid(format!("The confirmation is too large. Send it for {count} erasures at a time."));
         }
-        let completed_ms = erasure.completed_ms.filter(|_| !place.is_pending());
+
+        // A pending place opens a completed erasure again.
+        let completed_ms = if place.is_pending() { None } else { erasure.completed_ms };
         records.push(change(&erasure.request, vec![place], completed_ms));
     }
+
     if reveals_table(&reported, &request.location) {
         records.extend(reveal_location(image, &erasures, &request.location, requester)?);
     }
@@ -516,6 +537,7 @@ fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, locati
     if !(is_news(erasure, &place) || (was_overlooked && reveals_table(&place, location))) {
         return None;
     }
+
     if place.state == ErasurePlace::ERASED && !place.is_confirmed_at(location) {
         // A lake can confirm before it registers. If its hash drops out, it confirms again.
         place.confirmed_locations.insert(0, ErasurePlace::location_hash(location));
@@ -528,16 +550,21 @@ fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, locati
             None => pending_table(place.confirmed_locations),
         };
     }
+
     (known != Some(&place)).then_some(place)
 }
 
 fn forget_location(image: &Image, request: &ConfirmErasureRequest) -> Result<Option<MetadataRecord>, Refusal> {
-    let id = request.erasure_ids.first().filter(|_| request.skips_table && !request.location.is_empty());
-    let Some(topic) = id.and_then(|id| Some(&image.erasures.get(*id)?.request.topic_name)) else { return Ok(None) };
-    match locations(image, topic).contains(&request.location) {
-        true => Ok(Some(location_record(topic, &request.location, None))),
-        false => invalid(format!("Topic {topic} has no table at this location. Copy the location from the receipt.")),
+    if !request.skips_table || request.location.is_empty() {
+        return Ok(None);
     }
+    let Some(erasure) = request.erasure_ids.first().and_then(|id| image.erasures.get(*id)) else { return Ok(None) };
+
+    let topic = &erasure.request.topic_name;
+    if !locations(image, topic).contains(&request.location) {
+        return invalid(format!("Topic {topic} has no table at this location. Copy the location from the receipt."));
+    }
+    Ok(Some(location_record(topic, &request.location, None)))
 }
 
 fn check_confirmation(image: &Image, request: &ConfirmErasureRequest) -> Result<(), Refusal> {
@@ -563,6 +590,7 @@ fn reported_place(image: &Image, request: &ConfirmErasureRequest, principal: &st
         (false, "") => (ErasurePlace::ERASED, now_ms, String::new()),
         (false, obstacle) => (ErasurePlace::PENDING, -1, cut(obstacle)),
     };
+
     let strays = if request.node_id >= 0 { cut_strays(image, &request.strays) } else { Vec::new() };
     let is_witness = image.cluster.witness() == Some(request.node_id);
     ErasurePlace { node_id: request.node_id, is_witness, state, time_ms, obstacle, strays, ..Default::default() }
@@ -571,7 +599,9 @@ fn reported_place(image: &Image, request: &ConfirmErasureRequest, principal: &st
 fn cut_strays(image: &Image, all: &[String]) -> Vec<String> {
     let mut strays = cut_list(all, room::list_bytes_max(image, Requester::NODE, all));
     let omitted = all.len() - strays.len();
-    strays.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    if omitted > 0 {
+        strays.push(format!("and {omitted} more"));
+    }
     strays
 }
 
@@ -627,7 +657,10 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
         if kept::needs(image, erasure) {
             return Some(format!("A restore of a kept copy needs erasure {id}. See `yeoul storage deleted`."));
         }
-        let broker = unchecked_replica(image, erasure).filter(|_| !is_unsafe)?;
+        if is_unsafe {
+            return None;
+        }
+        let broker = unchecked_replica(image, erasure)?;
         Some(format!(
             "The unregistered broker {broker} is still a replica, and could bring back the records of erasure {id}. \
              Reassign its partitions, or add --unsafe if its disk is destroyed."
@@ -652,6 +685,7 @@ pub fn describe_erasure(
         }
         _ => ErasurePlace { obstacle: obstacle(image, place), ..place.clone() },
     };
+
     let request = ErasureRecord {
         topic_name: known.topic_name.clone(),
         principal: known.principal.clone(),
@@ -684,6 +718,7 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
     } else {
         (format!(" for `{names}`"), " --forget-location LOCATION")
     };
+
     if place.obstacle.is_empty() || locations(image, topic).len() > 1 {
         let stop = if place.obstacle.is_empty() { "" } else { ". " };
         place.obstacle += &format!(
@@ -693,6 +728,7 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
              `yeoul erase --bootstrap-server BROKER --status {id} --skip-table{forget}`."
         );
     }
+
     for (location, principal) in registrations(image, topic).iter().filter(|(it, _)| missing.contains(it)) {
         let stop = if place.obstacle.ends_with('.') { "" } else { "." };
         let table = if shows_paths && missing.len() > 1 { format!("`{location}`") } else { "The table".to_owned() };

@@ -99,6 +99,7 @@ impl FailureDetector {
         if controller == self.node_id {
             return self.choose_suspects(image);
         }
+
         let is_unanswered = *self.quiet_rounds.entry(controller).or_default() >= UNANSWERED_ROUNDS;
         if is_unanswered && is_unfenced(image, controller) && is_unfenced(image, self.node_id) {
             self.probes.entry(controller).or_default();
@@ -108,10 +109,13 @@ impl FailureDetector {
     fn choose_suspects(&mut self, image: &Image) {
         let others = || unfenced(image).filter(|id| *id != self.node_id);
         self.quiet_rounds = others().map(|id| (id, self.quiet_rounds(id))).collect();
+
         let quiet = Vec::from_iter(others().filter(|id| self.quiet_rounds(*id) >= SUSPECT_ROUNDS));
-        let suspects = quiet.iter().filter(|_| quiet.len() <= SUSPECTS_MAX);
-        self.suspects = suspects.map(|id| (*id, peers(image, *id, self.node_id))).collect();
+        let suspects: &[i32] = if quiet.len() <= SUSPECTS_MAX { &quiet } else { &[] };
+        self.suspects = suspects.iter().map(|id| (*id, peers(image, *id, self.node_id))).collect();
         self.reports.retain(|(suspect, peer)| self.suspects.contains_key(suspect) && !quiet.contains(peer));
+
+        // The controller can be a peer too, and then probes like the others.
         self.probe(&self.suspects_for(self.node_id));
         self.note_report(self.node_id, &self.missed());
     }
@@ -124,7 +128,10 @@ impl FailureDetector {
     /// Handles a ping with the brokers that its sender misses.
     /// Returns the brokers to probe, or `None` unless this node is the controller.
     pub fn received(&mut self, sender: i32, missed: &[i32]) -> Option<Vec<i32>> {
-        self.controller.filter(|id| *id == self.node_id)?;
+        if self.controller != Some(self.node_id) {
+            return None;
+        }
+
         self.heard(sender);
         self.note_report(sender, missed);
         Some(self.suspects_for(sender))
@@ -132,10 +139,11 @@ impl FailureDetector {
 
     fn note_report(&mut self, peer: i32, missed: &[i32]) {
         for suspect in self.suspects_for(peer) {
-            match missed.contains(&suspect) {
-                true => self.reports.insert((suspect, peer)),
-                false => self.reports.remove(&(suspect, peer)),
-            };
+            if missed.contains(&suspect) {
+                self.reports.insert((suspect, peer));
+            } else {
+                self.reports.remove(&(suspect, peer));
+            }
         }
     }
 
@@ -177,9 +185,11 @@ impl FailureDetector {
     /// The leader for which the quorum must not wait. `None` if the operator has chosen timeouts for the quorum.
     pub fn silent_controller(&self, config: &BrokerConfig) -> Option<i32> {
         let timeouts = [CONTROLLER_QUORUM_FETCH_TIMEOUT_MS, CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS];
-        let silent =
-            self.controller.filter(|id| (SILENT_ROUNDS..=ELECTION_ROUNDS_MAX).contains(&self.quiet_rounds(*id)));
-        silent.filter(|_| !timeouts.into_iter().any(|key| config.values().is_set(key)))
+        if timeouts.into_iter().any(|key| config.values().is_set(key)) {
+            return None;
+        }
+
+        self.controller.filter(|id| (SILENT_ROUNDS..=ELECTION_ROUNDS_MAX).contains(&self.quiet_rounds(*id)))
     }
 
     fn quiet_rounds(&self, node_id: i32) -> u32 {

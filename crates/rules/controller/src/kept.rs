@@ -32,9 +32,12 @@ pub fn kept_retention_ms(image: &Image, config: &BrokerConfig, topic: &Topic) ->
 
 /// The request that ends a backup can also set its retention, which `after` then has.
 fn retention_ms(before: &Image, after: &Image, config: &BrokerConfig, topic: &Topic) -> i64 {
+    if before.tiers.generation(topic.id).is_none() {
+        return 0;
+    }
+
     let own = |image: &Image| image.configs.of_topic(&topic.name).get(YEOUL_BACKUP_DELETED_RETENTION_MS);
     match own(after).or(own(before)) {
-        _ if before.tiers.generation(topic.id).is_none() => 0,
         Some(own) => own,
         None if before.tiers.is_backed_up(topic.id) || backups::is_enabled(before, &topic.name) => {
             let of_cluster = after.configs.of_all_brokers().get(broker::YEOUL_BACKUP_DELETED_RETENTION_MS);
@@ -56,22 +59,26 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
     if ended.is_empty() {
         return decided;
     }
+
     let mut after = image.clone();
     for record in decided.iter().filter(|it| matches!(it, MetadataRecord::Config(_))) {
         after.apply(record, &mut Delta::default()).expect("a ConfigRecord always applies");
     }
+
     let mut records = Vec::new();
     for (topic, is_removed) in ended {
         // An absent broker can still have the logs of a deleted topic, so no further restore may use its id.
         if is_removed && let Ok((deletion, origin)) = find(image, topic.id) {
             records.push(record(deletion, KeptTopic { new_topic_id: context.random_uuid(), ..origin.clone() }));
         }
+
         let retention_ms = retention_ms(image, &after, context.config, topic);
         let Some(generation) = image.tiers.generation(topic.id) else { continue };
         let mut deletion = TierDeletionRecord { topic_id: topic.id, generation, ..Default::default() };
         if !is_removed && was_restored(image, &deletion) {
             deletion.filled_partitions = Some(filled_partitions(image, topic));
         }
+
         let is_needed = !is_removed && image.tiers.is_backed_up(topic.id) && has_absent_candidate(topic);
         if retention_ms > 0 || is_needed {
             let kept = KeptTopic {
@@ -85,6 +92,7 @@ pub fn keep_copies(context: &mut Context<'_>, decided: Vec<MetadataRecord>, now_
             records.push(deletion.into());
         }
     }
+
     records.extend(decided);
     records
 }
@@ -134,13 +142,17 @@ pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<Str
     if restored().any(has_absent_candidate) {
         return Some("An eligible replica of a restored topic is out of sync. See `yeoul status`.".to_owned());
     }
+    if is_unsafe {
+        return None;
+    }
+
     let name = &restored().next()?.name;
     let advice = format!(
         "Topic {name} was restored, and only this feature keeps an empty replica from leading it. Check that \
          `yeoul log-dirs --bootstrap-server BROKER --describe` shows the records of each restored topic on all its \
          replicas. Then add `--unsafe`."
     );
-    (!is_unsafe).then_some(advice)
+    Some(advice)
 }
 
 fn contents(image: &Image, topic: &Topic) -> KeptTopic {
@@ -148,6 +160,7 @@ fn contents(image: &Image, topic: &Topic) -> KeptTopic {
         leader_epoch: it.leader_epoch,
         pointer: image.tiers.pointer(topic.id, number).cloned().unwrap_or_default(),
     }));
+
     let own = ConfigResource::topic(&*topic.name);
     let copy = ConfigResource::copy(topic.id);
     let sources = image.configs.of(&copy).map(|(name, value)| RestoredSetting {
@@ -156,6 +169,7 @@ fn contents(image: &Image, topic: &Topic) -> KeptTopic {
     });
     let setting =
         |(name, value): (&str, &str)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false };
+
     let replicas = topic.partitions().map(|(_, it)| it.target_replicas().len()).max().unwrap_or(1);
     KeptTopic {
         name: topic.name.to_string(),
@@ -269,10 +283,12 @@ pub(crate) fn check_restore(image: &Image, request: &RestoreTierRequest) -> Resu
         let message = "A topic has this name, and a restore never overwrites. Choose another name with `--as NAME`.";
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
     }
+
     let is_own = |it: &Erasure| it.request.topic_id == deletion.topic_id;
     if image.erasures.iter().any(|it| is_own(it) && !request.applied_erasures.contains(&it.request.erasure_id)) {
         return Err(Refusal::new(ErrorCode::InvalidRequest, "Records were erased meanwhile. Repeat the command."));
     }
+
     let waiting = image
         .erasures
         .iter()
@@ -354,7 +370,10 @@ pub(crate) fn other_copies(image: &Image, topic: &str) -> Option<ErasurePlace> {
         ));
     }
 
-    (!sentences.is_empty()).then(|| ErasurePlace {
+    if sentences.is_empty() {
+        return None;
+    }
+    Some(ErasurePlace {
         node_id: ErasurePlace::OTHER_COPIES,
         state: ErasurePlace::NOT_CHECKED,
         obstacle: sentences.join(" "),

@@ -63,12 +63,16 @@ impl RecentMoves {
             let reason = MoveReason::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
             let names_successor = !proposal.new_isr_with_epochs.is_empty();
             let key = (rules.topic.id, proposal.partition_index, names_successor);
+
             let is_limited = reason != MoveReason::LacksRecords;
             if is_limited && self.0.get(&key).is_some_and(|at_ms| now_ms - at_ms < MOVE_INTERVAL_MS) {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
+
             let decision = move_leader(rules, old, request.broker_id, reason, proposal)?;
-            self.0.extend(is_limited.then_some((key, now_ms)));
+            if is_limited {
+                self.0.insert(key, now_ms);
+            }
             Ok(decision)
         })
     }
@@ -91,6 +95,7 @@ fn move_leader(
     check_epochs(old, proposal)?;
     let wanted = proposal.new_isr_with_epochs.first().map(|member| member.broker_id);
     let leader = successor(rules, old, sender, reason, wanted).ok_or(ErrorCode::EligibleLeadersNotAvailable)?;
+
     let change = rules.change(proposal.partition_index, old, Cause::Move(reason, leader));
     let change = change.ok_or(ErrorCode::UnknownServerError)?;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -104,9 +109,12 @@ fn successor(
     reason: MoveReason,
     wanted: Option<i32>,
 ) -> Option<i32> {
+    if old.leader == NO_LEADER {
+        return None;
+    }
+
     let mut others = online_followers(rules.image, old);
     match reason {
-        _ if old.leader == NO_LEADER => None,
         MoveReason::LacksRecords => others.find(|id| *id == sender && old.has_committed_records(sender)),
         _ if !old.replicas.contains(&sender) => None,
         MoveReason::Unreachable => {

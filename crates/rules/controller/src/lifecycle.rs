@@ -98,22 +98,30 @@ impl Lifecycle {
     /// The time of the next request. `None` while a request is in flight, and after the last request.
     pub fn next_request_ms(&self) -> Option<i64> {
         let has_ended = matches!(self.state, BrokerState::ShuttingDown | BrokerState::Failed(_));
-        (!self.is_in_flight && !has_ended).then_some(if self.has_news { 0 } else { self.due_ms })
+        if self.is_in_flight || has_ended {
+            return None;
+        }
+        Some(if self.has_news { 0 } else { self.due_ms })
     }
 
     /// Returns the request that is due. `metadata_offset` is the offset of the last record in the broker's image,
     /// inclusive. The records of an open metadata transaction do not count.
     pub fn next_request(&mut self, metadata_offset: i64, now_ms: i64) -> Option<LifecycleRequest> {
-        self.next_request_ms().filter(|due_ms| *due_ms <= now_ms)?;
+        if self.next_request_ms()? > now_ms {
+            return None;
+        }
+
         self.is_in_flight = true;
         self.has_news = false;
+
         // A heartbeat follows each repeated registration, so that the session survives if the controller rejects them.
         let repeats = self.lacks_directories && self.follows_heartbeat && self.state == BrokerState::Running;
-        let broker_epoch = self.broker_epoch.filter(|_| !repeats);
+        let broker_epoch = if repeats { None } else { self.broker_epoch };
         self.follows_heartbeat = broker_epoch.is_some();
         let Some(broker_epoch) = broker_epoch else {
             return Some(LifecycleRequest::Registration(self.registration.clone()));
         };
+
         Some(LifecycleRequest::Heartbeat(BrokerHeartbeatRequest {
             broker_id: self.registration.broker_id,
             broker_epoch,
@@ -143,6 +151,7 @@ impl Lifecycle {
         if response.error_code != ErrorCode::None.code() {
             return self.retry(ErrorCode::from(response.error_code), now_ms);
         }
+
         self.state = match self.state {
             BrokerState::Starting | BrokerState::Recovery if !response.is_fenced => BrokerState::Running,
             BrokerState::Starting if response.is_caught_up => BrokerState::Recovery,
@@ -150,7 +159,8 @@ impl Lifecycle {
             state => state,
         };
         let waits = matches!(self.state, BrokerState::Starting | BrokerState::PendingControlledShutdown);
-        self.succeed(now_ms + if waits { RETRY_MS.min(self.interval_ms) } else { self.interval_ms });
+        let pause_ms = if waits { RETRY_MS.min(self.interval_ms) } else { self.interval_ms };
+        self.succeed(now_ms + pause_ms);
     }
 
     /// The connection closed or could not be opened, a request timed out, or another controller is active.
@@ -192,7 +202,8 @@ impl Lifecycle {
 
     /// While a disk hangs, the heartbeats ask the controller to fence this broker.
     pub fn set_hanging_disk(&mut self, hangs: bool) {
-        self.has_news |= std::mem::replace(&mut self.has_hanging_disk, hangs) != hangs;
+        self.has_news |= self.has_hanging_disk != hangs;
+        self.has_hanging_disk = hangs;
     }
 
     /// Sets the directories of `cordoned.log.dirs`. Heartbeats then need version 2.

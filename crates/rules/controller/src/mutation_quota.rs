@@ -46,7 +46,8 @@ pub fn limit_created_partitions(
     let mut rejected = BTreeSet::new();
     for result in decision.reply.results.iter_mut().filter(|result| result.error_code == 0) {
         let Some((topic, count)) = image.topics.by_name(&result.name).zip(counts.get(&*result.name)) else { continue };
-        if !admit(usize::try_from(*count).unwrap_or(0).saturating_sub(topic.partition_count())) {
+        let added = usize::try_from(*count).unwrap_or(0).saturating_sub(topic.partition_count());
+        if !admit(added) {
             rejected.insert(topic.id);
             result.error_code = EXCEEDED.code();
             result.error_message = Some(MESSAGE.to_owned());
@@ -63,7 +64,8 @@ pub fn limit_deleted_topics(
 ) {
     let mut rejected = BTreeSet::new();
     for result in decision.reply.responses.iter_mut().filter(|result| result.error_code == 0) {
-        if image.topics.by_id(result.topic_id).is_some_and(|topic| !admit(topic.partition_count())) {
+        let Some(topic) = image.topics.by_id(result.topic_id) else { continue };
+        if !admit(topic.partition_count()) {
             rejected.insert(result.topic_id);
             result.error_code = EXCEEDED.code();
             result.error_message = Some(MESSAGE.to_owned());

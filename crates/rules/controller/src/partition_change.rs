@@ -86,12 +86,14 @@ impl<'a> TopicRules<'a> {
     /// Returns the record that changes a partition, or `None` if the partition stays as it is.
     pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
         let mut new = requested(self.image, old, cause);
+        // With two brokers in sync, the witness leaves the ISR.
         if has_two_brokers(&new) {
             new.isr = new.brokers_in_sync().collect();
         }
         if matches!(cause, Cause::Proposal(..) | Cause::Reassignment(_)) && new.is_reassigning() {
             self.complete_reassignment(&mut new);
         }
+
         if !matches!(cause, Cause::Directory(..)) {
             new.elr = self.eligible_replicas(old, &new, cause);
             self.elect(&mut new, cause);
@@ -100,6 +102,7 @@ impl<'a> TopicRules<'a> {
             replace_removed_last_leader(&mut new);
             assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is not in sync: {new:?}");
         }
+
         (new != *old).then(|| self.record(number, old, new))
     }
 
@@ -122,6 +125,7 @@ impl<'a> TopicRules<'a> {
         if !has_elr || self.has_min_isr(new) {
             return Vec::new();
         }
+
         let has_lost_records = |id: i32| match cause {
             Cause::UncleanShutdown(broker_id) => id == broker_id,
             // A witness usually lacks only uncommitted records.
@@ -131,11 +135,13 @@ impl<'a> TopicRules<'a> {
         let is_complete = |id: &i32| {
             old.has_committed_records(*id) && self.image.cluster.is_assigned(old, *id) && !has_lost_records(*id)
         };
+
         let candidates = self.image.cluster.replicas_and_witness(new);
         let is_needed = |id: &i32| new.replicas.contains(id) || !has_two_brokers(new);
         let mut elr: Vec<i32> =
             candidates.filter(|id| is_complete(id) && is_needed(id) && !new.isr.contains(id)).collect();
         elr.sort_unstable();
+        // The same members in another order must not count as a change.
         if elr.len() == old.elr.len() && contains_all(&old.elr, &elr) { old.elr.clone() } else { elr }
     }
 
@@ -169,7 +175,7 @@ impl<'a> TopicRules<'a> {
     /// Finds a broker with all committed records.
     fn clean_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
         let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
-        let preferred = new.replicas.first().filter(|_| cause == Cause::PreferredElection);
+        let preferred = if cause == Cause::PreferredElection { new.replicas.first() } else { None };
         let current = new.leading_broker();
         let mut candidates = preferred.into_iter().chain(&current).chain(&new.replicas).copied();
         candidates.find(|id| complete.contains(id) && self.is_available(new, *id, cause))
@@ -177,11 +183,13 @@ impl<'a> TopicRules<'a> {
 
     /// Rules 2 and 3: the witness leads until a broker has its records, or until an operator gives them up.
     fn witness_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
-        let is_complete = |id: &i32| new.isr.is_empty() || new.isr.contains(id);
-        self.image
-            .cluster
-            .witness_of(new)
-            .filter(|id| is_complete(id) && self.is_available(new, *id, cause) && cause != Cause::UncleanElection)
+        if cause == Cause::UncleanElection {
+            return None;
+        }
+
+        let witness = self.image.cluster.witness_of(new)?;
+        let is_complete = new.isr.is_empty() || new.isr.contains(&witness);
+        (is_complete && self.is_available(new, witness, cause)).then_some(witness)
     }
 
     /// Finds a leader that may lack committed records.
@@ -194,7 +202,11 @@ impl<'a> TopicRules<'a> {
             Cause::PreferredElection | Cause::Reassignment(_) => false,
             _ => self.allows_unclean_election(),
         };
-        available.clone().find(is_last_leader).or_else(|| available.next().filter(|_| is_allowed))
+
+        if let Some(last_leader) = available.clone().find(is_last_leader) {
+            return Some(last_leader);
+        }
+        if is_allowed { available.next() } else { None }
     }
 
     fn is_available(&self, partition: &Partition, broker_id: i32, cause: Cause<'_>) -> bool {
@@ -213,7 +225,9 @@ impl<'a> TopicRules<'a> {
             new.last_known_elr.clear();
         } else if new.isr.is_empty() && !self.image.features.elr_enabled() {
             new.isr.clone_from(&old.isr);
-        } else if let Some(last) = old.brokers_in_sync().next().filter(|_| new.brokers_in_sync().next().is_none()) {
+        } else if new.brokers_in_sync().next().is_none()
+            && let Some(last) = old.brokers_in_sync().next()
+        {
             new.last_known_elr = vec![old.leading_broker().unwrap_or(last)];
         }
     }
@@ -228,6 +242,7 @@ impl<'a> TopicRules<'a> {
             || !contains_all(&new.replicas, &old.replicas)
             || (version.needs_leader_epoch_for_smaller_isr() && !contains_all(&new.isr, &old.isr));
         let recovery = changed(&old.leader_recovery, new.leader_recovery);
+
         PartitionChangeRecord {
             topic_id: self.topic.id,
             partition_id,
@@ -278,7 +293,9 @@ fn default_setting<'a, T>(
 }
 
 fn in_sync_min(image: &Image, setting: Option<i32>) -> usize {
-    let setting = setting.filter(|_| !image.features.is_taken_over());
+    if image.features.is_taken_over() {
+        return 1;
+    }
     setting.and_then(|count| usize::try_from(count).ok()).unwrap_or(1).max(1)
 }
 
@@ -292,7 +309,11 @@ pub(crate) fn initial_min_insync_replicas(context: &Context<'_>, overrides: &con
 /// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka
 /// starts with an empty ELR. The loss of a single disk can then require an unclean election.
 pub(crate) fn set_initial_elrs(image: &Image, partitions: &mut [Partition], min_insync_replicas: usize) {
-    for new in partitions.iter_mut().filter(|new| new.isr.len() < min_insync_replicas && image.features.elr_enabled()) {
+    if !image.features.elr_enabled() {
+        return;
+    }
+
+    for new in partitions.iter_mut().filter(|new| new.isr.len() < min_insync_replicas) {
         new.elr = sorted_difference(&new.replicas, &new.isr);
     }
 }
@@ -341,6 +362,7 @@ fn start_reassignment(image: &Image, old: &Partition, new: &mut Partition, targe
         new.adding_replicas = sorted_difference(&old.adding_replicas, &new.removing_replicas);
     }
     new.replicas = [target, &new.removing_replicas].concat();
+
     if image.features.metadata_version().has_directories() {
         let of_replica =
             |&id| if old.replicas.contains(&id) { old.directory_of(id) } else { default_directory(image, id) };
@@ -375,6 +397,7 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
     if !new.directories.is_empty() {
         new.directories = replicas.iter().map(|id| new.directory_of(*id)).collect();
     }
+
     let witness = new.isr.iter().copied().find(|id| !new.replicas.contains(id) && replicas.len() > 1);
     new.isr.retain(|id| replicas.contains(id) || witness == Some(*id));
     new.replicas = replicas;

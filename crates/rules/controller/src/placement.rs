@@ -21,6 +21,7 @@ pub(crate) fn place_replicas(
 ) -> Result<Vec<Vec<i32>>, Refusal> {
     let active = usable_brokers(context.image, false);
     let fenced = usable_brokers(context.image, true);
+
     let refused = |why: &str| {
         let message = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
         Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
@@ -36,11 +37,13 @@ pub(crate) fn place_replicas(
              broker(s) are registered or some brokers have all their log directories cordoned."
         ));
     }
+
     let draw = (context.random)();
     let count = active.len() as u64;
     // In a large cluster, most topics end within their first round.
     let start = (draw % count) as usize;
     let first_round = (draw / count % (count - 1).max(1)) as usize;
+
     let replicas = |partition: usize| {
         let mut brokers = rotated(&active, start + partition);
         // Each round gives a leader other followers, so that its partitions move to different brokers when it fails.
@@ -82,6 +85,7 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
     if replicas.is_empty() {
         return refused("The manual partition assignment includes an empty replica list.".into());
     }
+
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
     if let Some(unknown) = sorted.iter().find(|id| image.cluster.broker(**id).is_none()) {
@@ -116,9 +120,10 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
 /// without an active replica.
 pub(crate) fn new_partition(image: &Image, replicas: Vec<i32>) -> Option<Partition> {
     let isr: Vec<i32> = replicas.iter().copied().filter(|id| image.cluster.is_active(*id)).collect();
-    let directories = match image.features.metadata_version().has_directories() {
-        true => replicas.iter().map(|id| default_directory(image, *id)).collect(),
-        false => Vec::new(),
+    let directories = if image.features.metadata_version().has_directories() {
+        replicas.iter().map(|id| default_directory(image, *id)).collect()
+    } else {
+        Vec::new()
     };
     Some(Partition {
         leader: *isr.first()?,

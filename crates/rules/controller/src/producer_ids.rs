@@ -25,6 +25,7 @@ pub fn allocate_producer_ids(
     if let Err(refusal) = check_epoch(image, request.broker_id, request.broker_epoch) {
         return refused(refusal.error);
     }
+
     // The tier remembers producers that metadata from an old copy has forgotten.
     // Their ids would make new records pass for duplicates.
     // So would the ids in a backup that this cluster restores later, because followers learn them from the batches.
@@ -34,6 +35,7 @@ pub fn allocate_producer_ids(
     let Some(next_producer_id) = producer_id_start.checked_add(i64::from(PRODUCER_ID_BLOCK_SIZE)) else {
         return refused(ErrorCode::UnknownServerError);
     };
+
     let record =
         ProducerIdsRecord { broker_id: request.broker_id, broker_epoch: request.broker_epoch, next_producer_id };
     let producer_id_len = PRODUCER_ID_BLOCK_SIZE;

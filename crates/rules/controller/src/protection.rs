@@ -74,6 +74,7 @@ pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[
     if is_topic && records.iter().any(|it| sets(it, YEOUL_DELETION_PROTECTION.name, false)) {
         return Ok(());
     }
+
     let changes = records.iter().filter(|it| it.value.as_deref() != image.configs.get(resource, &it.name));
     // A new backup and new lookups endanger no record.
     let is_harmless =

@@ -46,6 +46,7 @@ pub fn alter_partition_reassignments(
             error_message: refusal.map(|refusal| refusal.message).filter(|message| !message.is_empty()),
         }
     };
+
     let mut topic = |requested: &ReassignableTopic| ReassignableTopicResponse {
         name: requested.name.clone(),
         partitions: requested.partitions.iter().map(|one| partition(&requested.name, one)).collect(),
@@ -85,17 +86,20 @@ fn decide(
         .ok_or_else(|| unknown(format!("Unable to find a topic named {topic:.NAME_LEN_MAX$}.")))?;
     let partition =
         known.partition(number).ok_or_else(|| unknown(format!("Unable to find partition {topic}:{number}.")))?;
+
     let rules = TopicRules::new(context, known);
     let Some(target) = &requested.replicas else {
         check_cancellation(&rules, topic, number, partition)?;
         return Ok(rules.change(number, partition, Cause::Cancellation));
     };
+
     check_manual(image, target, None)?;
     let current = partition.target_replicas();
     if !may_change_factor && target.len() != current.len() {
         let message = format!("The replication factor is changed from {} to {}", current.len(), target.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
+
     let is_reached = *target == current && !partition.is_reassigning();
     Ok(if is_reached { None } else { rules.change(number, partition, Cause::Reassignment(target)) })
 }
@@ -124,12 +128,14 @@ pub fn list_partition_reassignments(
     for topic in request.topics.iter().flatten() {
         wanted.entry(&topic.name).or_default().extend(&topic.partition_indexes);
     }
+
     let mut found: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for (topic, number, partition) in image.topics.indexed(Index::Reassigning) {
         if request.topics.is_none() || wanted.get(&*topic.name).is_some_and(|numbers| numbers.contains(&number)) {
             found.entry(&topic.name).or_default().push(ongoing(number, partition));
         }
     }
+
     let topics = found.into_iter().map(|(name, partitions)| OngoingTopicReassignment { name: name.into(), partitions });
     ListPartitionReassignmentsResponse { error_message: None, topics: topics.collect(), ..Default::default() }
 }

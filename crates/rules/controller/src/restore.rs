@@ -63,6 +63,7 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
         ..Default::default()
     };
     let reply = kept::describe(image, request, reply);
+
     let checked = if request.lists_kept || request.purges_kept { Ok(()) } else { tiers::check_nodes(context) };
     let decided = checked.and_then(|()| match (&*request.topic_name, request.erasure()) {
         _ if request.lists_kept => Ok(Vec::new()),
@@ -79,6 +80,7 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
         (_, None) => create(context, request, &reply),
         _ => invalid("A request restores one topic or one erasure."),
     });
+
     match decided {
         Ok(_) if request.validate_only => Decision::unchanged(reply),
         Ok(records) => Decision { records, reply },
@@ -166,12 +168,13 @@ fn prepare(context: &mut Context<'_>, lost_producer_id: i64) -> Result<Vec<Metad
     if !(0..ID_OR_OFFSET_MAX).contains(&lost_producer_id) {
         return invalid("The next producer id is out of range.");
     }
+
     let ProducerIds { broker_id, broker_epoch, next_producer_id: own } = context.image.producer_ids;
     let next_producer_id = lost_producer_id + RESTORED_PRODUCER_ID_STEP;
     let mut records = tiers::raise_feature(context);
-    records.extend(
-        (own < next_producer_id).then(|| ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into()),
-    );
+    if own < next_producer_id {
+        records.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into());
+    }
     Ok(records)
 }
 
@@ -187,6 +190,7 @@ fn create(
     if !(1..=PARTITIONS_MAX).contains(&request.partitions.len()) || !request.partitions.iter().all(is_valid) {
         return invalid("The number of partitions, an offset or a leader epoch is out of range.");
     }
+
     let settings = request.settings.iter().filter(|it| it.name != ConfigResource::RESTORED_COPY_SOURCE);
     let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
     validate_topic_configs(context.config, &settings).map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
@@ -194,12 +198,14 @@ fn create(
     if tier.is_none() && request.partitions.iter().any(|it| it.pointer.start < it.pointer.end) {
         return invalid("A topic with records needs `yeoul.backup.enable=true` or `remote.storage.enable=true`.");
     }
+
     let placed = place_replicas(context, request.partitions.len(), reply.replication_factor)?;
     let partitions = placed.into_iter().zip(&request.partitions).filter_map(|(replicas, restored)| {
         Some(Partition { leader_epoch: restored.leader_epoch, ..new_partition(image, replicas)? })
     });
     let mut partitions: Vec<_> = partitions.collect();
     set_initial_elrs(image, &mut partitions, initial_min_insync_replicas(context, &settings));
+
     let mut records: Vec<MetadataRecord> = vec![TopicRecord { name: name.clone(), topic_id }.into()];
     records.extend(config_records(image, name, settings));
     records.extend(copies::import(request));

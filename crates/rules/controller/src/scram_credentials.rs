@@ -31,12 +31,14 @@ pub fn alter_scram_credentials(
     if request.deletions.len() + request.upsertions.len() > RECORDS_MAX {
         return Err(Refusal::too_many_records());
     }
+
     let deletions = request.deletions.iter().map(|deletion| (&*deletion.name, delete(image, deletion)));
     let upsertions = request.upsertions.iter().map(|upsertion| (&*upsertion.name, upsert(image, upsertion)));
     let mut changes: BTreeMap<&str, Change> = BTreeMap::new();
     for (user, change) in deletions.chain(upsertions) {
         changes.entry(user).and_modify(reject_duplicate).or_insert(change);
     }
+
     let results = changes.iter().map(|(user, change)| altered(user, change.as_ref().err())).collect();
     let records = changes.into_values().flatten().collect();
     Ok(Decision { records, reply: AlterUserScramCredentialsResponse { results, ..Default::default() } })
@@ -121,6 +123,7 @@ fn described(image: &Image, user: &str, is_repeated: bool) -> DescribeUserScramC
     let credentials = ScramMechanism::ALL.iter().filter_map(|mechanism| image.security.scram(mechanism.code(), user));
     let credential_infos: Vec<_> =
         credentials.map(|known| CredentialInfo { mechanism: known.mechanism, iterations: known.iterations }).collect();
+
     let (error, message) = if is_repeated {
         (ErrorCode::DuplicateResource, "Cannot describe SCRAM credentials for the same user twice in a single request")
     } else if credential_infos.is_empty() {

@@ -114,9 +114,12 @@ impl Sessions {
         let uses_it = |session: &Session| session.connection.is_some_and(|connection| connection.id == connection_id);
         let is_recent = |session: &Session| session.disconnected_ms.is_some_and(|ms| now_ms - ms <= COMMON_CAUSE_MS);
         let Some(session) = self.by_broker.values_mut().find(|session| uses_it(session)) else { return };
+
         let reconnects = session.connection.take().is_some_and(|connection| connection.is_yeoul);
         session.disconnected_ms = Some(now_ms);
         session.reconnect_by_ms = reconnects.then_some(now_ms + RECONNECT_MS);
+
+        // Several disconnections point to the network, so all running sessions get their full timeout again.
         if self.by_broker.values().filter(|session| is_recent(session)).count() > 1 {
             let running = self.by_broker.values_mut().filter(|session| session.end_ms() > now_ms);
             for session in running {

@@ -14,6 +14,7 @@ pub fn end_takeover(image: &Image, is_only_voter: bool) -> Decision<bool> {
     if !image.features.is_taken_over() || lacks_vote || partitions.any(|(_, partition)| lacks_replica(partition)) {
         return Decision::unchanged(false);
     }
+
     let mark = FeatureLevelRecord { name: TAKEOVER_VERSION.to_owned(), feature_level: 0 };
     Decision { records: vec![mark.into()], reply: true }
 }

@@ -114,9 +114,13 @@ pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
         );
     }
+
     let obstacle =
         update_features::obstacle_to_raising(context.image, context.config, TIER_VERSION, "read tiered topics");
-    obstacle.map_or(Ok(()), invalid)?;
+    if let Some(message) = obstacle {
+        return invalid(message);
+    }
+
     match cluster.brokers().find(|broker| !broker.fenced && !cluster.has_tier_store(broker.broker_id)) {
         Some(broker) => invalid(format!(
             "Broker {} has no store for tiered topics. Restart it with `remote.log.storage.system.enable=true` and the \
@@ -254,15 +258,19 @@ fn commit_deletions(image: &Image, deletions: &[TierDeletionRecord]) -> Vec<Meta
 
 fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<MetadataRecord>, ErrorCode> {
     let &CommitTierRequest { topic_id, partition, .. } = request;
-    let topic = image.topics.by_id(topic_id).filter(|_| image.tiers.generation(topic_id) == Some(request.generation));
-    let state =
-        topic.ok_or(ErrorCode::UnknownTopicId)?.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if image.tiers.generation(topic_id) != Some(request.generation) {
+        return Err(ErrorCode::UnknownTopicId);
+    }
+    let topic = image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    let state = topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if state.leading_broker() != Some(request.broker_id) || state.leader_epoch != request.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
+
     let old = image.tiers.pointer(topic_id, partition);
     let pointer = next_pointer(old.unwrap_or(&TierPointer::default()), request)?;
     assert_advances(old, &pointer);
+
     // Metadata from a backup can be older than the tier. New records need a leader epoch above those of the tier.
     let election = match pointer.last_epoch {
         known if known <= state.leader_epoch => None,
@@ -293,14 +301,17 @@ fn next_pointer(old: &TierPointer, request: &CommitTierRequest) -> Result<TierPo
     if new.start < 0 || new.bytes < 0 || new.manifest.len() > MANIFEST_NAME_BYTES_MAX || new.manifest.contains('/') {
         return Err(ErrorCode::InvalidRequest);
     }
+
     let keeps_manifest = new.manifest.is_empty() || new.manifest == old.manifest;
     if !keeps_manifest && (request.previous_manifest != old.manifest || new.end < old.end) {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
+
     let start = old.start.max(new.start);
     let kept = if keeps_manifest { old } else { new }.clone();
-    Ok(match start > kept.end {
-        true => TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept },
-        false => TierPointer { start, ..kept },
-    })
+    if start > kept.end {
+        // The new start lies behind all tiered records, so the tier is empty.
+        return Ok(TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept });
+    }
+    Ok(TierPointer { start, ..kept })
 }

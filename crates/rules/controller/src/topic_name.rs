@@ -59,6 +59,7 @@ pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -
     let Some(broker) = brokers.find(|it| it.features.iter().any(|feature| feature.name == IGNORES_CASE)) else {
         return Ok(());
     };
+
     let internal = Some(name.to_ascii_lowercase()).filter(|name| coordinator_topics::is_internal(name));
     let pending = pending.iter().filter_map(|record| match record {
         MetadataRecord::Topic(topic) => Some(&*topic.name),
@@ -66,6 +67,7 @@ pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -
     });
     let mut names = image.topics.iter().map(|topic| &*topic.name).chain(pending).chain(internal.as_deref());
     let Some(other) = names.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else { return Ok(()) };
+
     let message = format!(
         "Topic '{name}' collides with topic '{other}', because a log directory of broker {} ignores the case of names. \
          Choose another name, or keep the data on a case-sensitive file system.",

@@ -78,6 +78,7 @@ pub fn update_features(
             (feature, Update { feature, level, upgrade_type })
         })
         .collect();
+
     let current = context.image.features.metadata_version();
     let proposed = updates.get(METADATA_VERSION).map_or(current, |update| MetadataVersion(update.level));
     let records: Result<Vec<_>, Refusal> =
@@ -121,11 +122,13 @@ fn decide(
     let Some(upgrade_type) = UpgradeType::from_code(update.upgrade_type) else {
         return Err(update.refused("The controller does not support the given upgrade type."));
     };
+
     let current = match update.feature {
         METADATA_VERSION => context.image.features.metadata_version().0,
         KRAFT_VERSION => kraft_version,
         name => context.image.features.level(name),
     };
+
     if update.level < 0 {
         return Err(update.refused("A feature version cannot be less than 0."));
     }
@@ -135,11 +138,13 @@ fn decide(
     if update.feature.starts_with("yeoul.") {
         return Err(update.refused("Only the controller changes this feature."));
     }
+
     check_support(context, update)?;
     // In a dynamic quorum, the settings can name voters that have left.
     if kraft_version == 0 {
         check_voters_registered(context, update)?;
     }
+
     if update.level < current && upgrade_type == UpgradeType::Upgrade {
         return Err(update.refused(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
@@ -148,6 +153,7 @@ fn decide(
     if update.level > current && upgrade_type != UpgradeType::Upgrade {
         return Err(update.refused("Can't downgrade to a newer version."));
     }
+
     match update.feature {
         METADATA_VERSION => {
             check_metadata_downgrade(MetadataVersion(current), MetadataVersion(update.level), upgrade_type)?;
@@ -193,18 +199,25 @@ fn lower_own_feature(
     current: i16,
     upgrade_type: UpgradeType,
 ) -> Result<Option<MetadataRecord>, Refusal> {
+    if update.level == current {
+        return Ok(None);
+    }
+
     let is_unsafe = upgrade_type == UpgradeType::UnsafeDowngrade;
     let (first_use, obstacle) = match update.feature {
         TIER_VERSION => ("tiered topic", tiers::obstacle_to_lowering(context.image, is_unsafe)),
         _ => ("erasure", erasures::obstacle_to_lowering(context.image, is_unsafe)),
     };
-    let obstacle = match upgrade_type {
-        _ if update.level == current => return Ok(None),
-        _ if update.level > current => Some(format!("The first {first_use} raises this feature.")),
-        UpgradeType::Upgrade => Some("An upgrade cannot lower it. Use `disable`.".to_owned()),
-        _ => obstacle,
-    };
-    obstacle.map_or_else(|| Ok(Some(update.to_record())), |why| Err(update.refused(&why)))
+    if update.level > current {
+        return Err(update.refused(&format!("The first {first_use} raises this feature.")));
+    }
+    if upgrade_type == UpgradeType::Upgrade {
+        return Err(update.refused("An upgrade cannot lower it. Use `disable`."));
+    }
+    if let Some(why) = obstacle {
+        return Err(update.refused(&why));
+    }
+    Ok(Some(update.to_record()))
 }
 
 /// Checks that this controller, all brokers and all other controllers support the level.
@@ -214,9 +227,11 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
         _ if max == 0 => Err(update.refused(&format!("{node} does not support this feature."))),
         _ => Err(update.refused(&format!("{node} only supports versions {min}-{max}"))),
     };
+
     let own = context.config.node.id;
     let local = readable_features().find(|(name, ..)| *name == update.feature);
     check(&format!("Local controller {own}"), local.map_or((0, 0), |(_, min, max)| (min, max)))?;
+
     let cluster = &context.image.cluster;
     for broker in cluster.brokers_and_witness() {
         let feature = broker.features.iter().find(|feature| feature.name == update.feature);
@@ -264,10 +279,10 @@ fn check_metadata_downgrade(
 
 /// The voters can move from the settings to the log, but not back.
 fn check_kraft_version(update: &Update<'_>, current: i16) -> Result<(), Refusal> {
-    match update.level < current {
-        true => Err(update.refused("Can't downgrade the version of this feature.")),
-        false => Ok(()),
+    if update.level < current {
+        return Err(update.refused("Can't downgrade the version of this feature."));
     }
+    Ok(())
 }
 
 /// Whether a request raises `kraft.version` from its current level. The quorum then has to move the voters to the log,
@@ -298,6 +313,7 @@ fn elr_safety(context: &Context<'_>, updates: &BTreeMap<&str, Update<'_>>) -> Ve
     if updates.get(ELIGIBLE_LEADER_REPLICAS).is_none_or(|update| update.level == 0) {
         return Vec::new();
     }
+
     let configs = &context.image.configs;
     let cluster = ConfigResource::all_brokers();
     let record = |resource: &ConfigResource, value: Option<String>| {
@@ -308,6 +324,7 @@ fn elr_safety(context: &Context<'_>, updates: &BTreeMap<&str, Update<'_>>) -> Ve
             value,
         })
     };
+
     let missing = configs.of_all_brokers().text(MIN_INSYNC_REPLICAS).is_none();
     let added = missing.then(|| record(&cluster, Some(min_insync_replicas_of_the_file(context.config))));
     let of_broker = |resource: &&ConfigResource| {

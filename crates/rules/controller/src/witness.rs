@@ -25,6 +25,7 @@ pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Resu
     if image.cluster.witness().is_some() && request.features.iter().all(|feature| feature.name != WITNESS_VERSION) {
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, ONLY_YEOUL));
     }
+
     let unregister = |id| format!("run `yeoul cluster unregister --bootstrap-server BROKER --id {id}`");
     let is_broker = || image.cluster.broker(id).is_some() || image.topics.indexed(Index::Broker(id)).next().is_some();
     let obstacle = match (is_witness(request), image.cluster.witness()) {
@@ -81,8 +82,11 @@ fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
 
 /// A witness that is in sync or eligible has the second copy of some records.
 pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), Refusal> {
-    let held = image.topics.indexed(Index::Broker(id)).next().filter(|_| image.cluster.witness() == Some(id));
-    let Some((topic, number, _)) = held else { return Ok(()) };
+    if image.cluster.witness() != Some(id) {
+        return Ok(());
+    }
+    let Some((topic, number, _)) = image.topics.indexed(Index::Broker(id)).next() else { return Ok(()) };
+
     let message = format!(
         "Node {id} is the witness, and has records that a broker lacks, such as those of {}-{number}. Start all brokers, and wait \
          until they are in sync.",

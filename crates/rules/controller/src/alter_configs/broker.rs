@@ -54,6 +54,7 @@ pub(super) fn check_broker(
     if level == Level::Node {
         check_node_id(config.node.id, name)?;
     }
+
     let cluster = of(image, &ConfigResource::all_brokers());
     let node = of(image, &ConfigResource::broker(config.node.id));
     let now = config.with_dynamic(&cluster, &node);
@@ -65,6 +66,7 @@ pub(super) fn check_broker(
     for change in &requested.changes {
         apply(&mut proposed, change)?;
     }
+
     validate_dynamic(&now, &proposed, level).map_err(invalid)?;
     Ok(match level {
         Level::Node => config.with_dynamic(&cluster, &proposed),
@@ -88,8 +90,12 @@ fn of(image: &Image, resource: &ConfigResource) -> Overrides {
 fn apply(proposed: &mut Overrides, change: &Change<'_>) -> Result<(), Refusal> {
     let value = change.value.unwrap_or_default();
     match change.operation()? {
-        Operation::Set => drop(proposed.insert(change.name.to_owned(), value.to_owned())),
-        Operation::Delete => drop(proposed.remove(change.name)),
+        Operation::Set => {
+            proposed.insert(change.name.to_owned(), value.to_owned());
+        }
+        Operation::Delete => {
+            proposed.remove(change.name);
+        }
         operation => {
             let default = list_default(change.name, operation)?;
             let known = proposed.get(change.name).map_or(default, String::as_str);

@@ -97,6 +97,7 @@ pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> R
             records.push(record(resource, change.name, value));
         }
     }
+
     if requested.replaces {
         let named = |name: &str| requested.changes.iter().any(|change| change.name == name);
         // A tool omits the brokers' state because it does not know it.
@@ -160,7 +161,9 @@ pub(super) fn edited(list: &str, words: &str, append: bool) -> String {
     for word in words.split(',') {
         match elements.iter().position(|known| *known == word) {
             None if append => elements.push(word),
-            Some(index) if !append => drop(elements.remove(index)),
+            Some(index) if !append => {
+                elements.remove(index);
+            }
             _ => {}
         }
     }

@@ -9,7 +9,10 @@ use crate::Refusal;
 /// Checks the changes of the loggers of one node.
 pub(super) fn check(node_id: i32, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
     check_node_id(node_id, &requested.resource.name)?;
-    requested.changes.iter().try_for_each(check_change)
+    for change in &requested.changes {
+        check_change(change)?;
+    }
+    Ok(())
 }
 
 fn check_node_id(own: i32, name: &str) -> Result<(), Refusal> {

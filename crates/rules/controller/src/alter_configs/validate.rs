@@ -29,23 +29,29 @@ pub(super) fn check(
     for record in records.iter() {
         check_record(context, resource, record)?;
     }
+
     let stored = context.image.configs.of(resource).filter(|(name, _)| !is_obsolete(resource, name));
     let before: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let mut settings = before.clone();
     for record in records {
         match &record.value {
-            Some(value) => drop(settings.insert(record.name.clone(), value.clone())),
-            None => drop(settings.remove(&record.name)),
-        }
+            Some(value) => settings.insert(record.name.clone(), value.clone()),
+            None => settings.remove(&record.name),
+        };
     }
+
     if resource.resource_type == ResourceType::TOPIC {
         // The next check would advise `cleanup.policy=delete`, with which an internal topic loses its records.
         tiers::check_internal(&resource.name, &settings)?;
     }
     check_settings(context, resource, &settings)?;
     check_existence(context, resource)?;
-    let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);
-    let Some(topic) = topic else { return Ok(Vec::new()) };
+
+    if resource.resource_type != ResourceType::TOPIC {
+        return Ok(Vec::new());
+    }
+    let Some(topic) = context.image.topics.by_name(&resource.name) else { return Ok(Vec::new()) };
+
     let switch = tiers::switch(context, &topic.name, &settings)?;
     let mut further = switch.map(|is_tiered| tiers::switch_records(context, topic.id, is_tiered)).unwrap_or_default();
     if topic.partition_count() > 1
@@ -79,16 +85,19 @@ fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &Confi
             return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
         }
     }
+
     if resource.resource_type == ResourceType::BROKER {
         tiers::check_default(context.image, record)?;
     }
     backups::check_record(context, resource, record)?;
+
     // A late request of the registry's former writer must not free ids again.
     if record.value.as_ref().is_some_and(|value| frees_schema_ids(context.image, &resource.name, &record.name, value)) {
         return invalid(
             "yeoul.registry.highest.id cannot decrease, because new schemas would get the ids of deleted ones.",
         );
     }
+
     let length = |value: &String| value.encode_utf16().count();
     if record.value.as_ref().map_or(0, length) > VALUE_LENGTH_MAX {
         return invalid(
@@ -175,6 +184,7 @@ fn check_reservation(context: &Context<'_>, group_id: &str, settings: &Overrides
             "The group is reserved for {old}. Its owner can end that with `yeoul consumer-groups --release`."
         ));
     }
+
     let hosts = text(YEOUL_GROUP_ALLOWED_HOSTS.name);
     if !hosts.is_empty() && hosts.split(',').any(|host| Hosts::parse(host.trim()) == Hosts::Nothing) {
         return Err(format!(

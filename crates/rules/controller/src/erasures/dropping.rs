@@ -17,6 +17,7 @@ pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision
     let of_topic = image.erasures.iter().filter(|erasure| erasure.request.topic_name == *topic);
     let (kept, dropped): (Vec<_>, Vec<_>) = of_topic.partition(|erasure| hides_records(image, erasure));
     let tables = registrations(image, topic);
+
     let reply = ConfirmErasureResponse {
         dropped_count: dropped.len() as i32,
         unconfirmed_count: dropped.iter().filter(|erasure| erasure.awaits(ErasurePlace::TABLE)).count() as i32,
@@ -27,6 +28,7 @@ pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision
     if request.previews_drop {
         return Decision::unchanged(reply);
     }
+
     let removals = dropped.iter().map(|erasure| RemoveErasureRecord { erasure_id: erasure.request.erasure_id });
     let mut records = Vec::from_iter(removals.map(MetadataRecord::from));
     if request.forgets_tables {

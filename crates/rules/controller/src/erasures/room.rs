@@ -53,11 +53,17 @@ impl<'a> Requester<'a> {
         let mut own = 0;
         let mut others = 0;
         for (principal, amount) in used {
-            if principal == stored_name { own += amount } else { others += amount }
+            if principal == stored_name {
+                own += amount;
+            } else {
+                others += amount;
+            }
         }
-        let share = match self.is_administrator {
-            true => limit.saturating_sub(others),
-            false => (limit - limit / 10).saturating_sub(others) / 2,
+
+        let share = if self.is_administrator {
+            limit.saturating_sub(others)
+        } else {
+            (limit - limit / 10).saturating_sub(others) / 2
         };
         share.saturating_sub(own)
     }
@@ -80,6 +86,7 @@ pub(super) fn check_erasure(
     if erasures >= new_erasures && entries >= new_entries {
         return Ok(());
     }
+
     let message = format!(
         "{} has room for only {erasures} more erasures with {entries} records. A cluster keeps {ERASURES_MAX} erasures with \
          {ENTRIES_MAX} records, and a user without Alter on the cluster gets a share of them. An erasure expires 30 days after its \
@@ -121,6 +128,7 @@ pub(super) fn check_table(image: &Image, requester: Requester<'_>, topic: &str, 
     if requester.room(TABLES_BYTES_MAX, used) >= bytes([topic, location, requester.principal]) {
         return Ok(());
     }
+
     let message = format!(
         "{} has no room for another registered table. An administrator can forget the tables of a topic, with their own login in \
          `{DROP_COMMAND} --forget-tables`.",
