@@ -29,11 +29,13 @@ impl<T: Copy + Ord> ChunkedSet<T> {
         if self.chunks.last().and_then(|chunk| chunk.last()) < Some(&element) {
             return self.push(element);
         }
+
         let number = self.chunk_of(element);
         let chunk = &mut self.chunks[number];
         let Err(position) = chunk.binary_search(&element) else { return };
         let chunk = Arc::make_mut(chunk);
         chunk.insert(position, element);
+
         if chunk.len() == CHUNK_LEN_MAX {
             let upper = chunk.split_off(CHUNK_LEN_MAX / 2);
             chunk.shrink_to_fit();
@@ -47,7 +49,9 @@ impl<T: Copy + Ord> ChunkedSet<T> {
         match self.chunks.last_mut().filter(|chunk| chunk.len() < CHUNK_LEN_MAX / 2) {
             Some(chunk) => Arc::make_mut(chunk).push(element),
             None => {
-                self.bounds.extend((!self.chunks.is_empty()).then_some(element));
+                if !self.chunks.is_empty() {
+                    self.bounds.push(element);
+                }
                 self.chunks.push(Arc::new(vec![element]));
             }
         }
@@ -57,6 +61,7 @@ impl<T: Copy + Ord> ChunkedSet<T> {
         let number = self.chunk_of(element);
         let Some(chunk) = self.chunks.get_mut(number) else { return };
         let Ok(position) = chunk.binary_search(&element) else { return };
+
         Arc::make_mut(chunk).remove(position);
         if chunk.is_empty() {
             self.chunks.remove(number);

@@ -49,7 +49,8 @@ impl Cluster {
 
     /// Returns the nodes that can be in the ISR of a partition, with the witness last. A single replica has no witness.
     pub fn replicas_and_witness<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + use<'a> {
-        partition.replicas.iter().copied().chain(self.witness.filter(|_| partition.replicas.len() > 1))
+        let witness = if partition.replicas.len() > 1 { self.witness } else { None };
+        partition.replicas.iter().copied().chain(witness)
     }
 
     /// Whether a node is a replica of the partition, or its witness.
@@ -153,6 +154,7 @@ impl Cluster {
         const NAME: &str = "BrokerRegistrationChangeRecord";
         let invalid = |field, value: i8| ApplyError::InvalidValue { record: NAME, field, value: value.into() };
         let mut broker = self.expect(NAME, record.broker_id, record.broker_epoch)?.as_ref().clone();
+
         match record.fenced {
             0 => {}
             1 => broker.fenced = true,
@@ -164,12 +166,14 @@ impl Cluster {
             1 => broker.in_controlled_shutdown = true,
             other => return Err(invalid("inControlledShutdown", other)),
         }
+
         if !record.log_dirs.is_empty() {
             broker.log_dirs.clone_from(&record.log_dirs);
         }
         if record.cordoned_log_dirs.is_some() {
             broker.cordoned_log_dirs.clone_from(&record.cordoned_log_dirs);
         }
+
         self.update_broker(broker);
         Ok(())
     }
@@ -197,7 +201,10 @@ impl Cluster {
 
     pub(crate) fn unregister_controller(&mut self, id: i32) -> Result<(), ApplyError> {
         let removed = self.controllers.remove_mut(&id);
-        removed.then_some(()).ok_or(ApplyError::UnknownController(id))
+        if !removed {
+            return Err(ApplyError::UnknownController(id));
+        }
+        Ok(())
     }
 
     pub(crate) fn write(&self, records: &mut Vec<MetadataRecord>) {

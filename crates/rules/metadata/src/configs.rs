@@ -170,6 +170,7 @@ impl Configs {
                 settings.remove_mut(&record.name);
             }
         }
+
         if settings.is_empty() {
             self.by_resource.remove_mut(&resource);
         } else {

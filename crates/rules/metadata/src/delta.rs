@@ -44,9 +44,11 @@ impl Delta {
 
     /// Adds the changes of a later delta.
     pub(crate) fn merge(&mut self, later: Delta) {
+        // Deletions come first, because the later delta can create a topic with the same name and change its settings.
         for topic in later.deleted_topics.into_values() {
             self.topic_deleted(topic);
         }
+
         self.created_topics.extend(later.created_topics);
         for (topic_id, partitions) in later.changed_partitions {
             self.changed_partitions.entry(topic_id).or_default().extend(partitions);
@@ -54,6 +56,7 @@ impl Delta {
         for (topic_id, partitions) in later.tiers_changed {
             self.tiers_changed.entry(topic_id).or_default().extend(partitions);
         }
+
         self.changed_configs.extend(later.changed_configs);
         self.changed_brokers.extend(later.changed_brokers);
         self.features_changed |= later.features_changed;

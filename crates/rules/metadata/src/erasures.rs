@@ -77,7 +77,10 @@ impl Erasures {
                 erasure.completed_ms = Some(change.completed_ms).filter(|ms| *ms >= 0);
             }
             MetadataRecord::RemoveErasure(old) => {
-                self.by_id.remove_mut(&old.erasure_id).then_some(()).ok_or(unknown(old.erasure_id))?;
+                let removed = self.by_id.remove_mut(&old.erasure_id);
+                if !removed {
+                    return Err(unknown(old.erasure_id));
+                }
             }
             _ => {}
         }
@@ -92,6 +95,7 @@ impl Erasures {
         let mut has_changed = false;
         for erasure in self.clone().iter() {
             let Some(state) = erasure.state_after_registration(node_id, is_registered) else { continue };
+
             let was_witness = erasure.places.get(&node_id).is_some_and(|place| place.is_witness);
             let is_witness = if is_registered { cluster.witness() == Some(node_id) } else { was_witness };
             let mut changed = Erasure { completed_ms: None, ..erasure.clone() };

@@ -110,6 +110,7 @@ impl Growth {
     pub fn parse(topic_id: Uuid, steps: &str, ends: &str) -> Option<Growth> {
         let steps = steps.split(',').filter_map(|text| Step::parse(text, topic_id)).take(STEPS_MAX).collect();
         let mut growth = Growth { steps, ends: BTreeMap::new() };
+
         for [from, partition, end] in ends.split(',').filter_map(parse_numbers) {
             let Some(key) = from.try_into().ok().zip(partition.try_into().ok()) else { continue };
             // Two leaders can each store an end. Both are after all records with moved keys.
@@ -160,6 +161,7 @@ impl Growth {
                 Some(_) => false,
             }
         };
+
         self.parents(partition).find(|parent| match (parent.end, (reader.offset)(parent.partition)) {
             (None, _) => true,
             (Some(end), Some(offset)) => offset.max(0) < end,
@@ -204,15 +206,25 @@ pub enum Obstacle {
 /// # Errors
 /// The first obstacle. Only [`Obstacle::InProgress`] also prevents a growth that does not keep the order.
 pub fn check(image: &Image, topic: &Topic, count: i32, keeps_order: bool, is_compacted: bool) -> Result<(), Obstacle> {
-    let current = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
-    match Growth::of(image, topic).unwrap_or_default().all_parents().find(|parent| parent.end.is_none()) {
-        Some(parent) => Err(Obstacle::InProgress(parent.step)),
-        None if !keeps_order => Ok(()),
-        None if is_compacted => Err(Obstacle::Compacted),
-        None if current > PARENTS_MAX => Err(Obstacle::TooLarge),
-        None if count.checked_rem(current) != Some(0) => Err(Obstacle::NoMultiple(current)),
-        None => Ok(()),
+    let growth = Growth::of(image, topic).unwrap_or_default();
+    if let Some(parent) = growth.all_parents().find(|parent| parent.end.is_none()) {
+        return Err(Obstacle::InProgress(parent.step));
     }
+    if !keeps_order {
+        return Ok(());
+    }
+
+    if is_compacted {
+        return Err(Obstacle::Compacted);
+    }
+    let current = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
+    if current > PARENTS_MAX {
+        return Err(Obstacle::TooLarge);
+    }
+    if count.checked_rem(current) != Some(0) {
+        return Err(Obstacle::NoMultiple(current));
+    }
+    Ok(())
 }
 
 /// Whether a classic group belongs to Kafka Streams, whose state for a key does not move with the key. A group without

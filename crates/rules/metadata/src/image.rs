@@ -70,11 +70,13 @@ impl Image {
                 check_readable(&record.name, record.feature_level)?;
                 self.features.apply(record);
                 delta.features_changed = true;
+
                 if record.name == TIER_VERSION && record.feature_level == 0 {
                     self.tiers = Tiers::default();
                 }
                 if record.name == ERASURE_VERSION && record.feature_level == 0 {
-                    delta.erasures_changed |= !std::mem::take(&mut self.erasures).is_empty();
+                    delta.erasures_changed |= !self.erasures.is_empty();
+                    self.erasures = Erasures::default();
                 }
                 Ok(())
             }
@@ -163,6 +165,7 @@ impl Image {
             }
             _ => return self.apply_to_controllers(record, delta),
         };
+
         delta.changed_brokers.insert(broker_id);
         delta.erasures_changed |= self.erasures.follow_registration(&self.cluster, broker_id);
         Ok(())

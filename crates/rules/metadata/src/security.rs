@@ -129,6 +129,7 @@ impl Security {
         // A renewal replaces its token.
         let _ = self.remove_token(&record.token_id);
         self.tokens.insert_mut(record.token_id.clone(), Arc::new(record.clone()));
+
         let old = self.token_usage_of(&record.owner);
         let bytes = record_bytes(record);
         self.token_owners
@@ -159,7 +160,7 @@ impl Security {
 }
 
 fn removed(record: &'static str, removed: bool) -> Result<(), ApplyError> {
-    removed.then_some(()).ok_or(ApplyError::NothingToRemove { record })
+    if removed { Ok(()) } else { Err(ApplyError::NothingToRemove { record }) }
 }
 
 /// The entity of a quota: types (`user`, `client-id`, `ip`) with their names. `None` stands for the default.
@@ -193,12 +194,14 @@ impl ClientQuotas {
         let mut entity: QuotaEntity =
             record.entity.iter().map(|data| (data.entity_type.clone(), data.entity_name.clone())).collect();
         entity.sort();
+
         let mut quotas = self.by_entity.get(&entity).cloned().unwrap_or_default();
         if record.remove {
             quotas.remove_mut(&record.key);
         } else {
             quotas.insert_mut(record.key.clone(), record.value);
         }
+
         if quotas.is_empty() {
             self.by_entity.remove_mut(&entity);
         } else {

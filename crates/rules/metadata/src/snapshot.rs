@@ -14,9 +14,10 @@ impl Image {
     /// Like [`to_records`](Image::to_records), but the records of the partitions are never in memory together.
     pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         let mut first = Vec::new();
-        let mut last = Vec::new();
         self.features.write(&mut first);
         self.cluster.write(&mut first);
+
+        let mut last = Vec::new();
         self.configs.write(&mut last);
         self.quotas.write(&mut last);
         if self.producer_ids != ProducerIds::default() {
@@ -24,6 +25,7 @@ impl Image {
             last.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into());
         }
         self.security.write(&mut last);
+
         first
             .into_iter()
             .chain(self.topics.records())

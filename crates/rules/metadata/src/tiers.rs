@@ -140,8 +140,8 @@ impl Tiers {
                 }
             }
             MetadataRecord::TierPointer(new) => {
-                let topic = self.topics.get_mut(&new.topic_id);
-                topic.ok_or(unknown(new.topic_id))?.pointers.insert_mut(new.partition, new.pointer.clone());
+                let topic = self.topics.get_mut(&new.topic_id).ok_or(unknown(new.topic_id))?;
+                topic.pointers.insert_mut(new.partition, new.pointer.clone());
                 delta.tiers_changed.entry(new.topic_id).or_default().insert(new.partition);
             }
             MetadataRecord::TierDeletion(old) if old.is_complete => {
@@ -173,6 +173,7 @@ impl Tiers {
             });
             std::iter::once(first.into()).chain(pointers)
         });
+
         let id = self.ids.clone().map(MetadataRecord::from);
         id.into_iter().chain(topics).chain(self.deletions.values().cloned().map(MetadataRecord::from))
     }

@@ -100,6 +100,7 @@ impl Partition {
         if let Some(directories) = &change.directories {
             merged.directories.clone_from(directories);
         }
+
         if change.leader != NO_LEADER_CHANGE {
             merged.leader = change.leader;
             merged.leader_epoch = self.leader_epoch.saturating_add(1);
@@ -158,10 +159,10 @@ impl Partition {
     /// eligible replica. A removed replica in the ELR has the same effect, which gives the stricter minimum of Apache
     /// Kafka.
     pub fn incomplete_new_replicas(&self) -> usize {
-        self.adding_replicas
-            .iter()
-            .filter(|id| !self.has_committed_records(**id) && self.non_replicas().next().is_none())
-            .count()
+        if self.non_replicas().next().is_some() {
+            return 0;
+        }
+        self.adding_replicas.iter().filter(|id| !self.has_committed_records(**id)).count()
     }
 
     /// Returns the record that creates this partition.
@@ -266,6 +267,7 @@ impl Topics {
             let topic_id = record.topic_id;
             return Err(ApplyError::DuplicateTopic { name, topic_id });
         }
+
         let name: Arc<str> = record.name.as_str().into();
         let topic = Topic { name: name.clone(), id: record.topic_id, partitions: RedBlackTreeMapSync::new_sync() };
         self.by_id.insert_mut(topic.id, Arc::new(topic));
@@ -302,15 +304,18 @@ impl Topics {
     /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.
     /// Returns the partitions that had some.
     pub(crate) fn clear_elr(&mut self, topic_name: &str) -> Result<Vec<(Uuid, i32)>, ApplyError> {
-        let topics: Vec<_> = match topic_name {
-            "" => self.by_id.values().cloned().collect(),
-            name => vec![
-                self.by_name(name)
-                    .cloned()
-                    .ok_or_else(|| ApplyError::UnknownTopicName { record: "ClearElrRecord", name: name.to_owned() })?,
-            ],
+        let topics: Vec<_> = if topic_name.is_empty() {
+            self.by_id.values().cloned().collect()
+        } else {
+            let unknown = || ApplyError::UnknownTopicName { record: "ClearElrRecord", name: topic_name.to_owned() };
+            vec![self.by_name(topic_name).cloned().ok_or_else(unknown)?]
         };
-        Ok(topics.into_iter().flat_map(|topic| self.clear_elr_of(topic)).collect())
+
+        let mut cleared = Vec::new();
+        for topic in topics {
+            cleared.extend(self.clear_elr_of(topic));
+        }
+        Ok(cleared)
     }
 
     fn clear_elr_of(&mut self, topic: Arc<Topic>) -> Vec<(Uuid, i32)> {
