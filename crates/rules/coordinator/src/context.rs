@@ -28,21 +28,23 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Whether the group may grow by this many bytes. If not, the broker logs the rejection.
-    pub fn has_room(&self, bytes: usize) -> bool {
-        let has_room = bytes <= self.room.get();
-        self.lacked_room.set(self.lacked_room.get() || !has_room);
-        has_room
+    /// Returns whether the group may grow by this many bytes. If not, notes that, and the broker logs the rejection.
+    pub fn ask_for_room(&self, bytes: usize) -> bool {
+        if bytes > self.room.get() {
+            self.lacked_room.set(true);
+            return false;
+        }
+        true
     }
 
     /// Uses the room for a part of the group that changes its size. Returns false if the room is too small.
     pub fn take_room(&self, old_bytes: usize, new_bytes: usize) -> bool {
         let growth = new_bytes.saturating_sub(old_bytes);
-        let has_room = self.has_room(growth);
-        if has_room {
-            self.room.set(self.room.get() - growth);
+        if !self.ask_for_room(growth) {
+            return false;
         }
-        has_room
+        self.room.set(self.room.get() - growth);
+        true
     }
 
     pub fn append(&mut self, record: Record) {
@@ -79,6 +81,7 @@ impl Context<'_> {
     ) {
         let now_ms = self.now.wall_ms;
         let Some(joined_ms) = presence.joined_ms.filter(|ms| now_ms - ms <= DROPOUT_WINDOW_MS) else { return };
+
         let dropout = Dropout {
             event: diagnostics::Rebalance { at_ms: now_ms, ..end.into() },
             joined_ms,

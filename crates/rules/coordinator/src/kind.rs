@@ -187,6 +187,7 @@ impl LiveGroups {
                 || (group.state() == "NotReady" && passes(&request.states_filter, "not_ready"));
             has_state && passes(&request.types_filter, group.group_type().name())
         });
+
         let groups = listed.map(|(id, group)| ListedGroup {
             group_id: id.to_string(),
             protocol_type: group.protocol_type().to_owned(),

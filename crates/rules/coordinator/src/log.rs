@@ -55,6 +55,7 @@ pub(crate) fn fill_batches(
         }
         builder.push(now_ms, Some(&key), value.as_deref(), &[]);
     }
+
     if !builder.is_empty() {
         batches.push(builder.build());
     }

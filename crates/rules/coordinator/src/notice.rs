@@ -208,7 +208,10 @@ impl fmt::Display for Rebalance {
             write!(formatter, "member {member_id} (client {client_id} at {client_host}) ")?;
         }
         formatter.write_str(self.cause.text())?;
-        self.reason.iter().try_for_each(|reason| write!(formatter, " (client's reason: {reason})"))
+        if let Some(reason) = &self.reason {
+            write!(formatter, " (client's reason: {reason})")?;
+        }
+        Ok(())
     }
 }
 

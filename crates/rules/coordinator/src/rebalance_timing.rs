@@ -38,8 +38,10 @@ impl RebalanceTiming {
     /// log (KIP-1263). `assigned_at_ms` is the timestamp of the last assignment. `is_configured` says whether an
     /// operator has set the interval.
     pub fn may_assign(&self, assigned_at_ms: i64, interval_ms: i32, is_configured: bool, context: &Context) -> bool {
-        !(0..i64::from(interval_ms)).contains(&context.now.wall_ms.saturating_sub(assigned_at_ms))
-            || (!is_configured && context.now.uptime_ms - self.epoch_at_ms >= PAUSE_MS)
+        // A negative age means that the wall clock has jumped back. The group must not wait for it.
+        let age_ms = context.now.wall_ms.saturating_sub(assigned_at_ms);
+        let is_within_interval = (0..i64::from(interval_ms)).contains(&age_ms);
+        !is_within_interval || (!is_configured && context.now.uptime_ms - self.epoch_at_ms >= PAUSE_MS)
     }
 
     /// The heartbeat interval during a rebalance. Members learn of changes only from responses, so a short interval

@@ -130,9 +130,11 @@ impl Record {
             Err(DecodeError::UnknownKey { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
+
         // Copied, so that the decoded value does not keep the whole batch in memory.
         let value = value.map(|value| Bytes::copy_from_slice(value));
         let message = |kind| value.as_ref().map(|value| coordinator_record::decode_value(kind, value)).transpose();
+
         match key {
             CoordinatorRecordKey::GroupMetadata(GroupMetadataKey { group }) => {
                 let value = message(<GroupMetadataKey as protocol::Record>::KEY)?.and_then(group_metadata);
@@ -185,6 +187,7 @@ impl LogRecord for Record {
             let Some(ControlRecord::EndTxn { committed, coordinator_epoch }) = record else { return Ok(None) };
             return Ok(Some(Record::Marker(writer, EndTxn { committed, coordinator_epoch })));
         }
+
         let mut record = Record::decode(key, value)?;
         if let Some(Record::Offset { producer, .. }) = &mut record {
             *producer = batch.is_transactional().then_some(writer);

@@ -82,8 +82,15 @@ fn allows(list: &str, separator: char, is_match: impl Fn(&str) -> bool) -> bool 
 fn matches(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = text.strip_prefix(start).and_then(|text| text.strip_suffix(end));
-    inner.and_then(|inner| middle.split('*').try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))).is_some()
+    let Some(inner) = text.strip_prefix(start).and_then(|text| text.strip_suffix(end)) else { return false };
+
+    // The earliest occurrence of each part leaves the most text for the next parts.
+    let mut unmatched = inner;
+    for part in middle.split('*') {
+        let Some((_, after)) = unmatched.split_once(part) else { return false };
+        unmatched = after;
+    }
+    true
 }
 
 impl fmt::Display for Denial {
@@ -104,9 +111,14 @@ impl LiveGroups {
     pub(crate) fn denial(&mut self, request: &Request, context: &mut Context) -> Option<Denial> {
         let (caller, client_id) = checked_sender(request)?;
         let group_id = request.group_id()?;
+
         let own = context.catalog.image.configs.of_group(group_id);
-        let lists = [YEOUL_GROUP_ALLOWED_CLIENT_IDS, YEOUL_GROUP_ALLOWED_HOSTS].map(|key| own.text(key));
-        let values = [own.text(YEOUL_GROUP_OWNER), lists[0], own.text(YEOUL_GROUP_ALLOWED_PRINCIPALS), lists[1]];
+        let values = [
+            own.text(YEOUL_GROUP_OWNER),
+            own.text(YEOUL_GROUP_ALLOWED_CLIENT_IDS),
+            own.text(YEOUL_GROUP_ALLOWED_PRINCIPALS),
+            own.text(YEOUL_GROUP_ALLOWED_HOSTS),
+        ];
         let denial = match Reservation::new(values) {
             Some(reservation) => {
                 let setting = reservation.mismatch(client_id, caller.principal.as_deref(), &caller.client_host)?;
@@ -115,6 +127,7 @@ impl LiveGroups {
             None if self.may_use(group_id, context) => return None,
             None => Denial::Unknown,
         };
+
         if let Some(client) = self.logged_denials.admit(group_id, caller, context.now.uptime_ms) {
             context.decision.send(Notice::Denied(printable(group_id), client, denial.clone()));
         }
@@ -132,9 +145,13 @@ impl LiveGroups {
 /// Returns the sender of a request that needs a check, with the client id that must match.
 fn checked_sender(request: &Request) -> Option<(&Caller, Option<&str>)> {
     let caller = match request {
-        Request::OffsetCommit { caller, request, .. } => {
-            Some(caller).filter(|caller| !caller.is_admin || request.generation_id_or_member_epoch >= 0)?
+        // A tool may reset the offsets of each group.
+        Request::OffsetCommit { caller, request, .. }
+            if caller.is_admin && request.generation_id_or_member_epoch < 0 =>
+        {
+            return None;
         }
+        Request::OffsetCommit { caller, .. } => caller,
         // A producer has its own client id. It commits for a member, whose client id has passed the check.
         Request::TxnOffsetCommit { caller, request, .. } if request.generation_id_or_member_epoch >= 0 => {
             return Some((caller, None));
@@ -151,10 +168,12 @@ impl LoggedDenials {
         if now_ms - self.since_ms >= MINUTE_MS {
             *self = LoggedDenials { since_ms: now_ms, fingerprints: Vec::new() };
         }
+
         let fingerprint = fingerprint((group_id, &caller.client_id, &caller.client_host, &caller.principal));
         if self.fingerprints.len() >= LOGGED_MAX || self.fingerprints.contains(&fingerprint) {
             return None;
         }
+
         self.fingerprints.push(fingerprint);
         Some(Box::new(side_of(caller, group_id)))
     }

@@ -53,8 +53,12 @@ impl Sessions {
     /// Starts or extends a session.
     pub fn renew(&mut self, id: &Arc<str>, timeout_ms: i32, context: &mut Context) {
         let by_ms = context.now.uptime_ms + i64::from(timeout_ms);
-        let times = (Some(by_ms), Some(context.now.wall_ms));
-        self.change(id, |session| (session.heartbeat_by_ms, session.presence.heard_ms) = times, context);
+        let wall_ms = context.now.wall_ms;
+        let renew = |session: &mut Session| {
+            session.heartbeat_by_ms = Some(by_ms);
+            session.presence.heard_ms = Some(wall_ms);
+        };
+        self.change(id, renew, context);
     }
 
     /// Starts the rebalance timeout, unless it already runs.
@@ -116,8 +120,11 @@ impl Sessions {
     fn change(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Session), context: &mut Context) {
         let session = self.members.entry(id.clone()).or_default();
         change(session);
+
         let next_ms = session.heartbeat_by_ms.into_iter().chain(session.rebalance_by_ms).min();
-        if let Some(next_ms) = next_ms.filter(|next_ms| session.timer_ms.is_none_or(|timer_ms| timer_ms > *next_ms)) {
+        if let Some(next_ms) = next_ms
+            && session.timer_ms.is_none_or(|timer_ms| timer_ms > next_ms)
+        {
             session.timer_ms = Some(next_ms);
             context.decision.set_timer(self.timer(id), next_ms);
         }

@@ -251,7 +251,10 @@ impl GroupCoordinatorState {
         *bytes -= saved.bytes_at(record);
         saved.apply(record);
         *bytes += saved.bytes_at(record);
-        consumer.take_if(|saved| **saved == SavedConsumerGroup::default());
+
+        if **saved == SavedConsumerGroup::default() {
+            *consumer = None;
+        }
         self.remove_if_empty(group_id);
     }
 
@@ -265,7 +268,10 @@ impl GroupCoordinatorState {
         *bytes -= saved.bytes_at(group_id, record);
         saved.apply(record);
         *bytes += saved.bytes_at(group_id, record);
-        share.take_if(|saved| **saved == SavedShareGroup::default());
+
+        if **saved == SavedShareGroup::default() {
+            *share = None;
+        }
         self.remove_if_empty(group_id);
     }
 
@@ -279,7 +285,10 @@ impl GroupCoordinatorState {
         *bytes -= saved.bytes_at(record);
         saved.apply(record);
         *bytes += saved.bytes_at(record);
-        streams.take_if(|saved| **saved == SavedStreamsGroup::default());
+
+        if **saved == SavedStreamsGroup::default() {
+            *streams = None;
+        }
         self.remove_if_empty(group_id);
     }
 
@@ -373,6 +382,7 @@ impl ReplicatedState for GroupCoordinatorState {
         for (group_id, saved) in &self.groups {
             let id: Arc<str> = group_id.as_str().into();
             live.resized.keys.insert(id.clone());
+
             if let Some(consumer) = &saved.consumer {
                 live.consumer_groups.insert(id.clone(), ConsumerGroup::load(id, consumer, &mut context));
                 continue;
@@ -385,6 +395,7 @@ impl ReplicatedState for GroupCoordinatorState {
                 live.streams_groups.insert(id.clone(), StreamsGroup::load(id, streams, &mut context));
                 continue;
             }
+
             let mut group = match &saved.metadata {
                 Some(metadata) => Group::from_metadata(id.clone(), metadata),
                 None => Group::new(id.clone(), now.wall_ms),
@@ -392,6 +403,7 @@ impl ReplicatedState for GroupCoordinatorState {
             group.start_sessions(&mut context);
             live.groups.insert(id, group);
         }
+
         live.repeat_recent_growths(&mut context);
         live.restore_withheld(&mut context);
         for group_id in self.groups.keys() {
@@ -406,11 +418,13 @@ impl ReplicatedState for GroupCoordinatorState {
         if let Some(denial) = live.denial(&request, &mut context) {
             return context.reply(token, errors::denied(request, &denial));
         }
+
         live.resized.note_request(&request);
         let applicant = live.note_request(&request, &mut context);
         if let Some(reply) = self.answer(live, token, request, &mut context) {
             context.reply(token, reply);
         }
+
         if let Some(applicant) = applicant {
             live.note_outcome(applicant, token, &mut context);
         }
@@ -472,6 +486,7 @@ impl ReplicatedState for GroupCoordinatorState {
             Timer::Collision { group } => live.review_collision(group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
+
         if let Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group } = &timer {
             live.resized.note(group);
             live.note_changes(&mut context);
@@ -543,6 +558,7 @@ impl LiveGroups {
         if !(min_ms..=max_ms).contains(&request.session_timeout_ms) {
             return joining.refuse(&request.member_id, ErrorCode::InvalidSessionTimeout, context);
         }
+
         match self.find(&request.group_id).map(|group| (group.group_type(), group.is_empty())) {
             Some((GroupType::Consumer, false)) => return self.join_as_classic_member(&joining, context),
             Some((GroupType::Share, _) | (GroupType::Streams, false)) => {
@@ -550,6 +566,7 @@ impl LiveGroups {
             }
             _ => {}
         }
+
         let (old_bytes, new_bytes) = match self.groups.get(request.group_id.as_str()) {
             Some(group) => (group.replaced_bytes(&joining), joining.member_bytes()),
             None => (0, group_bytes(GroupType::Classic, &request.group_id) + joining.member_bytes()),
@@ -557,6 +574,7 @@ impl LiveGroups {
         if !context.take_room(old_bytes, new_bytes) {
             return joining.refuse(&request.member_id, ErrorCode::GroupMaxSizeReached, context);
         }
+
         match self.groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.join(joining, context),
             None if !request.member_id.is_empty() => {
@@ -586,6 +604,7 @@ impl LiveGroups {
         if request.group_id.is_empty() {
             return context.reply_sync(token, refuse(ErrorCode::InvalidGroupId));
         }
+
         if let Some(group) = self.consumer_groups.get_mut(request.group_id.as_str()) {
             let response = group.sync(request, context).unwrap_or_else(refuse);
             return context.reply_sync(token, response);

@@ -68,13 +68,21 @@ impl Turns {
         if self.0.len() >= PARTITIONS_MAX && !self.0.contains_key(&partition) {
             return None;
         }
+
         let turn = self.0.entry(partition).or_insert(Turn { connection, since_ms: now_ms, returns: 0 });
-        let is_older = connection < turn.connection;
         if connection == turn.connection {
             return None;
         }
+
+        let is_older = connection < turn.connection;
         *turn = Turn { connection, since_ms: now_ms, returns: turn.returns.saturating_add(is_older.into()) };
-        if is_older { Some(Handover::ToOlder) } else { (turn.returns >= RETURNS_MIN).then_some(Handover::Alternation) }
+        if is_older {
+            Some(Handover::ToOlder)
+        } else if turn.returns >= RETURNS_MIN {
+            Some(Handover::Alternation)
+        } else {
+            None
+        }
     }
 
     pub fn expire(&mut self, now_ms: i64) {

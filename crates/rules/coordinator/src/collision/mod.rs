@@ -46,9 +46,10 @@ pub(crate) struct Applicant {
 
 impl Watches {
     /// Returns the watch of a group, whose next review starts after `delay_ms` at the latest.
-    fn due(&mut self, group_id: &str, delay_ms: i64, context: &mut Context) -> &mut Watch {
+    fn schedule(&mut self, group_id: &str, delay_ms: i64, context: &mut Context) -> &mut Watch {
         let group: Arc<str> = self.0.get_key_value(group_id).map_or_else(|| group_id.into(), |(id, _)| id.clone());
         let watch = self.0.entry(group.clone()).or_default();
+
         let at_ms = context.now.uptime_ms + delay_ms;
         if watch.review_ms.is_none_or(|review_ms| review_ms > at_ms) {
             watch.review_ms = Some(at_ms);
@@ -84,6 +85,7 @@ impl LiveGroups {
         {
             self.note_commit(caller, request, context);
         }
+
         let (caller, _) = request.member().filter(|(_, is_join)| *is_join)?;
         Some(Applicant { group_id: request.group_id()?.to_owned(), caller: caller.clone() })
     }
@@ -91,23 +93,30 @@ impl LiveGroups {
     fn note_commit(&mut self, caller: &Caller, request: &OffsetCommitRequest, context: &mut Context) {
         let id = request.group_id.as_str();
         let now = context.now;
+
         // Most such groups have a single committer, and need no watch.
-        if let Some(group) = self.groups.get_mut(id).filter(|group| group.is_empty())
-            && group.committer.replace(caller.connection).is_none_or(|last| last == caller.connection)
-            && !self.watches.0.contains_key(id)
+        if let Some(group) = self.groups.get_mut(id)
+            && group.is_empty()
         {
-            return;
+            let last_committer = group.committer.replace(caller.connection);
+            if last_committer.is_none_or(|last| last == caller.connection) && !self.watches.0.contains_key(id) {
+                return;
+            }
         }
+
         let Some(is_empty) = self.find(id).map(AnyGroup::is_empty) else { return };
         let is_new = !self.watches.0.contains_key(id);
-        let watch = self.watches.due(id, if is_new { REVIEW_DELAY_MS } else { i32::MAX.into() }, context);
+        // An existing watch keeps the time of its next review.
+        let delay_ms = if is_new { REVIEW_DELAY_MS } else { i32::MAX.into() };
+        let watch = self.watches.schedule(id, delay_ms, context);
         if is_empty {
             watch.note_turn(caller.connection, request, || side_of(caller, id), now);
         } else {
             watch.note_outside_commit(|| side_of(caller, id), grace_ms(id, context), now);
         }
+
         if watch.has_new_incident() {
-            self.watches.due(id, REVIEW_DELAY_MS, context);
+            self.watches.schedule(id, REVIEW_DELAY_MS, context);
         }
     }
 
@@ -117,8 +126,9 @@ impl LiveGroups {
         if self.find(&group_id).is_none_or(AnyGroup::is_empty) {
             return;
         }
+
         let is_rejected = context.decision.replies().iter().any(|(to, reply)| *to == token && is_mismatch(reply));
-        let watch = self.watches.due(&group_id, self.review_delay_ms(&group_id), context);
+        let watch = self.watches.schedule(&group_id, self.review_delay_ms(&group_id), context);
         if is_rejected {
             watch.note_incident(CollisionKind::RejectedJoin, None, side_of(&caller, &group_id), context.now);
         }
@@ -134,13 +144,17 @@ impl LiveGroups {
         match changed.map(str::to_owned) {
             Some(id) if self.is_classic_streams(&id) => self.review_collision(&id, context),
             Some(id) => self.schedule_review(&id, context),
-            None => context.identified.take().into_iter().for_each(|id| self.schedule_review(&id, context)),
+            None => {
+                if let Some(id) = context.identified.take() {
+                    self.schedule_review(&id, context);
+                }
+            }
         }
     }
 
     pub(crate) fn schedule_review(&mut self, group_id: &str, context: &mut Context) {
         if self.find(group_id).is_some_and(|group| group.size() > 1) || self.watches.0.contains_key(group_id) {
-            self.watches.due(group_id, self.review_delay_ms(group_id), context);
+            self.watches.schedule(group_id, self.review_delay_ms(group_id), context);
         }
     }
 
@@ -152,24 +166,30 @@ impl LiveGroups {
     pub(crate) fn review_collision(&mut self, group_id: &str, context: &mut Context) {
         let (id, mut watch) =
             self.watches.0.remove_entry(group_id).unwrap_or_else(|| (group_id.into(), Watch::default()));
-        let (old_bytes, Some(group)) = (watch.bytes(), self.find(group_id)) else { return };
+        let Some(group) = self.find(group_id) else { return };
+        let old_bytes = watch.bytes();
+
         let members = group.summary(context.catalog).members.into_iter().map(|member| {
             let topics = group.subscription(&member.id);
             (member, topics)
         });
         let profiles = profile::profiles(group_id, members.collect());
+
         let is_streams = self.is_classic_streams(group_id);
         let delay_ms = watch.review(profiles, is_streams, grace_ms(group_id, context), context.now);
-        match watch.news(is_allowed(group_id, context.settings, context.catalog), context.now.uptime_ms) {
+
+        match watch.take_news(is_allowed(group_id, context.settings, context.catalog), context.now.uptime_ms) {
             Some(News::Finding(collision)) => context.decision.send(Notice::Collision(id.clone(), collision)),
             Some(News::End) => context.decision.send(Notice::Separated(id.clone())),
             None => {}
         }
+
         if let Some(delay_ms) = delay_ms {
             watch.review_ms = None;
             self.watches.0.insert(id, watch);
-            self.watches.due(group_id, delay_ms.max(self.review_delay_ms(group_id)), context);
+            self.watches.schedule(group_id, delay_ms.max(self.review_delay_ms(group_id)), context);
         }
+
         if self.watches.bytes_of(group_id) > 0 || old_bytes > 0 {
             self.resized.note(group_id);
         }

@@ -24,6 +24,7 @@ pub fn application_name(client_id: &str) -> String {
         let letters = word.trim_end_matches(|letter: char| letter.is_ascii_digit());
         let is_suffix = follows_hash && (word.len() == POD_SUFFIX_BYTES || is_hex(word));
         follows_hash = is_suffix || is_hash(word);
+
         // `v2` and the last word of `report-job-a` count instances, but `app-a` and `app-b` have no other name.
         let is_counter = letters.is_empty() || (letters.len() == 1 && (letters != word || word_count >= 2));
         let is_stage = STAGES.iter().any(|stage| letters.eq_ignore_ascii_case(stage));
@@ -40,9 +41,13 @@ pub(super) fn explicit_name(client_id: &str, group_id: &str) -> Option<String> {
     let is_of_java = client_id.strip_prefix("consumer-").is_some_and(|rest| rest.starts_with(group_id));
     // A worker of Kafka Connect adds its host name and its port.
     let is_of_worker = client_id.starts_with("connect-") && client_id.contains(':');
-    let is_explicit =
-        |name: &String| !name.is_empty() && !DEFAULTS.iter().any(|known| name.eq_ignore_ascii_case(known));
-    Some(application_name(client_id)).filter(|name| !is_of_java && !is_of_worker && is_explicit(name))
+    if is_of_java || is_of_worker {
+        return None;
+    }
+
+    let name = application_name(client_id);
+    let is_default = DEFAULTS.iter().any(|known| name.eq_ignore_ascii_case(known));
+    if name.is_empty() || is_default { None } else { Some(name) }
 }
 
 /// Whether the id belongs to a sink task of Kafka Connect: `connector-consumer-CONNECTOR-TASK`.

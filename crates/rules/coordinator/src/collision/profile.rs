@@ -64,6 +64,7 @@ pub(super) enum Difference {
 pub(super) fn profiles(group_id: &str, mut members: Vec<(MemberSummary, Option<Vec<String>>)>) -> Vec<Profile> {
     members.sort_by_key(|(member, _)| member.joined_ms);
     let copies = copies(members.iter().map(|(member, _)| member.client_id.as_str()).collect());
+
     let mut by_traits = BTreeMap::<Traits, Profile>::new();
     for ((member, topics), is_copy) in members.into_iter().zip(copies) {
         let is_plausible = |topics: &Vec<String>| topics.iter().all(|topic| topic.len() <= TOPIC_BYTES_MAX);
@@ -75,6 +76,7 @@ pub(super) fn profiles(group_id: &str, mut members: Vec<(MemberSummary, Option<V
             .or_insert_with_key(|traits| Profile::new(traits.clone(), &member.client_id))
             .add(member);
     }
+
     let mut profiles: Vec<_> = by_traits.into_values().collect();
     for family in profiles.chunk_by_mut(|a, b| a.traits.without_name() == b.traits.without_name()) {
         let relatives = family.iter().map(|profile| profile.members).sum();
@@ -82,6 +84,7 @@ pub(super) fn profiles(group_id: &str, mut members: Vec<(MemberSummary, Option<V
             profile.relatives = relatives;
         }
     }
+
     profiles.sort_by_key(|profile| profile.joined_ms);
     if profiles.len() > 2 * PROFILES_AT_EACH_END {
         profiles.drain(PROFILES_AT_EACH_END..profiles.len() - PROFILES_AT_EACH_END);
@@ -158,6 +161,7 @@ impl Profile {
         self.last_joined_ms = member.joined_ms;
         self.heard_ms = self.heard_ms.max(member.heard_ms);
         self.hosts.insert(member.client_host);
+
         if let Some(topics) = &self.traits.topics {
             let assigned =
                 member.assignment.into_iter().take(TOPICS_MAX).filter(|(_, partitions)| !partitions.is_empty());
@@ -194,11 +198,14 @@ impl Profile {
         // A name that appears only on a single, separate host can be the name of that host.
         let names_count = shares_host || self.hosts.len() > 1 || newer.hosts.len() > 1;
         let names_differ = names_count && differ(&ours.name, &theirs.name);
+
         if differ(&ours.is_copy, &theirs.is_copy) {
             return Some(Difference::Clear(CollisionKind::ConnectTask));
-        } else if names_differ && shares_host && ours.topics.is_some() && ours.topics == theirs.topics {
+        }
+        if names_differ && shares_host && ours.topics.is_some() && ours.topics == theirs.topics {
             return Some(Difference::Clear(CollisionKind::Names));
         }
+
         // The listeners of a Spring application have their own topics and names.
         let can_be_listeners = shares_host && has_other_topics != Some(false);
         let signs = [

@@ -78,7 +78,8 @@ impl Watch {
 
     /// Notes a commit from outside a group that has members.
     pub fn note_outside_commit(&mut self, committer: impl FnOnce() -> Side, grace_ms: i64, now: Now) {
-        let series = *self.outside_commits.insert(OutsideCommits::after(self.outside_commits, now.uptime_ms));
+        let series = OutsideCommits::after(self.outside_commits, now.uptime_ms);
+        self.outside_commits = Some(series);
         if series.has_lasted(grace_ms.min(MINUTE_MS)) {
             self.note_incident(CollisionKind::OutsideCommits, None, committer(), now);
         }
@@ -106,6 +107,7 @@ impl Watch {
     /// `is_streams`: Kafka Streams stops when it gets an unknown topic, so that assignment never lasts.
     pub fn review(&mut self, profiles: Vec<Profile>, is_streams: bool, grace_ms: i64, now: Now) -> Option<i64> {
         let profiles = self.with_ages(profiles, now.uptime_ms);
+
         let mut lasting = None;
         let mut note = None;
         let mut wait_ms = None;
@@ -114,6 +116,7 @@ impl Watch {
             if note.is_none() && older.0.deserves_note(&newer.0) {
                 note = Some(GroupIdCollision { is_warning: false, ..collision(CollisionKind::Topics) });
             }
+
             let Some(difference) = older.0.difference(&newer.0) else { continue };
             let (Difference::Clear(kind) | Difference::Lasting(kind)) = difference;
             let left_ms = time_left(difference, older, newer, grace_ms, now.uptime_ms);
@@ -131,9 +134,11 @@ impl Watch {
                 wait_ms = Some(left_ms.min(wait_ms.unwrap_or(LATER_MS)));
             }
         }
+
         self.expire(&profiles, grace_ms, now.uptime_ms);
         let finding = lasting.or_else(|| self.incident.as_ref()?.to_finding(&profiles)).or(note);
         self.replace_finding(finding, now.wall_ms);
+
         let has_evidence = self.finding.is_some() || self.outside_commits.is_some() || !self.turns.is_empty();
         wait_ms.or((has_evidence || self.logged.is_some()).then_some(LATER_MS))
     }
@@ -150,6 +155,7 @@ impl Watch {
             let steady_since_ms = if has_shrunk { now_ms } else { known.steady_since_ms };
             (profile, Age { steady_since_ms, sizes, ..*known })
         };
+
         let mut aged: Vec<_> = profiles.into_iter().map(with_age).collect();
         aged.sort_by_key(|(_, age)| age.joined_ms);
         self.ages = aged.iter().map(|(_, age)| *age).collect();
@@ -158,13 +164,19 @@ impl Watch {
 
     fn expire(&mut self, profiles: &[(Profile, Age)], grace_ms: i64, now_ms: i64) {
         let retention_ms = grace_ms.clamp(MINUTE_MS, PAUSE_MS_MAX);
-        self.incident.take_if(|incident| {
+        if let Some(incident) = &self.incident {
             // If all members are younger, the rejected client may have replaced them.
             let has_older_member = profiles.iter().any(|(profile, _)| profile.joined_ms <= Some(incident.at.wall_ms));
             let needs_older_member = incident.kind != CollisionKind::AlternatingCommits;
-            now_ms - incident.at.uptime_ms > retention_ms || (needs_older_member && !has_older_member)
-        });
-        self.outside_commits.take_if(|series| profiles.is_empty() || now_ms - series.last_ms > MINUTE_MS);
+            if now_ms - incident.at.uptime_ms > retention_ms || (needs_older_member && !has_older_member) {
+                self.incident = None;
+            }
+        }
+
+        if self.outside_commits.is_some_and(|series| profiles.is_empty() || now_ms - series.last_ms > MINUTE_MS) {
+            self.outside_commits = None;
+        }
+
         self.turns.expire(now_ms);
     }
 
@@ -178,13 +190,15 @@ impl Watch {
 
     /// Returns the change since the last line in the log.
     /// A finding that ends and returns within a minute causes no line.
-    pub fn news(&mut self, is_allowed: bool, now_ms: i64) -> Option<News> {
-        let is_current =
-            |finding: &&GroupIdCollision| finding.is_warning || self.logged.is_none_or(|logged| !logged.is_warning);
-        let Some(finding) = self.finding.as_deref().filter(is_current).filter(|_| !is_allowed) else {
+    pub fn take_news(&mut self, is_allowed: bool, now_ms: i64) -> Option<News> {
+        let finding = if is_allowed { None } else { self.finding.as_deref() };
+        // A note does not replace a warning in the log.
+        let has_logged_warning = self.logged.is_some_and(|logged| logged.is_warning);
+        let Some(finding) = finding.filter(|finding| finding.is_warning || !has_logged_warning) else {
             let ended = self.logged.take_if(|logged| now_ms - logged.seen_ms >= MINUTE_MS)?;
             return ended.is_warning.then_some(News::End);
         };
+
         let fingerprint = fingerprint((&finding.rule, &finding.first.name, &finding.second.name));
         if let Some(logged) = self.logged.as_mut().filter(|logged| logged.is_warning == finding.is_warning)
             && (logged.fingerprint == fingerprint || now_ms - logged.at_ms < MINUTE_MS)
@@ -192,6 +206,7 @@ impl Watch {
             logged.seen_ms = now_ms;
             return None;
         }
+
         self.logged = Some(Logged { fingerprint, is_warning: finding.is_warning, at_ms: now_ms, seen_ms: now_ms });
         Some(News::Finding(Box::new(finding.clone())))
     }

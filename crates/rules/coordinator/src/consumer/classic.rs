@@ -35,11 +35,13 @@ impl LiveGroups {
             "" => Uuid::from_random(joining.caller.random.to_be_bytes()).to_string().into(),
             known => known.into(),
         };
+
         let mut response = match group.join(&id, joining, context) {
             Ok(response) => response,
             Err(error @ ErrorCode::MemberIdRequired) => return joining.refuse(&id, error, context),
             Err(error) => return joining.refuse(&request.member_id, error, context),
         };
+
         // The last member of the consumer protocol was static, and has returned as a classic member.
         if group.is_stable()
             && let Some(classic) = self.downgrade(&request.group_id, &BTreeSet::new(), context)
@@ -62,11 +64,13 @@ impl LiveGroups {
         let response = leave_each(version, request, |identity| {
             let group = self.consumer_groups.get(group_id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
             let id = group.find_leaving(identity)?;
-            rebalance
-                .get_or_insert_with(|| group.caused_by(Cause::MemberLeft, &id).with_reason(identity.reason.as_deref()));
+            if rebalance.is_none() {
+                rebalance = Some(group.caused_by(Cause::MemberLeft, &id).with_reason(identity.reason.as_deref()));
+            }
             leaving.insert(id);
             Ok(())
         });
+
         if let Some(rebalance) = rebalance {
             self.remove_consumers(&group_id, &leaving, rebalance, context);
         }
@@ -83,6 +87,7 @@ impl ConsumerGroup {
     ) -> Result<JoinGroupResponse, ErrorCode> {
         let request = &joining.request;
         self.check_join(id, joining, context)?;
+
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
         // The coordinator must not decode and sort a subscription that no record can hold.
         if first.metadata.len() > context.settings.batch_bytes_max {
@@ -91,6 +96,7 @@ impl ConsumerGroup {
         let subscription: ConsumerProtocolSubscription =
             decode_embedded(&first.metadata).ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let owned = owned_partitions(&subscription, context.catalog);
+
         let (_, known) = self.predecessor(id, request.group_instance_id.as_deref());
         let member = Member {
             instance_id: request.group_instance_id.clone().or_else(|| known.instance_id.clone()),
@@ -99,13 +105,16 @@ impl ConsumerGroup {
             rebalance_timeout_ms: joining.rebalance_timeout_ms(),
             ..classic_member(subscription, request.session_timeout_ms, &joining.protocols())
         };
+
         let is_resubscribed = self.admit(id, &Arc::new(member), context).map_err(|rejection| rejection.error)?;
         self.update_target(context);
         self.reconcile(id, Some(&owned), is_resubscribed, context);
+
         self.renew_session(id, context);
         self.sessions.note_caller(id, &joining.caller, true, context);
         self.sessions.stop_rebalance_timeout(id);
         self.start_rebalance_timeout(id, context);
+
         Ok(JoinGroupResponse {
             member_id: id.to_string(),
             generation_id: self.assignment(id).epoch,
@@ -122,11 +131,13 @@ impl ConsumerGroup {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         self.check_capacity(id, instance_id, context).map_err(|rejection| rejection.error)?;
+
         // The classic members need a common protocol, so that the group can become classic again.
         let is_common = |name: &str| self.index.classic_protocols.of(name) == self.index.classic_members;
         if request.protocol_type != CONSUMER || !request.protocols.iter().any(|protocol| is_common(&protocol.name)) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
+
         if joining.must_fetch_member_id() {
             return Err(ErrorCode::MemberIdRequired);
         }
@@ -145,11 +156,13 @@ impl ConsumerGroup {
         if differs(&request.protocol_type, CONSUMER) || differs(&request.protocol_name, &protocol.name) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
+
         let assignment = self.assignment(&id);
         if assignment.epoch < self.saved.assignment_epoch() && assignment.state != MemberState::Unrevoked {
             self.start_rebalance_timeout(&id, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
+
         self.sessions.stop_rebalance_timeout(&id);
         self.renew_session(&id, context);
         Ok(SyncGroupResponse {
@@ -163,6 +176,7 @@ impl ConsumerGroup {
     pub fn classic_heartbeat(&mut self, request: &HeartbeatRequest, context: &mut Context) -> Result<(), ErrorCode> {
         let (id, _) =
             self.find_classic(&request.member_id, request.group_instance_id.as_deref(), request.generation_id)?;
+
         self.renew_session(&id, context);
         self.update_target(context);
         if self.must_join(&id) {
@@ -178,14 +192,14 @@ impl ConsumerGroup {
         let assignment = self.assignment(id);
         let is_available =
             |partition| assignment.assigned.contains_key(partition) || self.index.holders.of(partition) == 0;
-        assignment.epoch < self.saved.assignment_epoch()
-            || match assignment.state {
-                MemberState::Stable => false,
-                MemberState::Unrevoked => true,
-                MemberState::Unreleased => {
-                    self.saved.targets.get(id).is_none_or(|target| target.iter().all(is_available))
-                }
-            }
+        if assignment.epoch < self.saved.assignment_epoch() {
+            return true;
+        }
+        match assignment.state {
+            MemberState::Stable => false,
+            MemberState::Unrevoked => true,
+            MemberState::Unreleased => self.saved.targets.get(id).is_none_or(|target| target.iter().all(is_available)),
+        }
     }
 
     fn find_classic(
@@ -237,6 +251,7 @@ pub(super) fn classic_member(
     let unique = protocols.iter().filter(|protocol| names.insert(&protocol.name));
     let protocols =
         unique.map(|protocol| ClassicProtocol { name: protocol.name.clone(), metadata: protocol.metadata.clone() });
+
     Member {
         rack_id: subscription.rack_id.filter(|rack| !rack.is_empty()),
         subscribed_topic_names: sorted(subscription.topics),

@@ -49,14 +49,16 @@ impl LiveGroups {
             let members = upgraded_members(classic, instance_id, context)?;
             let generation = classic.generation.max(1);
             let is_rebalancing = !matches!(classic.phase, Phase::Empty | Phase::Stable);
-            group.interrupted_rebalance = classic.last_rebalance.clone().filter(|_| is_rebalancing);
+            group.interrupted_rebalance = if is_rebalancing { classic.last_rebalance.clone() } else { None };
             group.last_rebalance.clone_from(&classic.last_rebalance);
             group.withholding = std::mem::take(&mut classic.withholding);
+
             let waiting =
                 self.groups.remove(&id).into_iter().flat_map(|old| old.abandon(ErrorCode::RebalanceInProgress));
             for (token, reply) in waiting {
                 context.reply(token, reply);
             }
+
             context.append(Record::Group { group_id: id.to_string(), value: None });
             if !members.is_empty() {
                 group.adopt(members, generation, context);
@@ -75,6 +77,7 @@ impl LiveGroups {
     ) -> Option<&mut Group> {
         let mut classic = self.consumer_groups.get(group_id)?.to_classic(leaving, context)?;
         let old = self.consumer_groups.remove(group_id)?;
+
         old.delete(context);
         classic.withholding = old.withholding;
         classic.save(context);
@@ -88,20 +91,34 @@ impl LiveGroups {
 
 /// Converts the members of a classic group, or explains why that is impossible.
 fn upgraded_members(classic: &Group, instance_id: Option<&str>, context: &Context) -> Result<Vec<Upgraded>, Rejection> {
-    let settings = &context.settings.consumer;
-    let is_replacement = instance_id.is_some_and(|instance_id| classic.has_static_member(instance_id));
-    let members = match classic.members.len() {
-        _ if classic.phase == Phase::Empty => Ok(Vec::new()),
-        _ if !settings.migration_policy.allows_upgrade() => Err("online upgrade is disabled."),
-        _ if !classic.is_consumer_group() => Err("the group does not use the consumer embedded protocol."),
-        size if size > settings.members_max => Err("the group size exceeds the consumer group maximum size."),
-        size if size == settings.members_max && !is_replacement => return Err(group_is_full(size)),
-        _ => classic.members.values().map(|member| upgraded(classic, member, context)).collect(),
-    };
-    members.map(with_single_owners).and_then(|members| checked_sizes(&classic.id, members, context)).map_err(|reason| {
+    if classic.phase == Phase::Empty {
+        return Ok(Vec::new());
+    }
+
+    let refusal = |reason: &str| {
         let message = format!("Cannot upgrade classic group {} to consumer group because {reason}", classic.id);
         Rejection::new(ErrorCode::GroupIdNotFound, message)
-    })
+    };
+    let settings = &context.settings.consumer;
+    if !settings.migration_policy.allows_upgrade() {
+        return Err(refusal("online upgrade is disabled."));
+    }
+    if !classic.is_consumer_group() {
+        return Err(refusal("the group does not use the consumer embedded protocol."));
+    }
+
+    let size = classic.members.len();
+    if size > settings.members_max {
+        return Err(refusal("the group size exceeds the consumer group maximum size."));
+    }
+    let is_replacement = instance_id.is_some_and(|instance_id| classic.has_static_member(instance_id));
+    if size == settings.members_max && !is_replacement {
+        return Err(group_is_full(size));
+    }
+
+    let members = classic.members.values().map(|member| upgraded(classic, member, context));
+    let members = members.collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+    checked_sizes(&classic.id, with_single_owners(members), context).map_err(refusal)
 }
 
 fn upgraded(classic: &Group, member: &group::Member, context: &Context) -> Result<Upgraded, &'static str> {
@@ -109,14 +126,17 @@ fn upgraded(classic: &Group, member: &group::Member, context: &Context) -> Resul
     let selected = member.protocols.iter().find(|protocol| Some(&protocol.name) == classic.protocol.as_ref());
     let metadata = &selected.or(member.protocols.first()).ok_or(MALFORMED)?.metadata;
     let subscription: ConsumerProtocolSubscription = decode_embedded(metadata).ok_or(MALFORMED)?;
-    let assignment: ConsumerProtocolAssignment = match member.assignment.is_empty() {
-        true => ConsumerProtocolAssignment::default(),
-        false => decode_embedded(&member.assignment).ok_or(MALFORMED)?,
+    let assignment: ConsumerProtocolAssignment = if member.assignment.is_empty() {
+        ConsumerProtocolAssignment::default()
+    } else {
+        decode_embedded(&member.assignment).ok_or(MALFORMED)?
     };
+
     let is_sticky = classic.protocol.as_deref() == Some(COOPERATIVE_STICKY);
     if !is_sticky && assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(CUSTOM_ASSIGNOR);
     }
+
     let topics = assignment.assigned_partitions.iter().map(|topic| (&topic.topic, &topic.partitions));
     Ok(Upgraded {
         id: member.id.clone(),
@@ -181,6 +201,7 @@ impl ConsumerGroup {
             self.write(ConsumerRecord::Target(id.clone(), Some(Arc::new(target))), context);
             self.write(ConsumerRecord::Assignment(id, Some(Arc::new(assignment))), context);
         }
+
         let value = ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch: epoch, assignment_timestamp: 0 };
         self.write(ConsumerRecord::AssignmentEpoch(Some(value)), context);
         self.write_group_epoch(epoch, context);
@@ -201,17 +222,20 @@ impl ConsumerGroup {
         {
             return None;
         }
+
         let staying = || self.saved.members.iter().filter(|(id, _)| !leaving.contains(*id));
         // The group epoch can be newer than each member.
         // With it as generation, all members would lose their partitions without a commit.
         let generation = staying().map(|(id, _)| self.assignment(id).epoch).max()?;
         let (_, model) = staying().next()?;
+
         let session_timeout_ms = context.settings.session_timeout_min_ms;
         let gone = leaving.iter().filter_map(|id| {
             let member = downgraded(id, self.saved.members.get(id)?);
             let protocols = downgraded(id, model).protocols;
             Some(group::Member { instance_id: None, session_timeout_ms, protocols, ..member })
         });
+
         let members = staying().map(|(id, member)| downgraded(id, member)).chain(gone);
         let mut classic = Group::of_consumers(self.id.clone(), generation, members, context)?;
         for member in classic.members.values_mut() {
@@ -219,7 +243,9 @@ impl ConsumerGroup {
             member.assignment = self.embedded_assignment(&member.id, &subscription, context.catalog);
         }
         classic.last_rebalance.clone_from(&self.last_rebalance);
-        classic.to_record(context).fits_into(context.settings.batch_bytes_max).then_some(classic)
+
+        let fits = classic.to_record(context).fits_into(context.settings.batch_bytes_max);
+        fits.then_some(classic)
     }
 }
 
@@ -227,6 +253,7 @@ fn downgraded(id: &Arc<str>, member: &Member) -> group::Member {
     let protocols = protocols_of(member).iter();
     let protocols =
         protocols.map(|known| JoinGroupRequestProtocol { name: known.name.clone(), metadata: known.metadata.clone() });
+
     group::Member {
         id: id.clone(),
         instance_id: member.instance_id.clone(),

@@ -24,12 +24,14 @@ pub(crate) fn describe_error(group_id: String, rejection: impl Into<Rejection>) 
 impl GroupCoordinatorState {
     pub(crate) fn describe_consumer_group(&self, live: &LiveGroups, group_id: String) -> DescribedGroup {
         let Some(group) = live.consumer_groups.get(group_id.as_str()) else {
-            let rejection = match group_id.is_empty() {
-                true => ErrorCode::InvalidGroupId.into(),
-                false => live.no_such_group(&group_id, GroupType::Consumer, "Group"),
+            let rejection = if group_id.is_empty() {
+                ErrorCode::InvalidGroupId.into()
+            } else {
+                live.no_such_group(&group_id, GroupType::Consumer, "Group")
             };
             return describe_error(group_id, rejection);
         };
+
         let members = group.saved.members.iter().map(|(id, member)| group.describe_member(id, member, &self.catalog));
         DescribedGroup {
             group_id,
@@ -61,6 +63,7 @@ impl ConsumerGroup {
                 assignment: topics.map(|topic| (topic.topic_name, topic.partitions)).collect(),
             }
         };
+
         GroupSummary {
             id: self.id.clone(),
             group_type: GroupType::Consumer,

@@ -32,6 +32,7 @@ impl LiveGroups {
         if request.member_id.is_empty() && request.member_epoch == JOIN_EPOCH {
             request.member_id = Uuid::from_random(caller.random.to_be_bytes()).to_string();
         }
+
         // The coordinator must not sort and copy a list that no record can hold.
         let names = request.subscribed_topic_names.iter().flatten();
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
@@ -42,6 +43,7 @@ impl LiveGroups {
             let message = "TopicPartitions contains more partitions than a member can own.";
             return Reply::ConsumerGroupHeartbeat(Rejection::new(ErrorCode::InvalidRequest, message).into(), None);
         }
+
         request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
         let reply = match request.member_epoch {
             JOIN_EPOCH => self.join_consumer_group(caller, &request, context),
@@ -74,12 +76,14 @@ impl LiveGroups {
             let converted = self.find(&request.group_id).map_or(0, AnyGroup::live_bytes) * CONVERSION_FACTOR;
             let bytes = group_bytes(GroupType::Consumer, &request.group_id) + member_bytes(&request.member_id, &member);
             check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
-            if !context.has_room(bytes + converted) {
+            if !context.ask_for_room(bytes + converted) {
                 return Err(Rejection::no_room());
             }
+
             self.create_consumer_group(group_id, request.instance_id.as_deref(), context)?;
             self.consumer_group(&request.group_id, "Consumer group")?.resume_rebalance(&request.member_id, context);
         }
+
         self.consumer_group(&request.group_id, "Consumer group")?.heartbeat(caller, request, context)
     }
 
@@ -90,12 +94,14 @@ impl LiveGroups {
     ) -> Result<Reply, Rejection> {
         let group = self.consumer_group(&request.group_id, "Group")?;
         let (id, _) = group.find(&request.member_id, request.instance_id.as_deref())?;
+
         if request.member_epoch == STATIC_LEAVE_EPOCH {
             group.suspend(&id, context);
         } else {
             let rebalance = group.caused_by(Cause::MemberLeft, &id);
             self.remove_consumers(&request.group_id, &[id].into(), rebalance, context);
         }
+
         let member_id = Some(request.member_id);
         let member_epoch = request.member_epoch;
         let response = ConsumerGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
@@ -118,10 +124,12 @@ impl ConsumerGroup {
             Cow::Borrowed(_) => known.clone(),
             Cow::Owned(member) => Arc::new(member),
         };
+
         // A member with the previous epoch has missed a response, which may have contained its partitions.
         let is_behind = request.member_epoch != self.assignment(&id).epoch;
         let is_resubscribed = self.admit(&id, &member, context)?;
         self.update_target(context);
+
         // Another step would fence the member if it misses this response too, for example while a follower stalls.
         let must_catch_up = is_behind
             && request.member_epoch != JOIN_EPOCH
@@ -131,6 +139,7 @@ impl ConsumerGroup {
             self.start_rebalance_timeout(&id, context);
         }
         let has_new_partitions = !must_catch_up && self.reconcile(&id, owned.as_ref(), is_resubscribed, context);
+
         self.renew_session(&id, context);
         self.sessions.note_caller(&id, caller, request.member_epoch == JOIN_EPOCH, context);
 
@@ -156,10 +165,13 @@ impl ConsumerGroup {
         let member_id = request.member_id.as_str();
         let instance_id = request.instance_id.as_deref();
         self.check_capacity(member_id, instance_id, context)?;
+
         if request.member_epoch != JOIN_EPOCH {
             let (id, member) = self.find(member_id, instance_id)?;
-            return check_epoch(self.assignment(&id), request).map(|()| (id, member));
+            check_epoch(self.assignment(&id), request)?;
+            return Ok((id, member));
         }
+
         let (known_id, member) = self.predecessor(member_id, instance_id);
         // A classic member cannot announce that it will return (KAFKA-17228).
         if *known_id != *member_id && !is_classic(&member) && self.assignment(&known_id).epoch != STATIC_LEAVE_EPOCH {
@@ -189,13 +201,13 @@ fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest)
     let is_assigned = |partition| assignment.assigned.contains_key(&partition);
     let epoch = request.member_epoch;
     let is_behind = request.member_epoch < assignment.epoch;
-    if epoch == assignment.epoch
-        || (is_behind
-            && epoch == assignment.previous_epoch
-            && owned(request).is_some_and(|mut owned| owned.all(is_assigned)))
-    {
+    let has_missed_response = is_behind
+        && epoch == assignment.previous_epoch
+        && owned(request).is_some_and(|mut owned| owned.all(is_assigned));
+    if epoch == assignment.epoch || has_missed_response {
         return Ok(());
     }
+
     let message = format!(
         "The consumer group member has a {} member epoch ({epoch}) than the one known by the group coordinator ({}). The member \
          must abandon all its partitions and rejoin.",
@@ -222,6 +234,7 @@ fn updated<'a>(member: &'a Member, caller: &Caller, request: &ConsumerGroupHeart
             }
         };
     }
+
     let given = |field| Some(field).filter(|field: &&Option<String>| field.is_some());
     update!(instance_id, given(&request.instance_id));
     update!(rack_id, given(&request.rack_id));

@@ -46,7 +46,9 @@ impl Index {
             ConsumerRecord::Regex(_, Some(resolved)) => self.topics.count(&resolved.topics, sign),
             ConsumerRecord::Assignment(_, Some(assignment)) => {
                 self.holders.count(assignment.held(), sign);
-                self.stable_members.count((assignment.state == MemberState::Stable).then_some(&assignment.epoch), sign);
+                if assignment.state == MemberState::Stable {
+                    self.stable_members.count([&assignment.epoch], sign);
+                }
                 false
             }
             _ => false,

@@ -38,10 +38,10 @@ pub(super) fn check_size(
     if ids.chain(texts_of(member).map(String::as_str)).any(|text| text.len() > STRING_BYTES_MAX) {
         return Err(Rejection::invalid_text());
     }
-    if fits(group_id, &ConsumerRecord::Member(member_id.clone(), Some(member.clone())), context) {
-        return Ok(());
+    if !fits(group_id, &ConsumerRecord::Member(member_id.clone(), Some(member.clone())), context) {
+        return Err(Rejection::large_subscription());
     }
-    Err(Rejection::large_subscription())
+    Ok(())
 }
 
 pub(super) fn group_is_full(members_max: usize) -> Rejection {
@@ -63,14 +63,17 @@ impl LiveGroups {
                 group.report_dropout(id, &rebalance, context);
             }
         }
+
         if let Some(classic) = self.downgrade(group_id, leaving, context) {
             return classic.prepare_rebalance(rebalance, context);
         }
+
         let Some(group) = self.consumer_groups.get_mut(group_id) else { return };
         for id in leaving.iter() {
             group.remove(id, context);
         }
         group.next_epoch(rebalance, context);
+
         if group.is_empty() {
             let assignment_epoch = group.saved.group_epoch();
             let value = ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: 0 };
@@ -126,14 +129,17 @@ impl ConsumerGroup {
         if self.saved.members.get(id).is_some_and(|known| Arc::ptr_eq(known, member) || known == member) {
             return Ok(false);
         }
+
         check_size(&self.id, id, member, context)?;
         let (known_id, known) = self.predecessor(id, member.instance_id.as_deref());
         if !context.take_room(self.saved.member_bytes(&known_id), member_bytes(id, member)) {
             return Err(Rejection::no_room());
         }
+
         if self.saved.members.is_empty() {
             self.withholding.started_ms = context.now.wall_ms;
         }
+
         let is_new = !self.saved.members.contains_key(&known_id);
         let assignor = self.assignor(context.settings);
         let had_regex_topics = self.resolved_topics(&known).is_some();
@@ -150,10 +156,14 @@ impl ConsumerGroup {
         // A new regular expression starts a rebalance when it is resolved.
         let has_new_topics =
             has_new_names || (has_new_regex && (had_regex_topics || self.resolved_topics(member).is_some()));
-        let cause = match has_new_topics || displaces {
-            true if is_new || displaces => Some(Cause::MemberJoined),
-            true => Some(Cause::SubscriptionChanged),
-            false => (assignor != self.assignor(context.settings)).then_some(Cause::AssignorChanged),
+        let cause = if displaces || (has_new_topics && is_new) {
+            Some(Cause::MemberJoined)
+        } else if has_new_topics {
+            Some(Cause::SubscriptionChanged)
+        } else if assignor != self.assignor(context.settings) {
+            Some(Cause::AssignorChanged)
+        } else {
+            None
         };
         if let Some(cause) = cause {
             self.next_epoch(self.caused_by(cause, id), context);
@@ -171,6 +181,7 @@ impl ConsumerGroup {
         if old_id == id {
             return self.write(record, context);
         }
+
         let target = self.saved.targets.get(old_id).cloned().unwrap_or_default();
         let assignment =
             Assignment { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..self.assignment(old_id).clone() };
@@ -183,6 +194,7 @@ impl ConsumerGroup {
     /// Keeps the assigned partitions of a static member that has left, until it returns or its session ends.
     pub(super) fn suspend(&mut self, id: &Arc<str>, context: &mut Context) {
         self.report_dropout(id, &self.caused_by(Cause::MemberLeft, id), context);
+
         let current = self.assignment(id);
         let assigned = current.assigned.keys().map(|partition| (*partition, JOIN_EPOCH)).collect();
         let assignment = Assignment { epoch: STATIC_LEAVE_EPOCH, assigned, revoking: [].into(), ..current.clone() };
@@ -216,12 +228,15 @@ impl ConsumerGroup {
         if current.has_reached(self.saved.assignment_epoch()) && !is_resubscribed {
             return false;
         }
+
         let Some(next) = self.next_assignment(id, owned, context).filter(|next| next != current) else { return false };
         let has_new_partitions = !next.assigned.keys().eq(current.assigned.keys());
         let has_confirmed = !current.revoking.keys().any(|partition| next.revoking.contains_key(partition));
         let state = next.state;
+
         self.write(ConsumerRecord::Assignment(id.clone(), Some(Arc::new(next))), context);
         match state {
+            // JoinGroup, SyncGroup and Heartbeat manage the timeout of a classic member.
             _ if self.saved.members.get(id).is_some_and(|member| is_classic(member)) => {}
             // Each revocation gets the whole timeout, also if it follows directly on a confirmation.
             MemberState::Unrevoked if has_confirmed => {

@@ -102,10 +102,12 @@ impl ConsumerGroup {
     pub fn load(id: Arc<str>, saved: &SavedConsumerGroup, context: &mut Context) -> ConsumerGroup {
         let mut group =
             ConsumerGroup { saved: saved.clone(), index: Index::of(saved), ..ConsumerGroup::new(id, context) };
+
         // A crash can cut a decision that needs several batches. Partitions without a member would stay blocked.
         for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
             group.write_member_tombstones(id, context);
         }
+
         group.restore_epoch(context);
         group.start_sessions(context);
         group
@@ -122,9 +124,11 @@ impl ConsumerGroup {
     fn write(&mut self, record: ConsumerRecord, context: &mut Context) {
         let state = self.state();
         let lost_topics = self.index.count(&self.saved.current(&record), Sign::Minus);
-        if self.index.count(&record, Sign::Plus) || lost_topics {
+        let gained_topics = self.index.count(&record, Sign::Plus);
+        if lost_topics || gained_topics {
             self.hashed_version = None;
         }
+
         self.saved.apply(&record);
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);

@@ -34,10 +34,11 @@ fn may_commit(assignment: &Assignment, request: &OffsetCommitRequest) -> bool {
 impl SavedConsumerGroup {
     /// Administrators and classic members do not name a member.
     pub fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let id = match request.member_id.as_deref() {
-            None if request.member_epoch < 0 => return Ok(()),
-            id => id.ok_or(ErrorCode::UnknownMemberId)?,
-        };
+        if request.member_id.is_none() && request.member_epoch < 0 {
+            return Ok(());
+        }
+
+        let id = request.member_id.as_deref().ok_or(ErrorCode::UnknownMemberId)?;
         let member = self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
         if request.member_epoch == self.assignments.get(id).map_or(UNASSIGNED.epoch, |assignment| assignment.epoch) {
             return Ok(());

@@ -79,11 +79,17 @@ impl Assignment {
         let mut kept = BTreeMap::new();
         let mut revoked = BTreeMap::new();
         for (partition, epoch) in &self.assigned {
-            (if stays(partition) { &mut kept } else { &mut revoked }).insert(*partition, *epoch);
+            if stays(partition) {
+                kept.insert(*partition, *epoch);
+            } else {
+                revoked.insert(*partition, *epoch);
+            }
         }
         if is_unconfirmed {
             revoked.extend(&self.revoking);
         }
+
+        // The member keeps its epoch until it confirms the revocation.
         if step.owns_any(&revoked) {
             let epoch = self.epoch;
             let state = MemberState::Unrevoked;
@@ -106,6 +112,7 @@ impl Assignment {
                 assigned.insert(*partition, step.target_epoch);
             }
         }
+
         let previous_epoch = if self.epoch == step.target_epoch { self.previous_epoch } else { self.epoch };
         Assignment { epoch: step.target_epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
     }

@@ -36,9 +36,11 @@ impl TopicRegex {
         let mut parser = ast::parse::ParserBuilder::new().octal(true).build();
         let tree = parser.parse(&pattern).map_err(|error| description(error.kind()))?;
         ast::visit(&tree, Re2Limits)?;
+
         let mut translator = TranslatorBuilder::new().unicode(false).utf8(false).build();
         let hir = translator.translate(&pattern, &tree).map_err(|_| INVALID_ESCAPE)?;
         let whole = Hir::concat(vec![Hir::look(Look::Start), hir, Hir::look(Look::End)]);
+
         let config = config::bounded_regex(AUTOMATON_BYTES_MAX).utf8_empty(false);
         let config = config.which_captures(regex_automata::nfa::thompson::WhichCaptures::Implicit);
         Regex::builder().configure(config).build_from_hir(&whole).map(TopicRegex).map_err(|_| "expression too large")
@@ -78,13 +80,16 @@ impl Translation<'_> {
     }
 
     fn skip(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
     }
 
     fn literal(&mut self, character: char) {
-        match character.is_ascii() {
-            true => drop(write!(self.pattern, r"\x{:02X}", u32::from(character))),
-            false => self.pattern.push_str(NOT_ASCII),
+        if character.is_ascii() {
+            let _ = write!(self.pattern, r"\x{:02X}", u32::from(character));
+        } else {
+            self.pattern.push_str(NOT_ASCII);
         }
     }
 
@@ -123,10 +128,14 @@ impl Translation<'_> {
         }
         .ok_or(INVALID_RANGE)?;
         self.rest = rest;
+
         let (name, is_negated) = name.strip_prefix('^').map_or((name, is_negated), |name| (name, !is_negated));
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
-        let parsed =
-            is_name.then(|| regex_syntax::parse(&format!(r"\p{{{name}}}")).ok()).flatten().ok_or(INVALID_RANGE)?;
+        if !is_name {
+            return Err(INVALID_RANGE);
+        }
+        let parsed = regex_syntax::parse(&format!(r"\p{{{name}}}")).map_err(|_| INVALID_RANGE)?;
+
         self.pattern.extend([if is_negated { "[^" } else { "[" }, NOT_ASCII]);
         if let HirKind::Class(Class::Unicode(class)) = parsed.kind() {
             for range in class.iter().take_while(|range| range.start().is_ascii()) {
@@ -159,12 +168,14 @@ impl Translation<'_> {
     fn class_item(&mut self) -> Result<bool, &'static str> {
         if let Some(name) = posix_class(self.rest) {
             self.pattern.push_str(name);
-            return Ok(!self.skip(name));
+            self.skip(name);
+            return Ok(false);
         }
         match self.next().ok_or("missing closing ]")? {
             '\\' => {
                 let is_class = self.rest.starts_with(['d', 'D', 's', 'S', 'w', 'W', 'p', 'P']);
-                self.escape().map(|()| !is_class)
+                self.escape()?;
+                Ok(!is_class)
             }
             // Digits of an escape sequence stay as they are.
             character if character.is_ascii_alphanumeric() => {

@@ -63,6 +63,7 @@ impl ConsumerGroup {
         if self.resolutions.get(regex).is_some_and(|resolution| !resolution.is_due(context)) {
             return None;
         }
+
         let regex: Arc<str> = regex.into();
         let resolution = self.resolutions.entry(regex.clone()).or_default();
         resolution.started = Some((context.now.uptime_ms, context.catalog.version));
@@ -75,11 +76,13 @@ impl ConsumerGroup {
         let Some(resolution) = self.resolutions.get_mut(&regex) else { return };
         resolution.duration_ms = resolution.started.map(|(started_ms, _)| context.now.uptime_ms - started_ms);
         let rebalance = resolution.first_cause.take().unwrap_or_else(|| Rebalance::new(Cause::TopicsChanged));
+
         let topics = sorted(topics);
         let old = self.saved.regexes.get(&regex);
         if old.is_some_and(|old| old.topics == topics) {
             return;
         }
+
         let has_new_topics = old.is_some() || !topics.is_empty();
         let value = ConsumerGroupRegularExpressionValue { topics, version, timestamp: context.now.wall_ms };
         if !context.take_room(old.map_or(0, |old| regex_bytes(old)), regex_bytes(&value)) {
@@ -87,10 +90,12 @@ impl ConsumerGroup {
             resolution.duration_ms = None;
             return;
         }
+
         let record = ConsumerRecord::Regex(regex, Some(Arc::new(value)));
         if !fits(&self.id, &record, context) {
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
+
         self.write(record, context);
         if has_new_topics {
             self.next_epoch(rebalance, context);

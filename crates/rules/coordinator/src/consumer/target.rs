@@ -77,6 +77,7 @@ impl ConsumerGroup {
             self.next_epoch(Rebalance::new(Cause::TopicsChanged), context);
         }
         self.hashed_version = Some(context.catalog.version);
+
         if self.is_assigning() && self.oversized_epoch != Some(self.saved.group_epoch()) && self.may_assign(context) {
             self.assign(context);
         }
@@ -95,10 +96,12 @@ impl ConsumerGroup {
         let assignment_epoch = self.saved.group_epoch();
         let mut targets = assignor::assign(self.assignor(context.settings), &self.spec(context));
         let withheld = self.trim_targets(&mut targets, context);
+
         let old_sizes = self.saved.targets.values().map(|target| target.len());
         if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), PARTITION_BYTES) {
             return;
         }
+
         let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
@@ -107,10 +110,12 @@ impl ConsumerGroup {
             self.oversized_epoch = Some(assignment_epoch);
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
+
         for record in records {
             self.write(record, context);
         }
         self.withholding.withhold(&self.id, withheld, context);
+
         let value =
             ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: context.now.wall_ms };
         self.write(ConsumerRecord::AssignmentEpoch(Some(value)), context);
@@ -128,6 +133,7 @@ impl ConsumerGroup {
             positions.insert(name, spec.topics.len());
             spec.topics.push((topic.id, self.assignable_count(topic, context)));
         }
+
         for (id, member) in &self.saved.members {
             let key = (&member.subscribed_topic_names, regex_of(member));
             let subscription = *subscriptions.entry(key).or_insert_with(|| {

@@ -29,14 +29,20 @@ pub fn validate_heartbeat(
     if let Some(message) = invalid_id(version, request).or_else(|| invalid_for_epoch(request)) {
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     }
+
     let names = || assignors.iter().map(|assignor| assignor.name());
     if let Some(name) = request.server_assignor.as_deref().filter(|name| !names().any(|known| known == *name)) {
         let names = names().collect::<Vec<_>>().join(", ");
         let message = format!("ServerAssignor {name} is not supported. Supported assignors: {names}.");
         return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
     }
+
     let regex = request.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty());
-    let Some(regex) = regex.filter(|_| request.member_epoch >= JOIN_EPOCH) else { return Ok(()) };
+    let Some(regex) = regex else { return Ok(()) };
+    // A member that leaves needs no valid expression.
+    if request.member_epoch < JOIN_EPOCH {
+        return Ok(());
+    }
     TopicRegex::new(regex).map(drop).map_err(|problem| {
         let message = format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {problem}.");
         Rejection::new(ErrorCode::InvalidRegularExpression, message)
@@ -46,7 +52,7 @@ pub fn validate_heartbeat(
 fn invalid_id(version: i16, request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     let needs_member_id = version >= CLIENT_MEMBER_ID_FROM || request.member_epoch > 0 || request.member_epoch == -1;
     let ids = [
-        (Some(&request.member_id).filter(|_| needs_member_id), "MemberId can't be empty."),
+        (needs_member_id.then_some(&request.member_id), "MemberId can't be empty."),
         (Some(&request.group_id), "GroupId can't be empty."),
         (request.instance_id.as_ref(), "InstanceId can't be empty."),
         (request.rack_id.as_ref(), "RackId can't be empty."),

@@ -23,6 +23,7 @@ impl ConsumerGroup {
         if self.assignor(context.settings) == Assignor::Range {
             return count;
         }
+
         let blocked = self.withholding.behind_parents(&self.id, topic, context);
         let last = blocked.into_iter().rev().zip((0..count).rev());
         count - last.take_while(|(blocked, number)| usize::try_from(*blocked) == Ok(*number)).count()
@@ -38,6 +39,7 @@ impl ConsumerGroup {
                 blocked.insert((topic.id, number));
             }
         }
+
         if !blocked.is_empty() {
             for target in targets.iter_mut() {
                 target.retain(|partition| !blocked.contains(partition));

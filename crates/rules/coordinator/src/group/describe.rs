@@ -15,7 +15,7 @@ impl Group {
             group_id: self.id.to_string(),
             group_state: self.phase.name().to_owned(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            protocol_data: self.protocol.clone().filter(|_| is_stable).unwrap_or_default(),
+            protocol_data: if is_stable { self.protocol.clone().unwrap_or_default() } else { String::new() },
             members: self.members.values().map(|member| self.describe_member(member, is_stable)).collect(),
             ..DescribedGroup::default()
         }
@@ -41,13 +41,16 @@ impl Group {
             client_host: member.client_host.clone(),
             client_software: member.presence.client_software.clone(),
             principal: member.presence.principal.clone(),
-            heard_ms: member.awaiting_join.map_or(member.presence.heard_ms, |_| Some(i64::MAX)),
+            // A member cannot send heartbeats while its JoinGroup waits.
+            heard_ms: if member.awaiting_join.is_some() { Some(i64::MAX) } else { member.presence.heard_ms },
             joined_ms: member.presence.joined_ms,
-            assignment: is_consumer
-                .then(|| assigned_partitions(member.assignment.clone()))
-                .flatten()
-                .unwrap_or_default(),
+            assignment: if is_consumer {
+                assigned_partitions(member.assignment.clone()).unwrap_or_default()
+            } else {
+                Default::default()
+            },
         };
+
         GroupSummary {
             id: self.id.clone(),
             group_type: GroupType::Classic,

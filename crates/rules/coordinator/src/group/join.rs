@@ -126,6 +126,7 @@ impl Group {
         if !self.supports(&joining.request.protocol_type, &joining.request.protocols) {
             return joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, context);
         }
+
         if self.members.is_empty() {
             self.withholding.started_ms = context.now.wall_ms;
         }
@@ -150,6 +151,7 @@ impl Group {
         if new_id.len() > STRING_BYTES_MAX {
             return joining.refuse("", ErrorCode::InvalidRequest, context);
         }
+
         match &joining.request.group_instance_id {
             Some(instance_id) => match self.static_members.get(instance_id).cloned() {
                 Some(old_id) => self.replace_static(&joining, &old_id, new_id, context),
@@ -189,6 +191,7 @@ impl Group {
         let restart = self.caused_by(Cause::MemberRejoined, old_id);
         let topics = self.subscription(old_id);
         let Some(old) = self.take(old_id) else { return };
+
         context.report_dropout(&self.id, &restart, &old.presence, old.rebalance_timeout_ms, topics);
         context.cancel_timer(self.session_timer(&old.id));
         reject_waiting_requests(&old, ErrorCode::FencedInstanceId, old_id, context);
@@ -204,11 +207,14 @@ impl Group {
         };
         let protocol_type = joining.request.protocol_type.as_str();
         self.insert(new_member, protocol_type);
+
+        // The new member takes the position of the old one. `insert` has put it last.
         let last = self.members.len() - 1;
         self.members.swap_indices(index, last);
         if was_leader {
             self.leader = Some(new_id.clone());
         }
+
         self.extend_session(&new_id, i64::from(joining.request.session_timeout_ms), context);
         self.continue_after_replacement(joining, &new_id, old_leader, context);
     }

@@ -22,6 +22,7 @@ impl Group {
                 None => self.add(&joining, id, context),
             };
         }
+
         match self.check_member(member_id, joining.request.group_instance_id.as_deref()) {
             Err(error) => joining.refuse(member_id, error, context),
             Ok(()) if self.needs_rebalance_for(&joining) => self.rejoin(&joining, context),
@@ -51,21 +52,25 @@ impl Group {
     fn rejoin(&mut self, joining: &Joining, context: &mut Context) {
         let request = &joining.request;
         let Some(member) = self.members.get_mut(request.member_id.as_str()) else { return };
+
         member.presence.heard_ms = Some(context.now.wall_ms);
         self.member_bytes -= member.bytes();
         let old_protocols = std::mem::replace(&mut member.protocols, joining.protocols());
         self.member_bytes += member.bytes();
         member.rebalance_timeout_ms = joining.rebalance_timeout_ms();
         member.session_timeout_ms = request.session_timeout_ms;
+
         let cause = if topics(&old_protocols) == topics(&member.protocols) {
             Cause::MemberRejoined
         } else {
             Cause::SubscriptionChanged
         };
+
         self.identify(&request.member_id, &joining.caller, context);
         self.remove_supporter(&old_protocols);
         self.add_supporter(&request.protocols);
         self.await_join(&request.member_id, joining.awaiting(), context);
+
         self.rebalance(joining.causes(cause, &request.member_id), context);
     }
 }

@@ -41,8 +41,12 @@ impl AnyGroup for Group {
         if !self.is_consumer_group() {
             return Some(Vec::new());
         }
+
         let metadata = &self.members.get(member_id)?.protocols.first()?.metadata;
-        (topic_count(metadata)? <= TOPICS_MAX).then(|| subscribed_topics(metadata.clone()))?
+        if topic_count(metadata)? > TOPICS_MAX {
+            return None;
+        }
+        subscribed_topics(metadata.clone())
     }
 
     fn summary(&self, _: &Catalog) -> GroupSummary {
@@ -65,6 +69,7 @@ impl AnyGroup for Group {
         if generation < 0 && request.member_id.is_empty() && instance_id.is_none() {
             return if is_transactional { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
         }
+
         self.check_member(&request.member_id, instance_id)?;
         if generation != self.generation {
             Err(ErrorCode::IllegalGeneration)

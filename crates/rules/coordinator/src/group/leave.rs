@@ -58,6 +58,8 @@ impl Group {
             first.get_or_insert(rebalance.with_reason(leaving.reason.as_deref()));
             Ok(())
         });
+
+        // One rebalance serves all members that have left. The first of them counts as its cause.
         if let Some(rebalance) = first {
             self.rebalance_after_removal(rebalance, context);
         }

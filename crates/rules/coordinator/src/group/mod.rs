@@ -186,6 +186,7 @@ impl Group {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return false;
         }
+
         let Some(protocol) = self.protocol.as_deref() else {
             return !self.members.is_empty();
         };
@@ -241,6 +242,7 @@ impl Group {
         }
         self.leader.get_or_insert_with(|| member.id.clone());
         self.take_pending(&member.id);
+
         self.member_bytes += member.bytes();
         self.awaiting_joins += usize::from(member.awaiting_join.is_some());
         self.missing_syncs += usize::from(member.is_sync_missing);
@@ -251,10 +253,12 @@ impl Group {
     /// Removes a member from the maps. If it was the leader, another member becomes the leader.
     fn take(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.swap_remove(member_id)?;
+
         self.member_bytes -= member.bytes();
         self.remove_supporter(&member.protocols);
         self.awaiting_joins -= usize::from(member.awaiting_join.is_some());
         self.missing_syncs -= usize::from(member.is_sync_missing);
+
         if let Some(instance_id) = &member.instance_id {
             self.static_members.remove(instance_id);
         }
@@ -283,11 +287,9 @@ impl Group {
     }
 
     fn remove_pending(&mut self, member_id: &str, context: &mut Context) -> bool {
-        let removed = self.take_pending(member_id);
-        if let Some(id) = &removed {
-            context.cancel_timer(self.session_timer(id));
-        }
-        removed.is_some()
+        let Some(id) = self.take_pending(member_id) else { return false };
+        context.cancel_timer(self.session_timer(&id));
+        true
     }
 
     /// Registers a JoinGroup that waits for the rebalance. An earlier waiting one of the same member is rejected,
@@ -336,6 +338,7 @@ impl Group {
         let count = |which: fn(&Member) -> bool| self.members.values().filter(|member| which(member)).count();
         let joins = count(|member| member.awaiting_join.is_some());
         let supported = self.members.values().flat_map(|member| &member.protocols).count();
+
         joins == self.awaiting_joins
             && self.member_bytes == self.count_member_bytes()
             && (joins == 0 || self.phase == Phase::PreparingRebalance)

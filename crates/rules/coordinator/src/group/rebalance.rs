@@ -39,13 +39,16 @@ impl Group {
 
     pub fn prepare_rebalance(&mut self, rebalance: Rebalance, context: &mut Context) {
         self.last_rebalance = Some(context.report_rebalance(&self.id, GroupType::Classic, rebalance));
+
         if self.phase == Phase::CompletingRebalance {
             self.cancel_syncs(ErrorCode::RebalanceInProgress, context);
         }
         self.clear_missing_syncs(context);
+
         self.is_initial_rebalance = self.phase == Phase::Empty;
         self.has_new_member = false;
         self.enter(Phase::PreparingRebalance, context);
+
         if self.is_initial_rebalance {
             let delay_ms = context.settings.initial_rebalance_delay_ms;
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
@@ -74,6 +77,7 @@ impl Group {
         if self.phase != Phase::PreparingRebalance {
             return;
         }
+
         match self.join_wait {
             JoinWait::Initial { delay_ms, remaining_ms } if self.has_new_member && remaining_ms > 0 => {
                 self.has_new_member = false;
@@ -89,9 +93,12 @@ impl Group {
     fn complete_join(&mut self, context: &mut Context) {
         context.cancel_timer(Timer::Join { group: self.id.clone() });
         self.remove_absent_members(context);
+
+        // Only static members are left, and none of them has joined. Nobody could compute an assignment.
         if !self.members.is_empty() && !self.elect_leader() {
             return self.wait_for_joins(JoinWait::Final, self.rebalance_timeout_ms(), context);
         }
+
         self.generation = self.generation.wrapping_add(1).max(1);
         self.protocol = self.select_protocol();
         if self.members.is_empty() {
@@ -118,6 +125,7 @@ impl Group {
         if self.leader.as_ref().is_some_and(has_joined) {
             return true;
         }
+
         let elected = self.members.values().find(|member| member.awaiting_join.is_some());
         let Some(elected) = elected.map(|member| member.id.clone()) else { return false };
         self.leader = Some(elected);
@@ -136,6 +144,8 @@ impl Group {
                 None => votes.push((vote, 1)),
             }
         }
+
+        // In a tie, the protocol that got its first vote earliest wins.
         let most = votes.iter().map(|(_, count)| *count).max()?;
         votes.iter().find(|(_, count)| *count == most).map(|(name, _)| (*name).to_owned())
     }
@@ -150,6 +160,7 @@ impl Group {
             let session_timeout_ms = i64::from(member.session_timeout_ms);
             self.extend_session(member_id, session_timeout_ms, context);
         }
+
         self.missing_syncs = ids.len();
         context.set_timer(Timer::Sync { group: self.id.clone() }, self.rebalance_timeout_ms());
     }

@@ -16,6 +16,7 @@ impl Group {
         if request.generation_id != self.generation {
             return ErrorCode::IllegalGeneration;
         }
+
         self.renew_session(&request.member_id, context);
         match self.phase {
             Phase::Empty => ErrorCode::UnknownMemberId,
@@ -36,6 +37,7 @@ impl Group {
     pub fn identify(&mut self, member_id: &str, caller: &Caller, context: &mut Context) {
         let is_anonymous = |member: &&mut Member| member.presence.principal.is_none() && caller.principal.is_some();
         let Some(member) = self.members.get_mut(member_id).filter(is_anonymous) else { return };
+
         self.member_bytes -= member.bytes();
         member.presence.principal = caller.principal.clone();
         member.presence.client_software = caller.client_software.clone();
@@ -66,6 +68,7 @@ impl Group {
             }
             return;
         }
+
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.session.timer_ms = None;
         if member.session.deadline_ms > context.now.uptime_ms {

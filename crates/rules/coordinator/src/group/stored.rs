@@ -43,6 +43,7 @@ impl Group {
         for member in &saved.members {
             group.insert(from_member_metadata(member, saved.protocol.as_deref()), &saved.protocol_type);
         }
+
         group.phase = if group.members.is_empty() { Phase::Empty } else { Phase::Stable };
         group.protocol_type = Some(saved.protocol_type.clone()).filter(|name| !name.is_empty());
         group.protocol = saved.protocol.clone();

@@ -30,6 +30,7 @@ impl Group {
                 }
             },
         }
+
         // A group that rebalances often is stable only for moments, which the timer of the review would miss.
         if self.phase == Phase::Stable && self.missing_syncs == 0 {
             crate::withholding::review(self, context);
@@ -40,6 +41,7 @@ impl Group {
         let differs = |requested: &Option<String>, current: &Option<String>| {
             requested.is_some() && current.is_some() && requested != current
         };
+
         self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
         if request.generation_id != self.generation {
             Err(ErrorCode::IllegalGeneration)
@@ -56,11 +58,13 @@ impl Group {
         if self.is_leader(&request.member_id) && !self.take_assignment_room(&request, context) {
             return context.reply_sync(token, sync_error(ErrorCode::GroupMaxSizeReached));
         }
+
         let Some(member) = self.members.get_mut(request.member_id.as_str()) else { return };
         // An earlier waiting SyncGroup came over a connection that was probably lost.
         if let Some(older) = member.awaiting_sync.replace(token) {
             context.reply_sync(older, sync_error(ErrorCode::RebalanceInProgress));
         }
+
         self.record_sync(&request.member_id, context);
         if self.is_leader(&request.member_id) {
             self.assign(request.assignments, context);
@@ -78,10 +82,12 @@ impl Group {
             member.assignment = given.map_or_else(Bytes::new, |given| Bytes::copy_from_slice(given));
         }
         self.trim_assignments(context);
+
         if !self.try_save(context) {
             self.cancel_syncs(ErrorCode::UnknownServerError, context);
             return self.rebalance(Rebalance::new(Cause::GroupTooLarge), context);
         }
+
         self.enter(Phase::Stable, context);
         self.reply_to_syncs(context);
     }

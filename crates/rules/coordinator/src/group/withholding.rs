@@ -38,10 +38,14 @@ impl Group {
     pub(super) fn trim_assignments(&mut self, context: &mut Context) {
         let mut withheld = PartitionSet::default();
         let mut blocked_by_topic = BTreeMap::new();
+
         let is_allowed = self.has_plain_consumers();
         // A larger assignment fits into no record.
         let bytes_max = context.settings.batch_bytes_max;
-        for member in self.members.values_mut().filter(|member| is_allowed && member.assignment.len() <= bytes_max) {
+        for member in self.members.values_mut() {
+            if !is_allowed || member.assignment.len() > bytes_max {
+                continue;
+            }
             let Some(mut given) = decode_embedded::<ConsumerProtocolAssignment>(&member.assignment) else { continue };
             let mut is_trimmed = false;
             for of_topic in &mut given.assigned_partitions {
@@ -55,11 +59,13 @@ impl Group {
                     is_trimmed = true;
                 }
             }
+
             if is_trimmed {
                 given.assigned_partitions.retain(|of_topic| !of_topic.partitions.is_empty());
                 member.assignment = encode_assignment(&given, &member.assignment);
             }
         }
+
         self.withholding.withhold(&self.id, withheld, context);
     }
 }
@@ -74,7 +80,10 @@ impl Reassignable for Group {
     }
 
     fn topics(&self) -> BTreeSet<String> {
-        let consumers = self.members.values().filter(|_| self.is_consumer_group());
+        if !self.is_consumer_group() {
+            return BTreeSet::new();
+        }
+        let consumers = self.members.values();
         consumers.filter_map(|member| subscribed_topics(member.protocols.first()?.metadata.clone())).flatten().collect()
     }
 
@@ -82,6 +91,7 @@ impl Reassignable for Group {
         if !self.members.is_empty() && !self.has_plain_consumers() {
             return None;
         }
+
         let mut assigned = PartitionSet::default();
         for member in self.members.values().filter(|member| !member.assignment.is_empty()) {
             for of_topic in decode_embedded::<ConsumerProtocolAssignment>(&member.assignment)?.assigned_partitions {

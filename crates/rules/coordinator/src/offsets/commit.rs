@@ -35,6 +35,7 @@ impl LiveGroups {
         if let Err(error) = self.check_commit(version, &request, producer.is_some()) {
             return Reply::OffsetCommit(commit_error(&request, error));
         }
+
         if producer.is_none()
             && let Some(group) = self.groups.get_mut(request.group_id.as_str())
         {
@@ -52,7 +53,7 @@ impl LiveGroups {
 
         if let Some(saved) = context.saved.get(&request.group_id) {
             for topic in &mut request.topics {
-                topic.partitions.retain(|it| !saved.has_offset(&topic.name, it.partition_index));
+                topic.partitions.retain(|partition| !saved.has_offset(&topic.name, partition.partition_index));
             }
         }
         self.append_offsets(&Caller::default(), None, request, context)
@@ -70,15 +71,20 @@ impl LiveGroups {
         if let Some(group) = self.reassignable(&request.group_id) {
             group.withholding_mut().guard_skips(&mut records, is_reset);
         }
-        if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
+
+        let batch_bytes: usize = records.iter().map(Record::offset_bytes_min).sum();
+        if batch_bytes > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
+
         let creates_group = !records.is_empty() && self.find(&request.group_id).is_none();
         let of_group = if creates_group { group_bytes(GroupType::Classic, &request.group_id) } else { 0 };
-        if !context.has_room(of_group + growth(&request.group_id, &records, context)) {
+        if !context.ask_for_room(of_group + growth(&request.group_id, &records, context)) {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));
         }
+
         report_rewind(caller, &request, &records, context);
+
         if creates_group {
             let id: std::sync::Arc<str> = request.group_id.into();
             let group = self.groups.entry(id.clone()).or_insert(Group::new(id, context.now.wall_ms));
@@ -109,21 +115,25 @@ impl LiveGroups {
 /// Tells the broker if the records of a commit move offsets backward.
 fn report_rewind(caller: &Caller, request: &OffsetCommitRequest, records: &[Record], context: &mut Context) {
     let Some(saved) = context.saved.get(&request.group_id) else { return };
+
     let rewound = |record: &Record| {
         let Record::Offset { topic, partition, value: Some(value), .. } = record else { return None };
         let from_offset = saved.offsets.get(topic, *partition)?.offset;
         let to_offset = value.offset;
-        let rewound =
-            || RewoundPartition { topic: topic.as_str().into(), partition: *partition, from_offset, to_offset };
-        (0..from_offset).contains(&to_offset).then(rewound)
+        if !(0..from_offset).contains(&to_offset) {
+            return None;
+        }
+        Some(RewoundPartition { topic: topic.as_str().into(), partition: *partition, from_offset, to_offset })
     };
     let partitions: Vec<_> = records.iter().filter_map(rewound).collect();
-    if !partitions.is_empty() {
-        let author = client(&caller.client_id, &caller.client_host);
-        let by_member = request.generation_id_or_member_epoch >= 0;
-        let rewind = Rewind { author, by_member, at_ms: context.now.wall_ms, partitions };
-        context.decision.send(Notice::Rewound(request.group_id.as_str().into(), Box::new(rewind)));
+    if partitions.is_empty() {
+        return;
     }
+
+    let author = client(&caller.client_id, &caller.client_host);
+    let by_member = request.generation_id_or_member_epoch >= 0;
+    let rewind = Rewind { author, by_member, at_ms: context.now.wall_ms, partitions };
+    context.decision.send(Notice::Rewound(request.group_id.as_str().into(), Box::new(rewind)));
 }
 
 fn decide_offsets(

@@ -20,23 +20,24 @@ impl GroupCoordinatorState {
         context: &mut Context,
     ) -> Reply {
         let group_id = request.group_id.as_str();
-        let group = match live.find(group_id) {
-            _ if group_id.is_empty() => return deletion_error(ErrorCode::InvalidGroupId),
-            None => return deletion_error(ErrorCode::GroupIdNotFound),
-            Some(group) => group,
-        };
+        if group_id.is_empty() {
+            return deletion_error(ErrorCode::InvalidGroupId);
+        }
+        let Some(group) = live.find(group_id) else { return deletion_error(ErrorCode::GroupIdNotFound) };
         if let Err(error) = group.check_offset_deletion() {
             return deletion_error(error);
         }
+
         let topics = request.topics.into_iter().map(|topic| {
             let is_read = group.is_subscribed_to(&topic.name);
             self.delete_topic(group_id, topic, is_read, context)
         });
         let topics: Vec<_> = topics.collect();
+
         if let Some(withholding) = live.reassignable(group_id).map(Reassignable::withholding_mut) {
             for OffsetDeleteResponseTopic { name, partitions } in &topics {
-                for it in partitions.iter().filter(|it| it.error_code == 0) {
-                    withholding.end_skip(name, it.partition_index);
+                for deleted in partitions.iter().filter(|partition| partition.error_code == 0) {
+                    withholding.end_skip(name, deleted.partition_index);
                 }
             }
         }

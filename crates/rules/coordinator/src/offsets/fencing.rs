@@ -23,6 +23,7 @@ impl Committer {
         let epoch = request.generation_id_or_member_epoch;
         let is_anonymous = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
         let lacks_member_epoch = !is_transactional && version < MEMBER_EPOCH_FROM;
+
         match self {
             _ if is_transactional && is_anonymous => Ok(()),
             Committer::Unknown { is_group_empty: true } if epoch < 0 => Ok(()),

@@ -24,6 +24,7 @@ pub fn offset_fetch_groups(version: i16, request: OffsetFetchRequest) -> Vec<Off
     if version >= GROUPS_FROM {
         return request.groups;
     }
+
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name,
@@ -37,17 +38,18 @@ pub fn offset_fetch_groups(version: i16, request: OffsetFetchRequest) -> Vec<Off
 
 /// Builds the response for this version. Versions below 8 contain one group. Version 1 has error codes only for
 /// partitions; later versions omit the partitions of a failed group.
-pub fn offset_fetch_response(version: i16, groups: Vec<OffsetFetchResponseGroup>) -> OffsetFetchResponse {
-    let mut groups = groups;
+pub fn offset_fetch_response(version: i16, mut groups: Vec<OffsetFetchResponseGroup>) -> OffsetFetchResponse {
     if version >= GROUP_ERROR_FROM {
         let failed = groups.iter_mut().filter(|group| group.error_code != 0);
         for group in failed {
             group.topics.clear();
         }
     }
+
     if version >= GROUPS_FROM {
         return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
     }
+
     let Some(group) = groups.into_iter().next() else { return OffsetFetchResponse::default() };
     let error_code = group.error_code;
     let topics = group.topics.into_iter().map(|topic| old_topic(topic, error_code));
@@ -87,12 +89,17 @@ impl GroupCoordinatorState {
         request: OffsetFetchRequestGroup,
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
-        if let Some(Err(error)) = self.consumer_group(&request.group_id).map(|group| group.check_fetch(&request)) {
+        if let Some(group) = self.consumer_group(&request.group_id)
+            && let Err(error) = group.check_fetch(&request)
+        {
             return fetch_error(request, error);
         }
-        if let Some(Err(error)) = self.streams_group(&request.group_id).map(|group| group.check_fetch(&request)) {
+        if let Some(group) = self.streams_group(&request.group_id)
+            && let Err(error) = group.check_fetch(&request)
+        {
             return fetch_error(request, error);
         }
+
         let mut topics = match request.topics {
             Some(topics) => topics.into_iter().map(|topic| self.fetch_topic(&request.group_id, topic)).collect(),
             None => self.fetch_all(&request.group_id),
@@ -150,13 +157,12 @@ fn is_of_topic(offset: &CommittedOffset, topic_id: Uuid) -> bool {
 }
 
 fn fetched(partition_index: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {
+    let metadata = offset.map(|offset| &offset.metadata).filter(|text| *text != START_MARK);
     OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: offset.map_or(NO_OFFSET, |offset| offset.offset),
         committed_leader_epoch: offset.map_or(-1, |offset| offset.leader_epoch),
-        metadata: Some(
-            offset.map(|offset| &offset.metadata).filter(|text| *text != START_MARK).cloned().unwrap_or_default(),
-        ),
+        metadata: Some(metadata.cloned().unwrap_or_default()),
         error_code: 0,
     }
 }

@@ -42,6 +42,7 @@ impl SavedGroup {
 pub(super) fn growth(group_id: &str, records: &[Record], context: &Context) -> usize {
     let absent = SavedGroup::default();
     let saved = context.saved.get(group_id).unwrap_or(&absent);
+
     let mut bytes = 0;
     let mut previous_topic = None;
     for record in records {
@@ -52,8 +53,12 @@ pub(super) fn growth(group_id: &str, records: &[Record], context: &Context) -> u
             let replaced = saved.offsets.get(topic, *partition).map_or(0, offset_bytes);
             (saved.offsets.topic_bytes(topic), offset_bytes(offset).saturating_sub(replaced))
         };
-        let is_new_topic = previous_topic.replace(topic) != Some(topic) && topic_bytes == 0;
-        bytes += added + if is_new_topic { TOPIC_BYTES + topic.len() } else { 0 };
+
+        bytes += added;
+        if topic_bytes == 0 && previous_topic != Some(topic) {
+            bytes += TOPIC_BYTES + topic.len();
+        }
+        previous_topic = Some(topic);
     }
     bytes
 }

@@ -44,11 +44,10 @@ impl Growth {
     pub fn of(before: &Image, topic: &Topic, now_ms: i64) -> Option<Growth> {
         let count = |topic: &Topic| i32::try_from(topic.partition_count()).ok();
         let partitions = count(before.topics.by_id(topic.id)?)?..count(topic)?;
-        (partitions.start > 0 && !partitions.is_empty()).then_some(Growth {
-            topic_id: topic.id,
-            partitions,
-            at_ms: now_ms,
-        })
+        if partitions.start <= 0 || partitions.is_empty() {
+            return None;
+        }
+        Some(Growth { topic_id: topic.id, partitions, at_ms: now_ms })
     }
 }
 
@@ -66,8 +65,8 @@ impl LiveGroups {
     pub(crate) fn start_new_partitions(&mut self, growths: &[Growth], context: &mut Context) -> Reply {
         let catalog = context.catalog;
         let saved = context.saved;
-        let grown = growths.iter().filter_map(|growth| Some((catalog.image.topics.by_id(growth.topic_id)?, growth)));
-        for (topic, growth) in grown {
+        for growth in growths {
+            let Some(topic) = catalog.image.topics.by_id(growth.topic_id) else { continue };
             // A share group has its own rule for this, and no committed offsets.
             for (group_id, group) in self.all(None).filter(|(_, group)| group.group_type() != GroupType::Share) {
                 let has_offsets = saved.get(&**group_id).is_some_and(|saved| saved.has_offsets_of(&topic.name));
@@ -100,6 +99,7 @@ pub(crate) fn start_at_zero(
         .filter(|partition| !saved.is_some_and(|saved| saved.has_offset(&topic.name, *partition)));
     let records: Vec<_> =
         missing.map(|partition| own_commit(group_id, topic, partition, 0, START_MARK, context.now.wall_ms)).collect();
+
     if context.take_room(0, growth(group_id, &records, context)) {
         for record in records {
             context.append(record);
@@ -120,6 +120,7 @@ pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Co
     if saved.offsets.is_empty() || !saved.pending.is_empty() || !saved.offsets.iter().all(|(.., it)| is_start(it)) {
         return used;
     }
+
     let summary = group.summary(context.catalog);
     let changed_ms = summary.state_since_ms.max(group.last_rebalance().map(|last| last.at_ms));
     if summary.state == "Stable" && changed_ms < Some(context.now.wall_ms - FIRST_COMMIT_MS) {

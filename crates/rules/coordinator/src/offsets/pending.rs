@@ -51,7 +51,8 @@ impl OffsetState {
 
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool) {
         let Some(at) = self.pending.iter().position(|pending| pending.producer_id == producer_id) else { return };
-        if let Some(offset) = self.pending.remove(at).offset.filter(|_| is_committed) {
+        let ended = self.pending.remove(at);
+        if is_committed && let Some(offset) = ended.offset {
             self.commit(offset, at);
         }
     }
@@ -63,8 +64,10 @@ impl GroupCoordinatorState {
     pub fn visit_pending_offsets(&self, mut visit: impl FnMut(&str, i64, (&str, i32, &CommittedOffset))) {
         for (group_id, saved) in &self.groups {
             for (topic, partition, all) in saved.pending.iter() {
-                for (producer_id, offset) in all.iter().filter_map(|it| Some((it.producer_id, it.offset.as_ref()?))) {
-                    visit(group_id, producer_id, (topic, partition, offset));
+                for pending in all {
+                    if let Some(offset) = &pending.offset {
+                        visit(group_id, pending.producer_id, (topic, partition, offset));
+                    }
                 }
             }
         }
@@ -108,6 +111,7 @@ impl GroupCoordinatorState {
             self.pending_keys.remove(&(previous.producer_id, key.clone()));
         }
         self.pending_keys.extend(pending.iter().map(|pending| (pending.producer_id, key.clone())));
+
         let saved = self.entry(&key.group_id);
         saved.bytes -= saved.offset_bytes_at(key);
         saved.offsets.set(&key.topic, key.partition, committed);

@@ -24,6 +24,7 @@ impl GroupCoordinatorState {
                 without_offsets.push(group_id.clone());
             }
         }
+
         for group_id in without_offsets {
             live.remove_group(&group_id, context);
         }

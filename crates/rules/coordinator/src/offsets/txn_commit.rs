@@ -36,6 +36,7 @@ pub fn txn_offset_commit_response(version: i16, response: OffsetCommitResponse) 
         let is_unknown = version < LOAD_IN_PROGRESS_FROM && code == ErrorCode::CoordinatorLoadInProgress.code();
         if is_unknown { ErrorCode::CoordinatorNotAvailable.code() } else { code }
     };
+
     let topics = response.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,

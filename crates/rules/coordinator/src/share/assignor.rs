@@ -28,12 +28,14 @@ pub(super) fn assign(partitions: &Partitions, members: &[Subscriber]) -> Vec<Par
         assign_pool(&partitions, (0..members.len()).collect(), members, &mut targets);
         return targets;
     }
+
     let mut subscribers = BTreeMap::<Uuid, Vec<usize>>::new();
     for (position, member) in members.iter().enumerate() {
         for topic in member.topics.iter() {
             subscribers.entry(*topic).or_default().push(position);
         }
     }
+
     for topic in partitions.chunk_by(|first, second| first.0 == second.0) {
         assign_pool(topic, subscribers.remove(&topic[0].0).unwrap_or_default(), members, &mut targets);
     }
@@ -45,10 +47,13 @@ fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subsc
     if partitions.is_empty() || positions.is_empty() {
         return;
     }
+
     let members_per_partition = positions.len().div_ceil(partitions.len());
     let places = members_per_partition * partitions.len();
     let quota = places / positions.len();
     let mut surplus = places % positions.len();
+
+    // Members first keep up to their quota. Then up to `surplus` of them keep one partition more.
     let mut pool = Pool { partitions, vacancies: vec![members_per_partition; partitions.len()], targets };
     let mut loads: Vec<usize> = positions.iter().map(|at| pool.keep(*at, members[*at].target, quota)).collect();
     for (at, load) in positions.iter().zip(&mut loads) {
@@ -56,6 +61,7 @@ fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subsc
         *load += kept;
         surplus -= kept;
     }
+
     pool.fill(loads.into_iter().zip(positions));
 }
 
@@ -70,13 +76,18 @@ impl Pool<'_> {
     /// Lets a member keep up to `count_max` further partitions of its previous target. Returns their number.
     fn keep(&mut self, member: usize, previous: &Partitions, count_max: usize) -> usize {
         let (Some(first), Some(last)) = (self.partitions.first(), self.partitions.last()) else { return 0 };
-        let kept = previous.range(first..=last).filter(|partition| {
-            let Ok(at) = self.partitions.binary_search(partition) else { return false };
-            let is_kept = self.vacancies[at] > 0 && self.targets[member].insert(**partition);
-            self.vacancies[at] -= usize::from(is_kept);
-            is_kept
-        });
-        kept.take(count_max).count()
+        let mut count = 0;
+        for partition in previous.range(first..=last) {
+            if count == count_max {
+                break;
+            }
+            let Ok(at) = self.partitions.binary_search(partition) else { continue };
+            if self.vacancies[at] > 0 && self.targets[member].insert(*partition) {
+                self.vacancies[at] -= 1;
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Gives each vacancy to the member with the lowest load in this pool. The load in all pools breaks ties.

@@ -21,6 +21,7 @@ impl GroupCoordinatorState {
             "" => ErrorCode::InvalidGroupId.into(),
             _ => live.no_such_group(group_id, GroupType::Share, "Group"),
         })?;
+
         let members = group.saved.members.iter().map(|(id, member)| group.describe_member(id, member, &self.catalog));
         Ok(DescribedGroup {
             group_id: group_id.to_owned(),
@@ -53,6 +54,7 @@ impl ShareGroup {
                     .collect(),
             }
         };
+
         GroupSummary {
             id: self.id.clone(),
             group_type: GroupType::Share,

@@ -41,8 +41,10 @@ pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<
         (request.member_epoch == JOIN_EPOCH && !has_topics, "SubscribedTopicNames must be set in first request."),
         (request.member_epoch < LEAVE_EPOCH, "MemberEpoch is invalid."),
     ];
-    let failed = checks.into_iter().find(|(has_failed, _)| *has_failed);
-    failed.map_or(Ok(()), |(_, message)| Err(Rejection::new(ErrorCode::InvalidRequest, message)))
+    match checks.into_iter().find(|(has_failed, _)| *has_failed) {
+        Some((_, message)) => Err(Rejection::new(ErrorCode::InvalidRequest, message)),
+        None => Ok(()),
+    }
 }
 
 impl LiveGroups {
@@ -59,6 +61,7 @@ impl LiveGroups {
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
             return Err(Rejection::large_subscription());
         }
+
         request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
         let group_id = request.group_id.as_str();
         match request.member_epoch {
@@ -91,11 +94,13 @@ impl ShareGroup {
         let id = self.identify(request, context)?;
         // A member with the previous epoch has missed a response, which may have contained its partitions.
         let is_behind = request.member_epoch != self.saved.assignment(&id).epoch;
+
         let group_epoch = self.saved.group_epoch();
         self.update_member(&id, caller, request, context)?;
         self.follow_topics(context);
         self.initialize_partitions(token, group_epoch, context);
         self.update_target(context);
+
         let is_full = request.subscribed_topic_names.is_some();
         let has_new_partitions = self.reconcile(&id, is_full, context);
         self.renew_session(&id, context);
@@ -139,11 +144,13 @@ impl ShareGroup {
             let message = format!("The share group has reached its maximum capacity of {members_max} members.");
             return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
         }
+
         if request.member_epoch == JOIN_EPOCH {
             return Ok(found.unwrap_or_else(|_| request.member_id.as_str().into()));
         }
         let id = found?;
-        check_epoch(self.saved.assignment(&id), request.member_epoch).map(|()| id)
+        check_epoch(self.saved.assignment(&id), request.member_epoch)?;
+        Ok(id)
     }
 
     /// Stores a new or changed member, and starts a rebalance if its subscription has changed.
@@ -156,13 +163,20 @@ impl ShareGroup {
     ) -> Result<(), Rejection> {
         let known = self.saved.members.get(id).map(Arc::as_ref);
         let Some(member) = updated(known, caller, request) else { return Ok(()) };
+
         // The decoder replaces each invalid byte of a text with three bytes.
         if texts_of(&member).map(String::len).chain([self.id.len()]).any(|bytes| bytes > STRING_BYTES_MAX) {
             return Err(Rejection::invalid_text());
         }
-        let cause = known.map_or(Some(Cause::MemberJoined), |known| {
-            (known.subscribed_topic_names != member.subscribed_topic_names).then_some(Cause::SubscriptionChanged)
-        });
+
+        let cause = match known {
+            None => Some(Cause::MemberJoined),
+            Some(known) if known.subscribed_topic_names != member.subscribed_topic_names => {
+                Some(Cause::SubscriptionChanged)
+            }
+            Some(_) => None,
+        };
+
         let bytes = member_bytes(&member);
         let record = ShareRecord::Member(id.clone(), Some(Arc::new(member)));
         if !self.fits(&record, context) {
@@ -171,6 +185,7 @@ impl ShareGroup {
         if !self.take_room(&record, bytes, context) {
             return Err(Rejection::no_room());
         }
+
         self.write(record, context);
         if let Some(cause) = cause {
             self.rebalance(self.caused_by(cause, id), context);
@@ -192,9 +207,11 @@ impl ShareGroup {
     fn reconcile(&mut self, id: &Arc<str>, is_full: bool, context: &mut Context) -> bool {
         let current = self.saved.assignment(id);
         let epoch = self.saved.assignment_epoch();
-        let Some(member) = self.saved.members.get(id).filter(|_| is_full || current.epoch != epoch) else {
+        if !is_full && current.epoch == epoch {
             return false;
-        };
+        }
+        let Some(member) = self.saved.members.get(id) else { return false };
+
         let is_subscribed = |(topic_id, _): &&Partition| {
             let topic = context.catalog.image.topics.by_id(*topic_id);
             let names = &member.subscribed_topic_names;
@@ -205,6 +222,7 @@ impl ShareGroup {
             previous_epoch: if current.epoch == epoch { current.previous_epoch } else { current.epoch },
             partitions: self.saved.target(id).iter().filter(is_subscribed).copied().collect(),
         };
+
         let has_new_partitions = next.partitions != current.partitions;
         if next != *current {
             self.write(ShareRecord::Assignment(id.clone(), Some(Arc::new(next))), context);
@@ -253,9 +271,11 @@ fn check_epoch(assignment: &Assignment, epoch: i32) -> Result<(), Rejection> {
     if epoch == known || (epoch < known && epoch == previous) {
         return Ok(());
     }
-    let (size, addition) = match epoch > known {
-        true => ("greater", String::new()),
-        false => ("smaller", format!(", and it does not match the previous member epoch ({previous})")),
+
+    let (size, addition) = if epoch > known {
+        ("greater", String::new())
+    } else {
+        ("smaller", format!(", and it does not match the previous member epoch ({previous})"))
     };
     let message = format!(
         "The share group member has a {size} member epoch ({epoch}) than the one known by the group coordinator \
@@ -268,12 +288,17 @@ fn check_epoch(assignment: &Assignment, epoch: i32) -> Result<(), Rejection> {
 fn updated(known: Option<&Member>, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> Option<Member> {
     let rack_id = request.rack_id.as_ref().or_else(|| known?.rack_id.as_ref());
     let names = request.subscribed_topic_names.as_ref().or_else(|| Some(&known?.subscribed_topic_names))?;
+
     let is_same = |known: &Member| {
         (known.rack_id.as_ref(), &known.client_id, &known.client_host)
             == (rack_id, &caller.client_id, &caller.client_host)
             && (request.subscribed_topic_names.is_none() || *names == known.subscribed_topic_names)
     };
-    (!known.is_some_and(is_same)).then(|| Member {
+    if known.is_some_and(is_same) {
+        return None;
+    }
+
+    Some(Member {
         rack_id: rack_id.cloned(),
         client_id: caller.client_id.clone(),
         client_host: caller.client_host.clone(),

@@ -86,6 +86,7 @@ impl LiveGroups {
         if self.find(group_id).is_some() {
             return decide(self.share_group(group_id, "Group")?, context);
         }
+
         let mut group = ShareGroup::new(group_id.into(), context);
         let result = decide(&mut group, context);
         if group.saved != SavedShareGroup::default() {
@@ -122,6 +123,7 @@ impl ShareGroup {
             attempts: Attempts::inherited(saved.state_partitions(), context),
             ..ShareGroup::new(id, context)
         };
+
         // A crash can cut a decision that needs several batches.
         for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
             group.write_member_tombstones(id, context);
@@ -142,10 +144,12 @@ impl ShareGroup {
     fn write(&mut self, record: ShareRecord, context: &mut Context) {
         let was_empty = self.is_empty();
         let lost_topics = self.topics.count(self.saved.current(&record).subscription(), Sign::Minus);
-        if self.topics.count(record.subscription(), Sign::Plus) || lost_topics {
+        let gained_topics = self.topics.count(record.subscription(), Sign::Plus);
+        if lost_topics || gained_topics {
             self.hashed_version = None;
             self.initialized_version = None;
         }
+
         self.saved.apply(&record);
         if self.is_empty() != was_empty {
             self.state_since_ms = Some(context.now.wall_ms);

@@ -28,6 +28,7 @@ impl LiveGroups {
                 let message = "The broker is deleting the offsets of a topic. Repeat the request.";
                 return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
             }
+
             group.start_initialization(token, topics, context).map_err(|_| {
                 if context.lacked_room.get() {
                     return Rejection::no_room();
@@ -64,7 +65,8 @@ impl LiveGroups {
         let group = self.share_groups.get_mut(group_id).filter(|group| group.is_empty())?;
         let state = group.saved.state_partitions();
         let ids = state.initializing.keys().chain(state.initialized.keys()).chain(state.deleting.keys());
-        Some(group.start_deletion(token, &ids.copied().collect(), context)).filter(|change| !change.topics.is_empty())
+        let change = group.start_deletion(token, &ids.copied().collect(), context);
+        if change.topics.is_empty() { None } else { Some(change) }
     }
 }
 
@@ -84,7 +86,10 @@ fn existing_partitions(request: &AlterShareGroupOffsetsRequest, context: &Contex
     let mut topics = BTreeMap::new();
     for requested in &request.topics {
         let Some(topic) = context.catalog.image.topics.by_name(&requested.topic_name) else { continue };
-        for partition in requested.partitions.iter().filter(|it| topic.partition(it.partition_index).is_some()) {
+        for partition in &requested.partitions {
+            if topic.partition(partition.partition_index).is_none() {
+                continue;
+            }
             let change = topics.entry(topic.id).or_insert_with(|| TopicChange::of(topic, []));
             change.start_offsets.insert(partition.partition_index, partition.start_offset);
         }

@@ -73,9 +73,12 @@ struct Attempt {
 impl Attempts {
     /// The previous coordinator may still delete topics. That attempt has no token.
     pub fn inherited(state: &StatePartitions, context: &Context) -> Attempts {
-        let topics = state.deleting.keys().copied().collect();
-        let attempt = Attempt { action: StateAction::Delete, topics, until_ms: retry_at_ms(context) };
-        Attempts((!state.deleting.is_empty()).then_some((None, attempt)).into_iter().collect())
+        let mut attempts = Attempts::default();
+        if !state.deleting.is_empty() {
+            let topics = state.deleting.keys().copied().collect();
+            attempts.0.insert(None, Attempt { action: StateAction::Delete, topics, until_ms: retry_at_ms(context) });
+        }
+        attempts
     }
 
     fn start(&mut self, change: &StateChange, context: &Context) {
@@ -98,6 +101,7 @@ impl Attempts {
         else {
             return false;
         };
+
         attempt.topics = failed.iter().map(|(topic_id, _)| *topic_id).collect();
         attempt.until_ms = attempt.until_ms.min(context.now.uptime_ms + FAILURE_PAUSE_MS);
         self.0.retain(|_, attempt| !attempt.topics.is_empty());
@@ -126,6 +130,7 @@ impl ShareGroup {
         if self.initialized_version == Some(context.catalog.version) {
             return;
         }
+
         let state = self.saved.state_partitions();
         let now_ms = context.now.uptime_ms;
         let initialized_count = |id| state.initialized.get(id).map_or(0, |(_, numbers)| numbers.len());
@@ -136,18 +141,22 @@ impl ShareGroup {
             self.initialized_version = Some(context.catalog.version);
             return;
         }
+
         let idle = incomplete.filter(|topic| self.attempts.actions(topic.id, now_ms).next().is_none());
         let topics: BTreeMap<_, _> = idle.map(|topic| (topic.id, missing_partitions(topic, state))).collect();
         if topics.is_empty() {
             return;
         }
+
         // A higher state epoch fences the earlier attempt, if that attempt arrives late.
         if self.saved.group_epoch() == used_epoch && topics.keys().any(|id| state.initializing.contains_key(id)) {
             self.next_epoch(context);
         }
+
         match self.start_initialization(token, topics, context) {
             Ok(change) => context.decision.send(Notice::ShareState(change)),
             Err(change) => {
+                // The attempt keeps later heartbeats from trying again before the retry interval has passed.
                 self.attempts.start(&change, context);
                 if !context.lacked_room.get() {
                     context.decision.send(Notice::TooLarge(self.id.clone()));
@@ -170,12 +179,14 @@ impl ShareGroup {
             let (_, numbers) = state.initializing.entry(*id).or_insert_with(|| (topic.name.clone(), BTreeSet::new()));
             numbers.extend(topic.start_offsets.keys());
         }
+
         let action = StateAction::Initialize(self.saved.group_epoch());
         let change = StateChange { group_id: self.id.clone(), action, topics, token };
         let record = ShareRecord::StatePartitions(Some(Arc::new(state.clone())));
         if !self.fits(&record, context) || !self.take_room(&record, state_bytes(&self.id, &state), context) {
             return Err(change);
         }
+
         self.write_state_partitions(state, context);
         self.attempts.start(&change, context);
         Ok(change)
@@ -186,13 +197,15 @@ impl ShareGroup {
         let mut state = without_deleted_topics(self.saved.state_partitions().clone(), context);
         let mut topics = BTreeMap::new();
         for topic in ids.iter().filter_map(|id| context.catalog.image.topics.by_id(*id)) {
-            let has_state = state.initializing.remove(&topic.id).or(state.initialized.remove(&topic.id)).is_some();
-            if has_state || state.deleting.contains_key(&topic.id) {
+            let was_initializing = state.initializing.remove(&topic.id).is_some();
+            let was_initialized = state.initialized.remove(&topic.id).is_some();
+            if was_initializing || was_initialized || state.deleting.contains_key(&topic.id) {
                 state.deleting.insert(topic.id, topic.name.to_string());
                 let partitions = topic.partitions().map(|(number, _)| (number, UNSET_OFFSET));
                 topics.insert(topic.id, TopicChange::of(topic, partitions));
             }
         }
+
         self.write_state_partitions(state, context);
         let change = StateChange { group_id: self.id.clone(), action: StateAction::Delete, topics, token };
         self.attempts.start(&change, context);
@@ -213,6 +226,7 @@ impl ShareGroup {
         if !self.attempts.end(change, failed, context) {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
+
         let mut state = self.saved.state_partitions().clone();
         for (id, topic) in &change.topics {
             let has_failed = |number: &i32| failed.contains(&(*id, *number));
@@ -231,6 +245,7 @@ impl ShareGroup {
                 }
             }
         }
+
         self.write_state_partitions(state, context);
         Ok(())
     }
@@ -255,8 +270,11 @@ fn missing_partitions(topic: &Topic, state: &StatePartitions) -> TopicChange {
 /// Ignores partitions whose deletion has started in the meantime.
 fn mark_initialized(state: &mut StatePartitions, topic_id: Uuid, numbers: impl Iterator<Item = i32>) {
     let Some((name, waiting)) = state.initializing.get_mut(&topic_id) else { return };
-    for number in numbers.filter(|number| waiting.remove(number)) {
-        state.initialized.entry(topic_id).or_insert_with(|| (name.clone(), BTreeSet::new())).1.insert(number);
+    for number in numbers {
+        if waiting.remove(&number) {
+            let (_, initialized) = state.initialized.entry(topic_id).or_insert_with(|| (name.clone(), BTreeSet::new()));
+            initialized.insert(number);
+        }
     }
     if waiting.is_empty() {
         state.initializing.remove(&topic_id);

@@ -55,7 +55,8 @@ impl ShareGroup {
 
     /// Computes the target assignment if it is due.
     pub(super) fn update_target(&mut self, context: &mut Context) {
-        if std::mem::take(&mut self.has_new_state) && !self.is_assigning() && self.has_unassigned(context) {
+        let has_new_state = std::mem::take(&mut self.has_new_state);
+        if has_new_state && !self.is_assigning() && self.has_unassigned(context) {
             self.next_epoch(context);
         }
         if self.is_assigning() && self.oversized_epoch != Some(self.saved.group_epoch()) && self.may_assign(context) {
@@ -92,6 +93,7 @@ impl ShareGroup {
         if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), PARTITION_BYTES) {
             return;
         }
+
         let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
@@ -100,6 +102,7 @@ impl ShareGroup {
             self.oversized_epoch = Some(assignment_epoch);
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
+
         for record in records {
             self.write(record, context);
         }
@@ -115,6 +118,7 @@ impl ShareGroup {
         for names in self.saved.members.values().map(|member| &member.subscribed_topic_names) {
             subscriptions.entry(names).or_insert_with(|| names.iter().filter_map(topic_id).collect());
         }
+
         let members = self.saved.members.iter().map(|(id, member)| Subscriber {
             topics: &subscriptions[&member.subscribed_topic_names],
             target: self.saved.target(id),

@@ -35,6 +35,7 @@ pub(super) fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset:
 
     let mut merged = Vec::new();
     let mut waiting = batches.into_iter().peekable();
+    // The batches that have begun at the cursor. The top is the winner; ended ones leave when they reach the top.
     let mut begun = BinaryHeap::new();
     let mut cursor = waiting.peek().map(|batch| batch.first_offset);
     while let Some(first_offset) = cursor {
@@ -44,6 +45,7 @@ pub(super) fn merge(stored: &[StateBatch], written: &[StateBatch], start_offset:
         while begun.peek().is_some_and(|&(_, _, last_offset)| last_offset < first_offset) {
             begun.pop();
         }
+
         cursor = waiting.peek().map(|batch| batch.first_offset);
         if let Some(&(delivery_count, delivery_state, last_offset)) = begun.peek() {
             let last_offset = cursor.map_or(last_offset, |next| last_offset.min(next - 1));

@@ -171,6 +171,7 @@ impl LogRecord for Record {
             (UPDATE, Some(value)) => Change::Update(Update::from_message(&decode_value(value)?)),
             _ => return Ok(None),
         };
+
         let ShareSnapshotKey { group_id, topic_id, partition } = ShareSnapshotKey::decode(&mut key, VERSION)?;
         let key = SharePartitionKey { group_id: group_id.into(), topic_id, partition };
         Ok(Some(Record { key, change, batch_offset: Some(batch.base_offset) }))

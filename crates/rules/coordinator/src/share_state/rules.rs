@@ -51,12 +51,15 @@ impl ShareCoordinatorState {
         let before = self.partitions.get(key).map(|partition| &partition.current);
         check_epoch(state_epoch, before.map_or(0, |before| before.state_epoch), ErrorCode::FencedStateEpoch)?;
         self.check_exists(key)?;
+
         let progress = Update {
             snapshot_epoch: before.map_or(0, |before| before.progress.snapshot_epoch.wrapping_add(1)),
             start_offset,
             delivery_complete_count: if start_offset == -1 { -1 } else { 0 },
             ..Update::default()
         };
+
+        // The time identifies the state, so it must rise even if the clock does not.
         let previous_ms = before.and_then(|before| before.initialized_ms);
         let initialized_ms = Some(now_ms).max(previous_ms.map(|time| time.saturating_add(1)));
         let snapshot =
@@ -76,18 +79,24 @@ impl ShareCoordinatorState {
         let partition = self.initialized(key, "Read")?;
         check_epoch(leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         self.check_exists(key)?;
+
         let Snapshot { state_epoch, initialized_ms, ref progress, .. } = partition.current;
         let state = StoredState {
             state_epoch,
-            initialized_ms: initialized_ms.filter(|_| include_origin),
-            writer_epoch: progress.writer_epoch.filter(|_| include_origin),
+            initialized_ms: if include_origin { initialized_ms } else { None },
+            writer_epoch: if include_origin { progress.writer_epoch } else { None },
             start_offset: progress.start_offset,
             batches: progress.batches.clone(),
         };
-        let is_new_leader = leader_epoch > partition.fencing_leader_epoch;
-        let update = is_new_leader.then(|| Update { leader_epoch, batches: Vec::new(), ..*progress });
-        let change = update.map(|update| self.update_or_snapshot(key, partition, update, now_ms)).transpose()?;
-        Ok((Outcome::State(state), change))
+
+        if leader_epoch <= partition.fencing_leader_epoch {
+            return Ok((Outcome::State(state), None));
+        }
+
+        // The stored epoch of a new leader fences the writes of its predecessors.
+        let update = Update { leader_epoch, batches: Vec::new(), ..*progress };
+        let change = self.update_or_snapshot(key, partition, update, now_ms)?;
+        Ok((Outcome::State(state), Some(change)))
     }
 
     fn write(&self, key: &SharePartitionKey, written: &StateUpdate, now_ms: i64) -> Result<Change, StateError> {
@@ -100,6 +109,7 @@ impl ShareCoordinatorState {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         self.check_exists(key)?;
+
         // Writes can overtake each other. The count belongs to its start offset.
         let stored = &partition.current.progress;
         let delivery_complete_count = match written.start_offset.cmp(&stored.start_offset) {
@@ -107,6 +117,7 @@ impl ShareCoordinatorState {
             Ordering::Equal => stored.delivery_complete_count.max(written.delivery_complete_count),
             Ordering::Greater => written.delivery_complete_count,
         };
+
         let start_offset = stored.start_offset.max(written.start_offset);
         let batches = merge(&[], &written.batches, start_offset);
         // A leader of Apache Kafka can send an older epoch than that of its records.
@@ -124,6 +135,7 @@ impl ShareCoordinatorState {
     ) -> Result<Change, StateError> {
         let after = partition.current.with_update(&update);
         self.check_size(key, &after)?;
+
         // Only the size of the snapshot is checked, so it also replaces a larger update.
         let is_due = partition.updates_since_snapshot >= self.settings.updates_per_snapshot;
         Ok(if is_due || update.batches.len() > after.progress.batches.len() {

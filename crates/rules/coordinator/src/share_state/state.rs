@@ -130,6 +130,7 @@ impl ShareCoordinatorState {
         if usize::try_from(self.next_offset - self.needed_offset()) == Ok(self.partitions.len()) {
             return;
         }
+
         let interval_ms = self.settings.cold_snapshot_interval_ms.unsigned_abs();
         for (key, partition) in &self.partitions {
             if now.wall_ms.abs_diff(partition.current.write_timestamp_ms) >= interval_ms {
@@ -172,6 +173,7 @@ impl ReplicatedState for ShareCoordinatorState {
     fn apply(&mut self, Record { key, change, batch_offset }: &Record) {
         let offset = self.next_offset.max(batch_offset.unwrap_or(0));
         self.next_offset = offset.saturating_add(1);
+
         // A pruned log can start with updates whose snapshot is gone.
         // A later snapshot or tombstone replaces their result.
         let absent = SharePartition { snapshot_offset: offset, ..SharePartition::default() };
@@ -204,14 +206,15 @@ impl ReplicatedState for ShareCoordinatorState {
 
     fn decide(&self, (): &mut (), now: Now, token: Token, request: Request, decision: &mut Decision<Self>) {
         let result = match request {
-            Request::Partition(key, operation) => {
-                self.execute(&key, operation, now.wall_ms).map(|(outcome, change)| {
+            Request::Partition(key, operation) => match self.execute(&key, operation, now.wall_ms) {
+                Ok((outcome, change)) => {
                     if let Some(change) = change {
                         decision.append(Record::new(&key, change));
                     }
-                    outcome
-                })
-            }
+                    Ok(outcome)
+                }
+                Err(error) => Err(error),
+            },
             Request::TopicsDeleted(mut topic_ids) => {
                 topic_ids.sort_unstable();
                 self.remove_topics(|id| topic_ids.binary_search(&id).is_ok(), decision);

@@ -36,13 +36,14 @@ pub(super) struct Admission {
 
 impl StreamsGroup {
     /// Takes the topology out of the request, and sorts its task offsets.
-    pub(super) fn check(
+    pub(super) fn prepare_admission(
         &mut self,
         caller: &Caller,
         request: &mut StreamsGroupHeartbeatRequest,
         context: &Context,
     ) -> Result<Admission, Rejection> {
         check_list_sizes(request, context.settings.batch_bytes_max)?;
+
         let id: Arc<str> = request.member_id.as_str().into();
         let owned = OwnedTasks::of(request);
         let old_id = match request.member_epoch {
@@ -50,16 +51,19 @@ impl StreamsGroup {
             _ => self.find(&id, request.instance_id.as_deref())?,
         };
         check_epoch(self.saved.assignment(&old_id), request.member_epoch, owned.as_ref())?;
+
         let member = Arc::new(updated(self.saved.members.get(&old_id), caller, request));
         let record = StreamsRecord::Member(id.clone(), Some(member.clone()));
         check_texts(texts_of(&member).chain([&request.group_id, &request.member_id]))?;
         if !self.fits(&record, context) {
             return Err(too_large(ErrorCode::InvalidRequest, "The client tags exceed"));
         }
+
         let topology = self.check_topology(request.topology.take(), context)?;
         self.take_room([&old_id, &id], &member, &topology, context)?;
+
         let layout = self.update_plan(&topology, context.catalog)?;
-        for owned in owned.iter() {
+        if let Some(owned) = &owned {
             check_tasks(owned, &layout, self.saved.assignment(&old_id))?;
         }
         for offsets in [&mut request.task_offsets, &mut request.task_end_offsets].into_iter().flatten() {
@@ -78,12 +82,14 @@ impl StreamsGroup {
             let message = "The streams group has no topology. The member must abandon all its tasks and rejoin.";
             return self.saved.topology.clone().ok_or_else(|| Rejection::new(ErrorCode::FencedMemberEpoch, message));
         };
+
         // The coordinator must not index a topology that no record can hold.
         let offered = Topology::to_value(offered);
         check_texts(Topology::texts(&offered))?;
         if Topology::bytes_max(&offered) > context.settings.batch_bytes_max {
             return Err(too_large(ErrorCode::StreamsInvalidTopology, "The topology exceeds"));
         }
+
         let offered = Arc::new(Topology::new(offered));
         match &self.saved.topology {
             Some(stored) if stored.epoch() > offered.epoch() || stored.is_same_as(&offered) => Ok(stored.clone()),
@@ -136,6 +142,7 @@ fn check_epoch(assignment: &Assignment, epoch: i32, owned: Option<&OwnedTasks>) 
     {
         return Ok(());
     }
+
     let message = format!(
         "The streams group member has a {} member epoch ({epoch}) than the one known by the group coordinator ({}). The member \
          must abandon all its partitions and rejoin.",
@@ -170,6 +177,7 @@ fn sort_offsets(offsets: &mut [TaskOffset]) -> Result<(), Rejection> {
         (&entry.subtopology_id, entry.partition)
     }
     offsets.sort_unstable_by(|a, b| task(a).cmp(&task(b)));
+
     let Some(pair) = offsets.windows(2).find(|pair| task(&pair[0]) == task(&pair[1])) else { return Ok(()) };
     let (id, partition) = task(&pair[0]);
     let message = format!("Task offsets contain a duplicate entry for subtopology {id} and partition {partition}.");
@@ -180,8 +188,11 @@ fn sort_offsets(offsets: &mut [TaskOffset]) -> Result<(), Rejection> {
 fn updated(known: Option<&Arc<Member>>, caller: &Caller, request: &StreamsGroupHeartbeatRequest) -> Member {
     let known = known
         .map_or_else(|| Member { instance_id: None, rack_id: None, ..Member::default() }, |known| Member::clone(known));
-    let endpoint =
-        request.user_endpoint.as_ref().map(|endpoint| Endpoint { host: endpoint.host.clone(), port: endpoint.port });
+    let endpoint = match &request.user_endpoint {
+        Some(endpoint) => Some(Endpoint { host: endpoint.host.clone(), port: endpoint.port }),
+        None if request.member_epoch == JOIN_EPOCH => None,
+        None => known.user_endpoint,
+    };
     Member {
         instance_id: request.instance_id.clone().or(known.instance_id),
         rack_id: request.rack_id.clone().or(known.rack_id),
@@ -194,7 +205,7 @@ fn updated(known: Option<&Arc<Member>>, caller: &Caller, request: &StreamsGroupH
         },
         topology_epoch: request.topology.as_ref().map_or(known.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.clone().unwrap_or(known.process_id),
-        user_endpoint: endpoint.or(known.user_endpoint.filter(|_| request.member_epoch != JOIN_EPOCH)),
+        user_endpoint: endpoint,
         client_tags: request.client_tags.as_deref().map_or(known.client_tags, sorted_tags),
     }
 }

@@ -40,8 +40,10 @@ pub(super) fn assign(workloads: &[Workload], workers: &[Worker], standby_replica
     if workers.is_empty() {
         return Vec::new();
     }
+
     let mut slots = slots(workloads, workers);
     let mut loads = Loads::new(workers);
+
     // Each member keeps the same partitions of all subtopologies.
     slots.sort_by_key(|slot| slot.task.1);
     let mut quota = Quota::new(slots.len(), &loads);
@@ -52,11 +54,14 @@ pub(super) fn assign(workloads: &[Workload], workers: &[Worker], standby_replica
     for slot in orphans {
         loads.keep(slot, Role::Active, Claim::WEAKEST, &mut quota);
     }
+
+    // The remaining active tasks go to the members with the fewest tasks.
     slots.sort_by(|a, b| a.task.cmp(&b.task));
     for slot in slots.iter_mut().filter(|slot| slot.processes.is_empty()) {
         loads.spread(slot, Role::Active);
     }
 
+    // Standby tasks follow the same two steps. Each copy of a task needs another process.
     let active_count = slots.len();
     let replicas = standby_replicas.min(loads.processes.len() - 1);
     slots.retain(|slot| slot.is_stateful);
@@ -128,6 +133,7 @@ fn slots(workloads: &[Workload], workers: &[Worker]) -> Vec<Slot> {
         };
         slots.insert(subtopology, (0..*task_count).map(slot).collect());
     }
+
     for (member, worker) in workers.iter().enumerate() {
         for (subtopology, partition, claim) in worker.claims() {
             if let Some(slot) =
@@ -137,6 +143,7 @@ fn slots(workloads: &[Workload], workers: &[Worker]) -> Vec<Slot> {
             }
         }
     }
+
     let mut slots: Vec<Slot> = slots.into_values().flatten().collect();
     for slot in slots.iter_mut() {
         slot.claims.sort_unstable();
@@ -211,9 +218,10 @@ impl Loads {
     /// Gives a task to the member with the best claim that has room. Ignores claims after `weakest`.
     fn keep(&mut self, slot: &mut Slot, role: Role, weakest: Claim, quota: &mut Quota) {
         let claims = slot.claims.iter().take_while(|(claim, _)| *claim <= weakest);
-        let mut members = claims.map(|(_, member)| *member).filter(|member| self.may_get(slot, *member));
-        if let Some(member) = members.find(|member| quota.take(self.targets[*member].len())) {
-            self.give(slot, role, member);
+        for &(_, member) in claims {
+            if self.may_get(slot, member) && quota.take(self.targets[member].len()) {
+                return self.give(slot, role, member);
+            }
         }
     }
 
@@ -231,6 +239,7 @@ impl Loads {
     fn give(&mut self, slot: &mut Slot, role: Role, member: usize) {
         let process = &mut self.processes[self.process_of[member]];
         let target = &mut self.targets[member];
+
         if let Some(rank) = process.rank() {
             self.ranks.remove(&rank);
         }
@@ -238,6 +247,7 @@ impl Loads {
         target.insert(slot.task.clone(), role);
         process.members.insert((target.len(), member));
         process.task_count += 1;
+
         self.ranks.extend(process.rank());
         slot.processes.push(self.process_of[member]);
     }

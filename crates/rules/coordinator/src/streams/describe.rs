@@ -29,12 +29,14 @@ pub(crate) fn describe_error(group_id: String, rejection: impl Into<Rejection>) 
 impl GroupCoordinatorState {
     pub(crate) fn describe_streams_group(&self, live: &LiveGroups, group_id: String) -> DescribedGroup {
         let Some(group) = live.streams_groups.get(group_id.as_str()) else {
-            let rejection = match group_id.is_empty() {
-                true => ErrorCode::InvalidGroupId.into(),
-                false => live.no_such_group(&group_id, GroupType::Streams, "Group"),
+            let rejection = if group_id.is_empty() {
+                ErrorCode::InvalidGroupId.into()
+            } else {
+                live.no_such_group(&group_id, GroupType::Streams, "Group")
             };
             return describe_error(group_id, rejection);
         };
+
         DescribedGroup {
             group_id,
             group_state: group.state().to_owned(),
@@ -65,6 +67,7 @@ impl StreamsGroup {
                 assignment: active.into_iter().map(|input| (input.topic, input.partitions)).collect(),
             }
         };
+
         GroupSummary {
             id: self.id.clone(),
             group_type: GroupType::Streams,
@@ -79,7 +82,7 @@ impl StreamsGroup {
     /// Other groups show the sizes of the request, which can be zero.
     fn describe_topology(&self, topology: &Topology, catalog: &Catalog) -> DescribedTopology {
         let size = |topic: &stored::TopicInfo| {
-            let existing = catalog.image.topics.by_name(&topic.name).filter(|_| self.is_ready());
+            let existing = if self.is_ready() { catalog.image.topics.by_name(&topic.name) } else { None };
             existing.and_then(|topic| i32::try_from(topic.partition_count()).ok()).unwrap_or(topic.partitions)
         };
         let topics = |topics: &[stored::TopicInfo]| {
@@ -87,6 +90,7 @@ impl StreamsGroup {
             topics.sort_by(|a, b| a.name.cmp(&b.name));
             topics
         };
+
         let subtopologies = topology.subtopologies().map(|(id, subtopology)| Subtopology {
             subtopology_id: id.to_string(),
             source_topics: sorted(subtopology.source_topics.clone()),

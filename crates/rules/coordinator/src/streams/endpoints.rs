@@ -40,6 +40,7 @@ impl StreamsGroup {
             let tasks = endpoints.entry((Some(endpoint) == own, &endpoint.host, endpoint.port)).or_default();
             tasks.extend(roles(&self.saved.assignment(id).assigned));
         }
+
         let entries = endpoints.into_iter().map(|((_, host, port), tasks)| {
             let [active_partitions, standby_partitions, _] = self.input_partitions(tasks, catalog);
             let user_endpoint = Endpoint { host: host.clone(), port };

@@ -32,6 +32,7 @@ impl LiveGroups {
         let epoch = heartbeat.request.member_epoch;
         let is_free =
             self.find(group_id).is_none_or(|group| group.group_type() == GroupType::Classic && group.is_empty());
+
         let result = match self.streams_groups.get_mut(group_id) {
             Some(group) if epoch < JOIN_EPOCH => {
                 group.leave(heartbeat.request, context).map(|response| (response, None))
@@ -42,6 +43,7 @@ impl LiveGroups {
                 Err(self.no_such_group(group_id, GroupType::Streams, if epoch < 0 { "Group" } else { "Streams group" }))
             }
         };
+
         let (response, missing_topics) = result.unwrap_or_else(|rejection| (rejection.into(), None));
         Reply::StreamsGroupHeartbeat(response, missing_topics)
     }
@@ -50,7 +52,8 @@ impl LiveGroups {
     fn create_streams_group(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, Rejection> {
         let id: Arc<str> = heartbeat.request.group_id.as_str().into();
         let mut group = StreamsGroup::new(id.clone(), context);
-        let admission = group.check(&heartbeat.caller, &mut heartbeat.request, context)?;
+        let admission = group.prepare_admission(&heartbeat.caller, &mut heartbeat.request, context)?;
+
         self.remove_group(&id, context);
         let (response, missing_topics) = group.accept(heartbeat, admission, context);
         // As in Kafka, the epoch starts after the first response.
@@ -72,6 +75,7 @@ impl StreamsGroup {
         if request.shutdown_application {
             self.shutdown_requester.get_or_insert_with(|| id.clone());
         }
+
         match request.member_epoch {
             STATIC_LEAVE_EPOCH => self.suspend(&id, context),
             _ => self.remove(&id, Cause::MemberLeft, context),
@@ -85,7 +89,7 @@ impl StreamsGroup {
     }
 
     fn heartbeat(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, Rejection> {
-        let admission = self.check(&heartbeat.caller, &mut heartbeat.request, context)?;
+        let admission = self.prepare_admission(&heartbeat.caller, &mut heartbeat.request, context)?;
         Ok(self.accept(heartbeat, admission, context))
     }
 
@@ -95,12 +99,14 @@ impl StreamsGroup {
         let owned = admission.owned.as_ref();
         self.store(&mut heartbeat.request, &admission, context);
         let delay = self.update_target(context);
+
         // A member with the previous epoch has missed a response.
         // Another step would fence it if it misses this response too.
         let known_epoch = self.saved.assignment(id).epoch;
         let is_behind = epoch != JOIN_EPOCH && epoch != known_epoch;
         let must_catch_up = is_behind && known_epoch < self.saved.assignment_epoch();
         let has_new_tasks = !must_catch_up && self.reconcile(id, owned, context);
+
         self.renew_session(id, context);
         self.sessions.note_caller(id, &heartbeat.caller, epoch == JOIN_EPOCH, context);
 
@@ -110,6 +116,7 @@ impl StreamsGroup {
         let counts = owned.map(|owned| (assignment.count_reported(owned), owned.count()));
         let differs = counts.is_some_and(|(both, owned)| both != owned || both != assignment.assigned.len());
         let has_news = has_new_tasks || assignment.epoch != epoch;
+
         let mut response = self.response(&heartbeat, &admission, has_news, context);
         response.status = Some(self.statuses(heartbeat.version, &admission, delay, context));
         if epoch == JOIN_EPOCH || has_new_tasks || is_behind || differs {
@@ -131,8 +138,10 @@ impl StreamsGroup {
         if self.saved.topology.is_none() {
             self.write(StreamsRecord::Topology(Some(topology.clone())), context);
         }
+
         let rebalance = self.admit(old_id, id, member.clone(), context);
         self.update_epoch(rebalance, context);
+
         if let Some(offsets) = request.task_offsets.take() {
             self.task_offsets.entry(id.clone()).or_default().current.replace(offsets, context);
         }
@@ -159,6 +168,7 @@ impl StreamsGroup {
             Layout::Ready(_) => has_news || !self.is_stable(),
             Layout::NotReady(status, _) => StreamsStatus::MissingInternalTopics.matches(status),
         };
+
         let configured_ms = settings.heartbeat_interval_ms();
         let has_old_endpoints = request.endpoint_information_epoch != self.endpoint_epoch;
         StreamsGroupHeartbeatResponse {
@@ -178,41 +188,46 @@ impl StreamsGroup {
     }
 
     fn statuses(&self, version: i16, admission: &Admission, delay: Option<&str>, context: &Context) -> Vec<Status> {
-        let member = &admission.member;
+        let mut statuses = Vec::new();
+
+        let epoch = admission.member.topology_epoch;
         let group_epoch = admission.topology.epoch();
-        let stale = (member.topology_epoch < group_epoch).then(|| {
-            let epoch = member.topology_epoch;
+        if epoch < group_epoch {
             let detail =
                 format!("The member's topology epoch {epoch} is behind the group's topology epoch {group_epoch}.");
-            StreamsStatus::StaleTopology.with_detail(detail)
-        });
-        let delayed = delay.map(|setting| {
-            StreamsStatus::AssignmentDelayed.with_detail(format!("Assignment delayed due to the configured {setting}."))
-        });
-        let of_topics = match &*admission.layout {
-            Layout::Ready(_) => None,
-            Layout::NotReady(status, _) => Some(status.clone()),
-        };
-        let shutdown = self.shutdown_requester.as_ref().map(|id| {
-            StreamsStatus::ShutdownApplication.with_detail(format!(
+            statuses.push(StreamsStatus::StaleTopology.with_detail(detail));
+        }
+        if let Some(setting) = delay {
+            let detail = format!("Assignment delayed due to the configured {setting}.");
+            statuses.push(StreamsStatus::AssignmentDelayed.with_detail(detail));
+        }
+        if let Layout::NotReady(status, _) = &*admission.layout {
+            statuses.push(status.clone());
+        }
+        if let Some(id) = &self.shutdown_requester {
+            statuses.push(StreamsStatus::ShutdownApplication.with_detail(format!(
                 "Streams group member {id} encountered a fatal error and requested a shutdown for the entire application."
-            ))
-        });
-        let missing_tags = (version >= MISSING_TAGS_FROM).then(|| self.missing_tags(admission, context)).flatten();
-        [stale, delayed, of_topics, shutdown, missing_tags].into_iter().flatten().collect()
+            )));
+        }
+        if version >= MISSING_TAGS_FROM {
+            statuses.extend(self.missing_tags(admission, context));
+        }
+        statuses
     }
 
     fn missing_tags(&self, Admission { member, .. }: &Admission, context: &Context) -> Option<Status> {
         let settings = GroupSettings::of(&self.id, context);
         let mut missing = settings.rack_aware_tags();
         missing.retain(|key| member.client_tags.binary_search_by(|tag| tag.key.as_str().cmp(key)).is_err());
-        (!missing.is_empty()).then(|| {
-            StreamsStatus::MissingClientTags.with_detail(format!(
-                "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>' in \
-                 your Streams config.",
-                missing.join(", ")
-            ))
-        })
+        if missing.is_empty() {
+            return None;
+        }
+
+        Some(StreamsStatus::MissingClientTags.with_detail(format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        )))
     }
 
     fn missing_topics(&self, layout: &Layout, context: &Context) -> Option<MissingTopics> {

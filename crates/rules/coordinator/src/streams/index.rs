@@ -35,14 +35,19 @@ impl Index {
 
     /// Adds or subtracts a member with its assignment.
     pub fn count(&mut self, id: &Arc<str>, saved: &SavedStreamsGroup, sign: Sign) {
-        let (Some(member), assignment) = (saved.members.get(id), saved.assignment(id)) else { return };
+        let Some(member) = saved.members.get(id) else { return };
+        let assignment = saved.assignment(id);
         self.active.count(assignment.active(), sign);
-        self.stable_members.count((assignment.state == MemberState::Stable).then_some(&assignment.epoch), sign);
+        if assignment.state == MemberState::Stable {
+            self.stable_members.count([&assignment.epoch], sign);
+        }
+
         let held = self.held.entry(member.process_id.clone()).or_default();
         held.count(assignment.held(), sign);
         if held.keys().len() == 0 {
             self.held.remove(&member.process_id);
         }
+
         match (&member.instance_id, sign) {
             (Some(instance_id), Sign::Plus) => drop(self.static_members.insert(instance_id.clone(), id.clone())),
             (Some(instance_id), Sign::Minus) => drop(self.static_members.remove(instance_id)),

@@ -55,6 +55,7 @@ impl Layout {
             let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
             return Ok(Layout::NotReady(StreamsStatus::MissingSourceTopics.with_detail(detail), Arc::default()));
         }
+
         match Sizes::derive(topology, image).and_then(|sizes| sizes.layout(topology)) {
             Ok(layout) => Ok(layout),
             Err(Problem::Invalid(message)) => Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message)),
@@ -83,9 +84,11 @@ impl<'a> Sizes<'a> {
     fn derive(topology: &'a Topology, image: &'a Image) -> Result<Sizes<'a>, Problem> {
         let mut subtopologies: Vec<&Subtopology> = topology.value.subtopologies.iter().collect();
         sort_like_kafka(&mut subtopologies, |subtopology| &subtopology.subtopology_id);
+
         let mut sizes = Sizes { image, derived: BTreeMap::new() };
         sizes.size_repartition_topics(&subtopologies)?;
         sizes.copartition(&subtopologies)?;
+
         for subtopology in subtopologies {
             let no_input =
                 || Problem::Invalid(format!("No source topics found for subtopology {}", subtopology.subtopology_id));
@@ -116,23 +119,30 @@ impl<'a> Sizes<'a> {
         for (position, subtopology) in subtopologies.iter().enumerate() {
             for topic in &subtopology.repartition_source_topics {
                 readers.entry(&topic.name).or_default().push(position);
-                self.derived.extend((topic.partitions != 0).then_some((topic.name.as_str(), topic.partitions)));
+                if topic.partitions != 0 {
+                    self.derived.insert(topic.name.as_str(), topic.partitions);
+                }
             }
         }
+
         let mut turns: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|position| (0, position)).collect();
         let mut is_done = vec![false; subtopologies.len()];
         while let Some((round, position)) = turns.pop_first() {
             let subtopology = subtopologies[position];
-            let Some(size) = (!is_done[position]).then(|| self.largest_known_input(subtopology)).flatten() else {
+            if is_done[position] {
                 continue;
-            };
+            }
+            let Some(size) = self.largest_known_input(subtopology) else { continue };
+
             is_done[position] = true;
             for sink in &subtopology.repartition_sink_topics {
                 self.derived.entry(sink).or_insert(size);
                 let waiting = readers.remove(sink.as_str()).into_iter().flatten();
+                // A reader that has had its turn in this round waits for the next round.
                 turns.extend(waiting.map(|reader| (round + usize::from(reader <= position), reader)));
             }
         }
+
         self.check_repartition_topics(subtopologies)
     }
 
@@ -163,6 +173,7 @@ impl<'a> Sizes<'a> {
         let fixed: BTreeSet<&str> =
             topics().filter(|topic| topic.partitions != 0).map(|topic| topic.name.as_str()).collect();
         let fixed_sizes: BTreeSet<i32> = fixed.iter().filter_map(|topic| self.of(topic)).collect();
+
         for subtopology in subtopologies {
             for group in &subtopology.copartition_groups {
                 let sized = copartitioned(subtopology, group).filter_map(|topic| Some((topic, self.of(topic)?)));
@@ -195,6 +206,7 @@ impl<'a> Sizes<'a> {
         let internal = topology.subtopologies().flat_map(|(_, subtopology)| internal_topics(subtopology));
         let mut internal: Vec<&TopicInfo> = internal.filter(|topic| names.insert(&topic.name)).collect();
         sort_like_kafka(&mut internal, |topic| &topic.name);
+
         for topic in &internal {
             let name = &topic.name;
             let expected = self.required(topic);
@@ -204,10 +216,12 @@ impl<'a> Sizes<'a> {
                 )));
             }
         }
+
         internal.retain(|topic| self.existing(&topic.name).is_none());
         if internal.is_empty() {
             return self.task_counts(topology).map(Layout::Ready);
         }
+
         let detail = format!("Internal topics are missing: {}", summary(internal.iter().map(|topic| &topic.name)));
         let topics = internal.iter().map(|topic| creatable(topic, self.required(topic))).collect();
         Ok(Layout::NotReady(StreamsStatus::MissingInternalTopics.with_detail(detail), topics))
@@ -222,6 +236,7 @@ impl<'a> Sizes<'a> {
                 "The topology reads {partitions} partitions, but the limit is {INPUT_PARTITIONS_MAX}. Split the application."
             )));
         }
+
         Ok(topology
             .subtopologies()
             .filter_map(|(id, subtopology)| Some((id.clone(), self.task_count(subtopology)?)))
@@ -251,6 +266,7 @@ fn common_size(
             _ => return Ok(internal.values().copied().max()),
         },
     };
+
     if smallest == largest {
         return Ok(Some(*largest));
     }

@@ -52,6 +52,7 @@ impl StreamsGroup {
     ) -> Result<Arc<str>, Rejection> {
         let owner = instance_id.and_then(|instance_id| self.index.static_members.get(instance_id));
         let id = owner.cloned().unwrap_or_else(|| member_id.into());
+
         let members_max = context.settings.streams.members_max;
         if self.saved.members.len() >= members_max && !self.saved.members.contains_key(&id) {
             let message = format!("The streams group has reached its maximum capacity of {members_max} members.");
@@ -76,14 +77,17 @@ impl StreamsGroup {
         if old_id == id && known.as_ref() == Some(&member) {
             return None;
         }
+
         if known.as_ref().and_then(|known| known.user_endpoint.as_ref()) != member.user_endpoint.as_ref() {
             self.note_endpoint_change();
         }
+
         // The tasks of an id that a static member takes over need a new owner.
         let displaces = old_id != id && self.saved.members.contains_key(id);
         if displaces {
             self.write_member_tombstones(id, context);
         }
+
         let cause = match &known {
             Some(known) if !displaces => needs_rebalance(known, &member).then_some(Cause::MemberRejoined),
             _ => Some(Cause::MemberJoined),
@@ -97,6 +101,7 @@ impl StreamsGroup {
         if old_id == id {
             return self.write(record, context);
         }
+
         let target = self.saved.targets.get(old_id).cloned().unwrap_or_default();
         let assignment =
             Assignment { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..self.saved.assignment(old_id).clone() };
@@ -128,6 +133,7 @@ impl StreamsGroup {
         let rebalance = self.caused_by(cause, id);
         let poll_interval_ms = self.saved.members.get(id).map_or(i32::MAX, |member| member.rebalance_timeout_ms);
         context.report_dropout(&self.id, &rebalance, &self.sessions.presence(id), poll_interval_ms, None);
+
         if self.has_endpoint(id) {
             self.note_endpoint_change();
         }
@@ -164,8 +170,10 @@ impl StreamsGroup {
         if current.has_reached(self.saved.assignment_epoch()) {
             return false;
         }
+
         let Some(next) = self.next_assignment(id, owned).filter(|next| next != current) else { return false };
         let has_new_tasks = next.assigned != current.assigned;
+
         // Each revocation gets the whole timeout.
         if current.state == MemberState::Unrevoked {
             self.sessions.stop_rebalance_timeout(id);

@@ -77,7 +77,9 @@ impl StreamsGroup {
             Some(_) => 0,
             None => group_bytes(GroupType::Streams, &self.id) + topology_bytes(topology),
         };
-        let has_room = context.take_room(self.saved.member_bytes(old_id), of_group + member_bytes(id, member));
-        has_room.then_some(()).ok_or_else(Rejection::no_room)
+        if !context.take_room(self.saved.member_bytes(old_id), of_group + member_bytes(id, member)) {
+            return Err(Rejection::no_room());
+        }
+        Ok(())
     }
 }

@@ -107,10 +107,12 @@ impl StreamsGroup {
     pub fn load(id: Arc<str>, saved: &SavedStreamsGroup, context: &mut Context) -> StreamsGroup {
         let mut group =
             StreamsGroup { saved: saved.clone(), index: Index::of(saved), ..StreamsGroup::new(id, context) };
+
         // A crash can cut a decision that needs several batches.
         for id in saved.assignments.keys().chain(saved.targets.keys()).filter(|id| !saved.members.contains_key(*id)) {
             group.write_member_tombstones(id, context);
         }
+
         for id in saved.members.keys() {
             group.renew_session(id, context);
         }
@@ -134,6 +136,7 @@ impl StreamsGroup {
             StreamsRecord::Member(id, _) | StreamsRecord::Assignment(id, _) => Some(id),
             _ => None,
         };
+
         if let Some(id) = &member_id {
             self.index.count(id, &self.saved, Sign::Minus);
         }
@@ -141,6 +144,7 @@ impl StreamsGroup {
         if let Some(id) = &member_id {
             self.index.count(id, &self.saved, Sign::Plus);
         }
+
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);
         }

@@ -80,9 +80,12 @@ impl Step<'_> {
     /// Each role therefore counts, unless the member keeps the task.
     fn owns_any(&self, revoked: &Grants, kept: &Grants) -> bool {
         let reports = |task, role| self.owned.is_none_or(|owned| owned.contains(task, role));
-        roles(revoked).any(|(task, role)| match kept.contains_key(task) {
-            true => reports(task, role),
-            false => Role::ALL.into_iter().any(|role| reports(task, role)),
+        roles(revoked).any(|(task, role)| {
+            if kept.contains_key(task) {
+                reports(task, role)
+            } else {
+                Role::ALL.into_iter().any(|role| reports(task, role))
+            }
         })
     }
 }
@@ -122,10 +125,12 @@ impl Assignment {
         if step.owns_any(&self.revoking, &self.assigned) {
             return None;
         }
+
         let (kept, revoked) = self.split(step);
         if !step.owns_any(&revoked, &kept) {
             return Some(self.with_free_tasks(kept, step));
         }
+
         // A confirmation ends an epoch, also if another revocation follows.
         let has_confirmed = self.state == MemberState::Unrevoked && self.epoch < step.target_epoch;
         let epoch = self.epoch + i32::from(has_confirmed);
@@ -147,8 +152,12 @@ impl Assignment {
                 (Role::Active, _) | (_, None) => (None, true),
                 (_, Some(replica)) => (Some(Grant::new(replica, 0)), false),
             };
-            kept.extend(keeps.map(|grant| (task.clone(), grant)));
-            revoked.extend(revokes.then(|| (task.clone(), *grant)));
+            if let Some(grant) = keeps {
+                kept.insert(task.clone(), grant);
+            }
+            if revokes {
+                revoked.insert(task.clone(), *grant);
+            }
         }
         (kept, revoked)
     }
@@ -166,6 +175,7 @@ impl Assignment {
                 state = MemberState::Unreleased;
             }
         }
+
         let previous_epoch = if self.epoch == step.target_epoch { self.previous_epoch } else { self.epoch };
         Assignment { epoch: step.target_epoch, previous_epoch, state, assigned, revoking: Grants::new() }
     }

@@ -40,7 +40,8 @@ impl LiveGroups {
 impl StreamsGroup {
     /// Returns the layout for the current topics. A group without a stored topology gets a new plan for each topology.
     pub(super) fn update_plan(&mut self, topology: &Topology, catalog: &Catalog) -> Result<Arc<Layout>, Rejection> {
-        let known = self.plan.take().filter(|_| self.saved.topology.is_some());
+        let previous = self.plan.take();
+        let known = if self.saved.topology.is_some() { previous } else { None };
         let metadata_hash = match &known {
             Some(plan) if plan.catalog_version == catalog.version => plan.metadata_hash,
             _ => catalog.metadata_hash(topology.required_topics().into_iter()),
@@ -81,6 +82,7 @@ impl StreamsGroup {
             last_assignment_configs: Some(GroupSettings::of(&self.id, context).assignment_configs()),
             ..stored
         };
+
         let has_same_topics = current.metadata_hash == stored.metadata_hash
             && current.validated_topology_epoch == stored.validated_topology_epoch;
         let rebalance = match by_member {
@@ -116,11 +118,13 @@ impl StreamsGroup {
         if !self.is_assigning() || self.oversized_epoch == Some(self.saved.group_epoch()) {
             return None;
         }
+
         let (interval_ms, is_configured) = GroupSettings::of(&self.id, context).assignment_interval_ms();
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         if !self.timing.may_assign(assigned_at_ms, interval_ms, is_configured, context) {
             return Some("assignment interval");
         }
+
         self.assign(context);
         None
     }
@@ -132,6 +136,7 @@ impl StreamsGroup {
         if !context.take_target_room(old_sizes, targets.iter().map(|target| target.len()), TASK_BYTES) {
             return;
         }
+
         let targets = self.saved.members.keys().zip(targets);
         let changed = targets.filter(|(id, target)| self.saved.targets.get(*id).is_none_or(|old| **old != *target));
         let records: Vec<_> =
@@ -140,6 +145,7 @@ impl StreamsGroup {
             self.oversized_epoch = Some(self.saved.group_epoch());
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
+
         for record in records {
             self.write(record, context);
         }

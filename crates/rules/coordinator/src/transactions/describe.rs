@@ -60,14 +60,14 @@ impl TransactionCoordinatorState {
     /// A prepared transaction shows only the partitions that still need a marker.
     pub(super) fn describe(&self, live: &LiveTransactions, id: &str) -> Reply {
         let Some(transaction) = self.transactions.get(id) else {
-            return Reply::Failed(if id.is_empty() {
-                ErrorCode::InvalidRequest
-            } else {
-                ErrorCode::TransactionalIdNotFound
-            });
+            let error = if id.is_empty() { ErrorCode::InvalidRequest } else { ErrorCode::TransactionalIdNotFound };
+            return Reply::Failed(error);
         };
-        let delivery = live.deliveries.get(id).filter(|_| transaction.phase.is_preparing());
-        let partitions = delivery.map_or_else(|| transaction.partitions.clone(), |delivery| delivery.missing());
+
+        let partitions = match live.deliveries.get(id) {
+            Some(delivery) if transaction.phase.is_preparing() => delivery.missing(),
+            _ => transaction.partitions.clone(),
+        };
         Reply::Described(TransactionState {
             error_code: ErrorCode::None.code(),
             transactional_id: id.to_owned(),

@@ -29,6 +29,7 @@ impl Leader<'_> {
                 self.send_markers(id, transaction);
             }
         }
+
         self.set_timer(Timer::Timeouts, self.state.settings.timeout_check_interval_ms);
         self.set_timer(Timer::Expiration, self.state.settings.expiration_check_interval_ms);
     }
@@ -48,10 +49,11 @@ impl Leader<'_> {
 
     /// Takes the unused producer id, or requests one from the broker.
     pub fn take_producer_id(&mut self, id: &Arc<str>) -> Result<i64, Wait> {
-        self.live.unused_producer_id.take().ok_or_else(|| {
+        let Some(producer_id) = self.live.unused_producer_id.take() else {
             self.decision.send(Message::AllocateProducerId(id.clone()));
-            Wait::ProducerId
-        })
+            return Err(Wait::ProducerId);
+        };
+        Ok(producer_id)
     }
 
     /// Repeats the decisions that have waited for a producer id.

@@ -74,9 +74,14 @@ impl Delivery {
     /// Accepts only the outcome of the current attempt. In version 1, the markers of earlier transactions can have
     /// equal fields (KAFKA-16352), and a retry that is still in flight would end the next transaction.
     fn note(&mut self, attempt: &Arc<Marker>, partition: Partition, error: ErrorCode) {
-        if self.in_flight.get(&partition).is_some_and(|current| Arc::ptr_eq(current, attempt)) {
-            self.in_flight.remove(&partition);
-            self.unsent.extend(error.is_error().then_some(partition));
+        let is_current = self.in_flight.get(&partition).is_some_and(|current| Arc::ptr_eq(current, attempt));
+        if !is_current {
+            return;
+        }
+
+        self.in_flight.remove(&partition);
+        if error.is_error() {
+            self.unsent.insert(partition);
         }
     }
 }
@@ -86,6 +91,7 @@ impl Leader<'_> {
         if prepared.partitions.is_empty() {
             return self.complete(id, prepared);
         }
+
         let Transaction { producer, is_v2, phase, .. } = *prepared;
         let marker = Marker { transactional_id: id.clone(), producer, committed: phase.is_commit(), is_v2 };
         let unsent = prepared.partitions.clone();
@@ -98,11 +104,14 @@ impl Leader<'_> {
     pub fn note_marker_outcomes(&mut self, marker: &Arc<Marker>, outcomes: Vec<(Partition, ErrorCode)>) {
         let id = &marker.transactional_id;
         let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
+
+        // An earlier failure has set the retry timer already. Setting it again would postpone the retry.
         let has_timer = !delivery.unsent.is_empty();
         let backoff_ms = delivery.backoff_ms();
         for (partition, error) in outcomes {
             delivery.note(marker, partition, error);
         }
+
         if delivery.in_flight.is_empty() && delivery.unsent.is_empty() {
             self.complete(id, &self.state.transactions[id]);
         } else if !has_timer && !delivery.unsent.is_empty() {
@@ -113,6 +122,7 @@ impl Leader<'_> {
     pub fn retry_markers(&mut self, id: &Arc<str>) {
         let Some(delivery) = self.live.deliveries.get_mut(id) else { return };
         let Some(partition) = delivery.unsent.first().cloned() else { return };
+
         delivery.retries = delivery.retries.saturating_add(1);
         self.decision.send(delivery.next_attempt());
         if delivery.retries == RETRIES_BEFORE_WARNING {

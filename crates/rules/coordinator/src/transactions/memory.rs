@@ -36,7 +36,7 @@ impl TransactionCoordinatorState {
 
 impl Leader<'_> {
     /// Precedes the other rules, because a request that has waited no longer has the room of its sender.
-    pub(super) fn check_room(&mut self, request: &ProducerRequest) -> Result<(), Refusal> {
+    pub(super) fn require_room(&mut self, request: &ProducerRequest) -> Result<(), Refusal> {
         let id = &request.transactional_id;
         let growth = match (&request.action, self.state.transactions.get(id)) {
             (Action::Init { .. }, None) => id_bytes(id),
@@ -46,6 +46,7 @@ impl Leader<'_> {
             }
             _ => 0,
         };
+
         if growth <= self.state.room {
             return Ok(());
         }

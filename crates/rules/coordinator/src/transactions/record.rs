@@ -59,10 +59,12 @@ impl Record {
         if key.i16()? != KEY_TYPE {
             return Ok(None);
         }
+
         let transactional_id = TransactionLogKey::decode(&mut key, KEY_TYPE)?.transactional_id.into();
         let Some(mut value) = value.cloned().map(Reader::new) else {
             return Ok(Some(Record { transactional_id, value: None }));
         };
+
         let version = value.i16()?;
         let transaction = Transaction::from_message(TransactionLogValue::decode(&mut value, version)?);
         Ok(transaction.map(|transaction| Record { transactional_id, value: Some(Arc::new(transaction)) }))
@@ -108,6 +110,7 @@ impl Transaction {
             let name: Arc<str> = topic.topic.into();
             topic.partition_ids.into_iter().map(move |index| (name.clone(), index))
         });
+
         Some(Transaction {
             producer: Producer::new(value.producer_id, value.producer_epoch),
             previous_producer_id: value.previous_producer_id,

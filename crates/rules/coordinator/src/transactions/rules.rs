@@ -34,12 +34,13 @@ fn require(condition: bool, error: ErrorCode) -> Result<()> {
 impl Leader<'_> {
     pub fn answer(&mut self, request: &ProducerRequest) -> Result {
         require((1..=ID_BYTES_MAX).contains(&request.transactional_id.len()), ErrorCode::InvalidRequest)?;
-        self.check_room(request)?;
+        self.require_room(request)?;
+
         let current = self.state.transactions.get(&request.transactional_id);
         let known = current.ok_or(Refusal::Error(ErrorCode::InvalidProducerIdMapping));
         match &request.action {
             &Action::Init { timeout_ms, enable_two_phase_commit, keep_prepared } => {
-                let timeout_ms = self.check_init(request, timeout_ms, enable_two_phase_commit, keep_prepared)?;
+                let timeout_ms = self.accept_init(request, timeout_ms, enable_two_phase_commit, keep_prepared)?;
                 match current {
                     Some(current) => self.init_again(request, current, timeout_ms),
                     None => self.init_first(&request.transactional_id, timeout_ms),
@@ -53,8 +54,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns the timeout to store.
-    fn check_init(
+    /// Returns the timeout to store. Logs an invalid one.
+    fn accept_init(
         &mut self,
         request: &ProducerRequest,
         timeout_ms: i32,
@@ -69,11 +70,14 @@ impl Leader<'_> {
         )?;
         require(!is_two_phase || settings.allows_two_phase_commit, ErrorCode::TransactionalIdAuthorizationFailed)?;
         require(!keep_prepared, ErrorCode::UnsupportedVersion)?;
+
         if is_two_phase {
             return Ok(TWO_PHASE_TIMEOUT_MS);
         }
-        require((1..=settings.timeout_max_ms).contains(&timeout_ms), ErrorCode::InvalidTransactionTimeout)
-            .inspect_err(|_| self.log(&request.transactional_id, Incident::InvalidTimeout(timeout_ms)))?;
+        if !(1..=settings.timeout_max_ms).contains(&timeout_ms) {
+            self.log(&request.transactional_id, Incident::InvalidTimeout(timeout_ms));
+            return Err(Refusal::Error(ErrorCode::InvalidTransactionTimeout));
+        }
         Ok(timeout_ms)
     }
 
@@ -90,6 +94,8 @@ impl Leader<'_> {
         current.check_not_preparing()?;
         let is_known = sender.id == current.producer.id || current.has_replaced(sender);
         require(sender == Producer::NONE || is_known, request.fenced_error())?;
+
+        // The open transaction is aborted first. The client retries, and gets its epoch after the markers.
         if current.phase == Phase::Ongoing {
             self.fence(id, current)?;
             if sender != current.producer {
@@ -97,6 +103,7 @@ impl Leader<'_> {
             }
             return Ok(Reply::Failed(ErrorCode::ConcurrentTransactions));
         }
+
         let producer = self.next_instance(request, current.producer)?;
         self.store(id, Transaction { producer, timeout_ms, ..current.enter(Phase::Empty, self.now.wall_ms) });
         Ok(Reply::Producer(producer))
@@ -110,6 +117,7 @@ impl Leader<'_> {
             require(self.live.previous_epochs.get(id) == Some(&sender.epoch), request.fenced_error())?;
             return Ok(current);
         }
+
         let next = if current.is_exhausted() { Producer::new(self.take_producer_id(id)?, 0) } else { current.bumped() };
         self.live.previous_epochs.insert(id.clone(), sender.epoch);
         Ok(next)
@@ -118,6 +126,7 @@ impl Leader<'_> {
     fn add(&mut self, request: &ProducerRequest, current: &Transaction, partitions: &Partitions) -> Result {
         current.check_not_preparing()?;
         current.check_producer(request)?;
+
         if current.phase != Phase::Ongoing || !partitions.is_subset(&current.partitions) {
             let mut next = Transaction { is_v2: request.is_v2(), ..current.enter(Phase::Ongoing, self.now.wall_ms) };
             next.partitions.extend(partitions.iter().cloned());
@@ -129,8 +138,10 @@ impl Leader<'_> {
     /// A failed append would reload the partition, and so disturb all other producers.
     fn store_if_it_fits(&mut self, id: &Arc<str>, transaction: Transaction) -> Result<()> {
         let bytes = transaction.batch_bytes_max(id);
-        require(bytes <= self.state.settings.batch_bytes_max, ErrorCode::UnknownServerError)
-            .inspect_err(|_| self.log(id, Incident::TooLarge(bytes)))?;
+        if bytes > self.state.settings.batch_bytes_max {
+            self.log(id, Incident::TooLarge(bytes));
+            return Err(Refusal::Error(ErrorCode::UnknownServerError));
+        }
         self.store(id, transaction);
         Ok(())
     }
@@ -138,6 +149,7 @@ impl Leader<'_> {
     fn end_v1(&mut self, request: &ProducerRequest, current: &Transaction, committed: bool) -> Result {
         current.check_producer(request)?;
         current.check_not_preparing()?;
+
         if current.phase != Phase::Ongoing {
             return current.repeat_end(committed);
         }
@@ -148,15 +160,19 @@ impl Leader<'_> {
     /// A client can abort without a transaction, because it does not know whether a broker has added a partition.
     fn end_v2(&mut self, request: &ProducerRequest, current: &Transaction, committed: bool) -> Result {
         current.check_not_preparing()?;
+
+        // Each EndTxn raises the epoch, so a retry carries the previous one.
         if current.succeeds(request.producer) {
             require(current.phase.is_complete(), request.fenced_error())?;
             // Kafka Streams recovers from a fenced producer, but stops after INVALID_TXN_STATE (KAFKA-20785).
             require(!(committed && current.was_aborted_after_timeout()), request.fenced_error())?;
             return current.repeat_end(committed);
         }
+
         current.check_producer(request)?;
         require(current.phase == Phase::Ongoing || !committed, ErrorCode::InvalidTxnState)?;
-        Ok(Reply::Producer(self.prepare_v2(&request.transactional_id, current, committed)?))
+        let next = self.prepare_v2(&request.transactional_id, current, committed)?;
+        Ok(Reply::Producer(next))
     }
 
     /// Aborts the ongoing transaction with a new epoch, so that its producer cannot continue it.
@@ -164,6 +180,7 @@ impl Leader<'_> {
         if self.state.settings.transaction_version >= 2 {
             return self.prepare_v2(id, current, false).map(drop);
         }
+
         self.live.previous_epochs.remove(id);
         self.prepare(id, Transaction { producer: current.producer.bumped(), ..self.prepared(current, false, false) });
         Ok(())
@@ -171,13 +188,14 @@ impl Leader<'_> {
 
     /// Returns the producer of the next transaction.
     fn prepare_v2(&mut self, id: &Arc<str>, current: &Transaction, committed: bool) -> Result<Producer, Wait> {
-        let next_producer_id = current.producer.is_exhausted().then(|| self.take_producer_id(id)).transpose()?;
+        let next_producer_id = if current.producer.is_exhausted() { Some(self.take_producer_id(id)?) } else { None };
         let prepared = Transaction {
             producer: current.producer.bumped(),
             next_producer_id,
             ..self.prepared(current, committed, true)
         };
         let next = prepared.next_producer();
+
         self.live.previous_epochs.insert(id.clone(), current.producer.epoch);
         self.prepare(id, prepared);
         Ok(next)

@@ -49,14 +49,17 @@ pub fn withheld_share_partitions(image: &Image, progress: &[(String, Vec<ShareOf
     let mut withheld = Vec::new();
     for (topic, offsets) in progress.iter().filter_map(|(name, offsets)| Some((image.topics.by_name(name)?, offsets))) {
         let Some(growth) = Growth::of(image, topic) else { continue };
-        let starts: BTreeMap<_, _> = offsets.iter().map(|it| (it.partition, it.start_offset)).collect();
+
+        let starts: BTreeMap<_, _> = offsets.iter().map(|offset| (offset.partition, offset.start_offset)).collect();
         // A leader also waits for a parent without a start offset, so the times do not matter.
         let offset = |partition| Some(starts.get(&partition).copied().flatten().unwrap_or(0));
         let reader = Reader { now_ms: 0, started_ms: 0, offset: &offset };
-        withheld.extend(topic.partitions().filter_map(|(partition, _)| {
-            let parent = growth.awaited(partition, reader).map(|parent| (parent.partition, parent.step.due_ms()));
-            parent.is_some().then(|| WithheldPartition { topic: topic.name.clone(), partition, parent })
-        }));
+
+        for (partition, _) in topic.partitions() {
+            let Some(awaited) = growth.awaited(partition, reader) else { continue };
+            let parent = Some((awaited.partition, awaited.step.due_ms()));
+            withheld.push(WithheldPartition { topic: topic.name.clone(), partition, parent });
+        }
     }
     withheld.sort_by(|a, b| a.topic.cmp(&b.topic));
     withheld

@@ -159,6 +159,7 @@ pub(crate) fn review(group: &mut dyn Reassignable, context: &mut Context) {
     if group.withholding_mut().is_empty() {
         return;
     }
+
     let id = group.id().clone();
     let must_revoke = skip::advance(group, context);
     if must_revoke || group.withholding_mut().has_ended(&id, context) {
@@ -171,6 +172,7 @@ fn restore(group: &mut dyn Reassignable, context: &mut Context) {
     group.withholding_mut().started_ms = context.now.wall_ms;
     let catalog = context.catalog;
     let Some(assigned) = group.assigned(catalog) else { return };
+
     let id = group.id().clone();
     let mut withheld = PartitionSet::default();
     for topic in group.topics().iter().filter_map(|name| catalog.image.topics.by_name(name)) {
@@ -178,12 +180,15 @@ fn restore(group: &mut dyn Reassignable, context: &mut Context) {
         for number in numbers.filter(|number| assigned.get(&topic.name, *number).is_none()) {
             withheld.set(&topic.name, number, Some(()));
         }
+
+        // Partitions after the last one that the group knows are new, and may lack their start offsets.
         let end = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
         let last_assigned = assigned.partitions_of(&topic.name).last().filter(|last| (0..end - 1).contains(last));
         if let Some(last) = last_assigned.and_then(|last| group.last_known(&topic.name, last)) {
             start_at_zero(&id, topic, last.saturating_add(1)..end, context);
         }
     }
+
     group.withholding_mut().withheld = withheld;
     group.withholding_mut().schedule_review(&id, context);
 }

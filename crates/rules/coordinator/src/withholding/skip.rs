@@ -98,6 +98,7 @@ impl LiveGroups {
         if let Some(group) = self.reassignable(&request.group_id) {
             review(group, context);
         }
+
         let withholding = self.find(&request.group_id).and_then(|group| group.withholding());
         Reply::OffsetCommit(each_partition(request, |topic, partition| {
             let waits =
@@ -108,19 +109,25 @@ impl LiveGroups {
 
     fn add_skips(&mut self, request: &OffsetCommitRequest, context: &Context) -> Result<(), ErrorCode> {
         let group_id = request.group_id.as_str();
-        self.find(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+        if self.find(group_id).is_none() {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
         let group = self.reassignable(group_id).filter(|group| group.assigned(context.catalog).is_some());
         let withholding = group.ok_or(ErrorCode::InconsistentGroupProtocol)?.withholding_mut();
+
         let wanted = request.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| (topic.name.as_str(), it.partition_index, it.committed_offset))
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index, partition.committed_offset))
         });
         let forward = wanted.filter(|(topic, number, offset)| {
             *offset >= 0 && committed(group_id, topic, *number, context) < Some(*offset)
         });
+
         let added = forward.clone().filter(|(topic, number, _)| withholding.skips.get(topic, *number).is_none());
-        if !context.has_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
+        if !context.ask_for_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
+
         for (name, number, offset) in forward {
             let topic = context.catalog.image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
             withholding.add_skip(topic, number, offset);
@@ -140,6 +147,7 @@ pub(super) fn advance(group: &mut dyn Reassignable, context: &mut Context) -> bo
     let has_waiting = skips.iter().any(|(.., skip)| skip.guards_until_ms.is_none());
     let assigned = if has_waiting { group.assigned(context.catalog) } else { Some(PartitionSet::default()) };
     let Some(assigned) = assigned else { return false };
+
     let mut must_revoke = false;
     for (name, partition, skip) in skips.iter() {
         let Some(topic) = context.catalog.image.topics.by_id(skip.topic_id) else { continue };
@@ -169,11 +177,13 @@ fn try_complete(
     if reached >= Some(skip.offset) {
         return ended;
     }
+
     // The new offset would replace that of an open transaction, which can be higher.
     let is_pending = context.saved.get(group_id).is_some_and(|saved| saved.is_pending(name, partition));
     if is_assigned || is_pending || group.is_revoking(topic, partition) {
         return skip;
     }
+
     context.append(own_commit(group_id, topic, partition, skip.offset, "", context.now.wall_ms));
     context.decision.send(Notice::Skipped(group.id().clone(), topic.name.clone(), partition, skip.offset));
     ended

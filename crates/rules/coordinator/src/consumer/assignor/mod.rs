@@ -37,10 +37,11 @@ impl Spec<'_> {
     /// Returns the number of members that subscribe to each topic.
     fn subscriber_counts(&self) -> Vec<usize> {
         let mut sizes = vec![0; self.subscriptions.len()];
-        let mut counts = vec![0; self.topics.len()];
         for member in &self.members {
             sizes[member.subscription] += 1;
         }
+
+        let mut counts = vec![0; self.topics.len()];
         for (topics, size) in self.subscriptions.iter().zip(sizes) {
             for topic in topics.iter() {
                 counts[*topic] += size;

@@ -6,6 +6,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     // Static members come first, by instance id, so that they keep their ranges when their member ids change.
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|member| (spec.members[*member].instance_id.is_none(), spec.members[*member].instance_id));
+
     let mut targets = vec![Partitions::new(); spec.members.len()];
     for (topic, (&(topic_id, size), subscriber_count)) in spec.topics.iter().zip(spec.subscriber_counts()).enumerate() {
         let mut numbers = 0..;

@@ -21,6 +21,7 @@ const FAILED_PROBES_MAX: usize = 10_000_000;
 pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     let mut plan = Plan::new(spec);
     let free = plan.keep_previous();
+
     // Topics with few subscribers come first, while those members have room.
     let mut topics: Vec<usize> = (0..free.len()).collect();
     let subscriber_counts = spec.subscriber_counts();
@@ -28,6 +29,7 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
     for topic in topics {
         plan.distribute(topic, &free[topic]);
     }
+
     for _ in 0..ROUNDS_MAX {
         if !plan.balance() {
             break;
@@ -91,15 +93,18 @@ impl<'a> Plan<'a> {
         let mut is_free: Vec<Vec<bool>> = spec.topics.iter().map(|(_, size)| vec![true; *size]).collect();
         for (member, subscriber) in spec.members.iter().enumerate() {
             for (topic_id, number) in subscriber.target {
-                if let Some(&topic) = positions.get(topic_id).filter(|topic| spec.is_subscribed(member, **topic))
+                if let Some(&topic) = positions.get(topic_id)
+                    && spec.is_subscribed(member, topic)
                     && let Some(is_free) = usize::try_from(*number).ok().and_then(|at| is_free[topic].get_mut(at))
-                    && std::mem::take(is_free)
+                    && *is_free
                 {
+                    *is_free = false;
                     self.assignments[member].push(topic, *number);
                 }
             }
             self.by_load.insert((self.assignments[member].load, member));
         }
+
         let numbers =
             |flags: Vec<bool>| (0..).zip(flags).filter_map(|(number, is_free)| is_free.then_some(number)).collect();
         is_free.into_iter().map(numbers).collect()
@@ -122,6 +127,7 @@ impl<'a> Plan<'a> {
         while let Some((load, donor)) = donors.pop_last() {
             let Some((recipient, topic)) = self.find_move(donor) else { continue };
             let Some(number) = self.change(donor, |assignment| assignment.pop(topic)) else { continue };
+
             donors.remove(&(self.assignments[recipient].load, recipient));
             self.change(recipient, |assignment| assignment.push(topic, number));
             donors.extend([(load - 1, donor), (self.assignments[recipient].load, recipient)]);
@@ -140,6 +146,7 @@ impl<'a> Plan<'a> {
             if self.failed_probes > FAILED_PROBES_MAX {
                 break;
             }
+            // A member cannot take a topic if a lighter member with the same subscription could not.
             if unfit_subscriptions.insert(self.spec.members[member].subscription) {
                 let next = self.next_topics[member];
                 for (topic, _) in topics.range(next..).chain(topics.range(..next)) {
