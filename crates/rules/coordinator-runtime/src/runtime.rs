@@ -134,6 +134,7 @@ impl<S: ReplicatedState> Runtime<S> {
     /// replies wait for the high watermark as after the leader's own batches.
     pub fn loaded(&mut self, now: Now, log_end_offset: i64) {
         self.await_commit_of(log_end_offset - 1);
+
         let mut decision = std::mem::take(&mut self.decision);
         self.live = Some(self.state.lead(now, &mut decision));
         self.execute(now, &mut decision, i64::MIN);
@@ -147,14 +148,19 @@ impl<S: ReplicatedState> Runtime<S> {
             self.effects.push_back(Effect::Reply { token, reply });
             return;
         };
-        if let Some(newest) = self.pending.back_mut().filter(|_| S::is_read(&request)) {
+
+        if let Some(newest) = self.pending.back_mut()
+            && S::is_read(&request)
+        {
             if self.is_stalled
                 && let Some(reply) = S::read_stalled(self.committed.as_ref(), live, &request)
             {
                 return self.effects.push_back(Effect::Reply { token, reply });
             }
+            // If the commit times out, `commit_timed_out` answers the read again.
             newest.reads.insert(token, request.clone());
         }
+
         let mut decision = std::mem::take(&mut self.decision);
         self.state.decide(live, now, token, request, &mut decision);
         self.execute(now, &mut decision, i64::MIN);
@@ -175,6 +181,7 @@ impl<S: ReplicatedState> Runtime<S> {
         let Ok(at) = self.pending.binary_search_by_key(&correlation, |batch| batch.correlation) else {
             return;
         };
+
         let undone = self.pending.split_off(at);
         self.fail_replies(undone, error);
         self.stop_leading(error);
@@ -194,9 +201,11 @@ impl<S: ReplicatedState> Runtime<S> {
         if self.is_stalled && self.committed.is_none() {
             self.committed = self.reverted_state();
         }
+
         for batch in &mut self.pending {
             // A stall can last for hours, so the batch frees its memory.
             batch.inverses = None;
+
             let reads = std::mem::take(&mut batch.reads);
             let read = |token| S::read_stalled(self.committed.as_ref(), self.live.as_ref()?, reads.get(&token)?);
             for (token, reply) in std::mem::take(&mut batch.replies) {
@@ -210,6 +219,7 @@ impl<S: ReplicatedState> Runtime<S> {
     pub fn timer(&mut self, now: Now) {
         // The shell's timer has fired, so it must be set again, even to the same time.
         self.timer_at_ms = None;
+
         let mut decision = std::mem::take(&mut self.decision);
         while let Some(live) = &mut self.live {
             let Some(timer) = self.deadlines.pop_due(now.uptime_ms) else { break };
@@ -218,6 +228,7 @@ impl<S: ReplicatedState> Runtime<S> {
             self.execute(now, &mut decision, now.uptime_ms + 1);
         }
         self.decision = decision;
+
         self.update_timer();
     }
 
@@ -236,16 +247,21 @@ impl<S: ReplicatedState> Runtime<S> {
                 TimerChange::Cancel { timer } => self.deadlines.cancel(timer),
             }
         }
+
         if !decision.records.is_empty() {
             self.append(std::mem::take(&mut decision.records));
         }
+        // This follows the append. Otherwise the replies would not wait for the records of their own decision.
         self.hold_until_commit(decision);
+
         self.update_timer();
+
         for (token, request) in decision.resumed.drain(..) {
             self.request(now, token, request);
         }
     }
 
+    /// Makes later replies wait until the loaded records up to `last_offset` are committed.
     fn await_commit_of(&mut self, last_offset: i64) {
         let known = self.pending.back().and_then(|batch| batch.last_offset);
         if last_offset >= self.high_watermark && known.is_none_or(|known| known < last_offset) {
@@ -259,6 +275,7 @@ impl<S: ReplicatedState> Runtime<S> {
             inverses.push(self.state.inverse(record));
             self.state.apply(record);
         }
+
         let correlation = self.push_pending(None, Some(inverses));
         self.effects.push_back(Effect::Append { records, correlation });
     }
@@ -281,6 +298,7 @@ impl<S: ReplicatedState> Runtime<S> {
     /// Returns the state without the uncommitted batches. `None` if a batch cannot be reverted.
     fn reverted_state(&self) -> Option<S> {
         let inverses: Vec<_> = self.pending.iter().map(|batch| batch.inverses.as_ref()).collect::<Option<_>>()?;
+
         let mut state = self.state.clone();
         for inverse in inverses.into_iter().flatten().rev() {
             state.revert(inverse);
@@ -301,15 +319,18 @@ impl<S: ReplicatedState> Runtime<S> {
         }
     }
 
+    /// Sends the replies and messages of the batches that the high watermark has passed.
     fn release(&mut self) {
         let is_committed = |batch: &mut Pending<S>| batch.last_offset.is_some_and(|last| last < self.high_watermark);
         while let Some(Pending { replies, messages, .. }) = self.pending.pop_front_if(is_committed) {
             self.is_stalled = false;
+
             // The next timeout needs the copy if later batches have lost their inverses.
             // Batches after a waiting reply still have them.
             if !replies.is_empty() || self.pending.is_empty() {
                 self.committed = None;
             }
+
             push_replies(&mut self.effects, replies);
             self.effects.extend(messages.into_iter().map(Effect::Send));
         }
@@ -324,12 +345,14 @@ impl<S: ReplicatedState> Runtime<S> {
         if let Some(live) = self.live.take() {
             push_replies(&mut self.effects, S::abandon(live, error));
         }
+
         self.is_stalled = false;
         self.committed = None;
         for batch in &mut self.pending {
             batch.inverses = None;
             batch.messages.clear();
         }
+
         self.deadlines.clear();
         self.update_timer();
     }
@@ -339,6 +362,7 @@ impl<S: ReplicatedState> Runtime<S> {
         if earliest == self.timer_at_ms {
             return;
         }
+
         self.timer_at_ms = earliest;
         self.effects.push_back(match earliest {
             Some(at_ms) => Effect::SetTimer { at_ms },
