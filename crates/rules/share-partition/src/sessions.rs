@@ -85,8 +85,10 @@ impl Sessions {
         if !self.sessions.contains_key(member) && self.sessions.len() >= sessions_max {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
+
         let session = Session { epoch: 1, connection_id, partitions: BTreeMap::new(), last_served: None };
         let is_new = self.sessions.insert(member.clone(), session).is_none();
+        // The connection counts as a user of the group, and so does a new session.
         *self.users.entry(Arc::clone(&member.group_id)).or_default() += 1 + usize::from(is_new);
         if let Some(group_id) = self.connections.insert(connection_id, Arc::clone(&member.group_id)) {
             self.depart(group_id, None);
@@ -104,6 +106,7 @@ impl Sessions {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
+
         let session = self.sessions.get_mut(member).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch == session.epoch {
             session.epoch = next_epoch(epoch);
@@ -128,12 +131,14 @@ impl Sessions {
         forgotten: &[TopicPartition],
     ) -> Vec<(TopicPartition, bool)> {
         let Some(session) = self.sessions.get_mut(member) else { return Vec::new() };
+
         let mut new: Vec<_> = added.iter().filter(|added| !session.partitions.contains_key(added)).copied().collect();
         new.sort_unstable();
         session.partitions.extend(new.iter().map(|partition| (*partition, true)));
         for partition in forgotten {
             session.partitions.remove(partition);
         }
+
         let mut order: Vec<_> = session.partitions.keys().map(|key| (*key, new.binary_search(key).is_ok())).collect();
         let served = order.partition_point(|(partition, _)| Some(*partition) <= session.last_served);
         order.rotate_left(served);

@@ -58,6 +58,7 @@ impl SharePartition {
     ) -> Result<[u64; 5], AcknowledgeError> {
         self.expire_locks(settings, now_ms);
         let verdicts = self.verdicts(member_id, acknowledgements, settings)?;
+
         let mut counts = [0; 5];
         self.runs.edit(&verdicts, |run, kind| {
             counts[*kind as usize] += run.len().unsigned_abs();
@@ -96,12 +97,18 @@ impl SharePartition {
     }
 
     fn check_delivered(&self, batch: &AcknowledgementBatch) -> Result<(), AcknowledgeError> {
-        match self.runs.end_offset() {
-            _ if self.in_flight() == 0 => Err(NOT_IN_FLIGHT),
-            end if batch.first_offset >= end => Err(FIRST_NOT_DELIVERED),
-            end if batch.last_offset >= end => Err(LAST_NOT_DELIVERED),
-            _ => Ok(()),
+        if self.in_flight() == 0 {
+            return Err(NOT_IN_FLIGHT);
         }
+
+        let end_offset = self.runs.end_offset();
+        if batch.first_offset >= end_offset {
+            return Err(FIRST_NOT_DELIVERED);
+        }
+        if batch.last_offset >= end_offset {
+            return Err(LAST_NOT_DELIVERED);
+        }
+        Ok(())
     }
 }
 

@@ -84,7 +84,9 @@ impl SharePartition {
         let end_offset = self.runs.end_offset();
         match self.acquirable(floor..end_offset, settings).next() {
             Some((offsets, _)) => Some(offsets.start),
-            None if settings.orders_keys => self.missing_keys(settings).map(|it| it.start).filter(|it| floor <= *it),
+            None if settings.orders_keys => {
+                self.missing_keys(settings).map(|missing| missing.start).filter(|start| floor <= *start)
+            }
             None => (self.free_locks(settings) > 0 && floor <= end_offset).then_some(end_offset),
         }
     }
@@ -117,15 +119,20 @@ impl SharePartition {
         settings: &Settings,
         now_ms: i64,
     ) -> Acquisition {
-        let Some(last) = batches.last().filter(|_| read_offset <= self.runs.end_offset()) else {
+        let Some(last) = batches.last() else { return Acquisition::default() };
+        if read_offset > self.runs.end_offset() {
             return Acquisition::default();
-        };
-        self.keys.take_if(|_| !settings.orders_keys);
+        }
+
+        if !settings.orders_keys {
+            self.keys = None;
+        }
         let start_offset = self.start_offset();
         let lock = Lock {
             member_id: Arc::clone(&demand.member_id),
             expires_ms: now_ms + i64::from(settings.lock_duration_ms),
         };
+
         self.archive_missing(read_offset, batches);
         let mut acquisition = self.choose_available(demand, read_offset..last.offsets.end, batches, settings);
         let chosen: Vec<_> =
@@ -134,11 +141,14 @@ impl SharePartition {
             run.state = State::Acquired(lock.clone());
             run.deliveries = *count;
         });
+
+        // With key order, only `add_keys` puts new records in flight.
         if settings.orders_keys {
             acquisition.is_throttled |= acquisition.count > 0;
         } else if !acquisition.is_throttled {
             self.acquire_new(demand, batches, &lock, settings, &mut acquisition);
         }
+
         self.must_write |= self.start_offset() > start_offset;
         acquisition
     }
@@ -203,7 +213,10 @@ impl SharePartition {
             if acquisition.count >= records_max || (acquisition.count > 0 && !can_join) {
                 break;
             }
-            if let Some(size) = throttle.filter(|_| acquisition.count == 0) {
+
+            if acquisition.count == 0
+                && let Some(size) = throttle
+            {
                 records_max = records_max.min(size);
                 mode = AcquireMode::RecordLimit;
             }
@@ -223,9 +236,13 @@ impl SharePartition {
     ) {
         loop {
             let wanted = (demand.records_max - acquisition.count).min(self.free_locks(settings));
+            if wanted <= 0 {
+                return;
+            }
             let end_offset = self.runs.end_offset();
             let rest = &batches[batches.partition_point(|batch| batch.offsets.end <= end_offset)..];
-            let Some(next) = rest.first().filter(|_| wanted > 0) else { return };
+            let Some(next) = rest.first() else { return };
+
             if next.is_deliverable && next.offsets.start <= end_offset {
                 let size =
                     if demand.mode == AcquireMode::RecordLimit { wanted } else { wanted.min(demand.batch_size.max(1)) };
@@ -248,10 +265,10 @@ fn intersection(first: &Range<i64>, second: &Range<i64>) -> Range<i64> {
 
 /// Moves the end of a range to the end of its batch, if the mode permits it.
 fn rounded(end: i64, mode: AcquireMode, batches: &[LogBatch]) -> i64 {
-    let batch = batches.get(batches.partition_point(|batch| batch.offsets.end < end));
-    batch
-        .filter(|batch| mode == AcquireMode::BatchOptimized && batch.offsets.start < end)
-        .map_or(end, |batch| batch.offsets.end)
+    match batches.get(batches.partition_point(|batch| batch.offsets.end < end)) {
+        Some(batch) if mode == AcquireMode::BatchOptimized && batch.offsets.start < end => batch.offsets.end,
+        _ => end,
+    }
 }
 
 /// Returns the end of the leading batches that are deliverable and have no gap between them, but at most `limit`.

@@ -61,11 +61,15 @@ impl Keys {
             };
             follows_unknown |= *key == Key::Unknown;
             if is_blocked {
-                self.unblocked.extend((next < *offset).then_some(next..*offset));
+                if next < *offset {
+                    self.unblocked.push(next..*offset);
+                }
                 next = offset + 1;
             }
         }
-        self.unblocked.extend((next < self.end_offset).then_some(next..self.end_offset));
+        if next < self.end_offset {
+            self.unblocked.push(next..self.end_offset);
+        }
     }
 }
 
@@ -97,12 +101,16 @@ impl SharePartition {
         if !read.offsets.contains(&next) {
             return;
         }
+
         let records = &read.records[read.records.partition_point(|(offset, _)| *offset < next)..];
         let mut gaps = Vec::new();
         for offset in records.iter().map(|(offset, _)| *offset).chain([end_offset]) {
-            gaps.extend((next < offset).then_some((next..offset, ())));
+            if next < offset {
+                gaps.push((next..offset, ()));
+            }
             next = offset.saturating_add(1);
         }
+
         let keys = self.keys.get_or_insert_default();
         keys.unfinished.extend(records.iter().filter(|(_, key)| *key != Key::Null));
         keys.end_offset = end_offset;

@@ -44,6 +44,7 @@ impl SharePartition {
             partition.runs.extend_to(end, restored(batch, settings), batch.delivery_count.max(0));
         }
         partition.runs.advance();
+
         let start = Some(start_offset);
         let stored_end_offset = end_offset(batches);
         SharePartition {
@@ -83,15 +84,18 @@ impl SharePartition {
         if self.is_writing || !self.must_write {
             return None;
         }
+
         self.is_writing = true;
         self.must_write = false;
         self.sent_start_offset = Some(self.start_offset());
+
         let mut batches = Vec::new();
         for run in self.runs.all_mut() {
             let Some(unstored) = &mut run.unstored else { continue };
             unstored.is_sent = true;
             append(&mut batches, run);
         }
+
         let complete: i64 = self.runs.all().iter().filter(|run| run.state.is_complete()).map(Run::len).sum();
         let delivery_complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
         Some(StateWrite { start_offset: self.start_offset(), delivery_complete_count, batches })
@@ -116,6 +120,7 @@ impl SharePartition {
             if sent.is_drop && (is_stored || sent.rollback.is_none()) {
                 dropped += run.len().unsigned_abs();
             }
+
             if is_stored {
                 continue;
             }
@@ -127,6 +132,7 @@ impl SharePartition {
                 self.must_write = true;
             }
         }
+
         self.runs.advance();
         self.runs.merge();
         self.unblock();
