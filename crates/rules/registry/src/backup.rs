@@ -48,9 +48,11 @@ impl Compacted {
         // Redpanda's records count only at the offset in their key, and a restore changes the offsets.
         let sequence = fields.get("seq").and_then(Value::as_i64);
         let key = if sequence.is_some() { plain_key(&fields) } else { key };
+
         fields.retain(|name, value| !["seq", "node", "magic"].contains(&name.as_str()) && !value.is_null());
         fields.sort_keys();
         let fields = Value::Object(fields);
+
         match value.filter(|value| !value.is_empty()) {
             None => drop(self.entries.remove(&fields.to_string())),
             Some(_) if sequence.is_some_and(|sequence| sequence != offset) => {}
@@ -90,6 +92,7 @@ impl Compacted {
                     entry.version()
                 ));
             }
+
             match target.entries.get(name) {
                 Some(other) if other.id != entry.id => {
                     return Err(format!("{} has another id in this cluster", entry.version()));
@@ -138,7 +141,10 @@ fn parse(bytes: &[u8]) -> Value {
 }
 
 fn id_of(key: &Value, value: &[u8]) -> Option<(String, i32)> {
-    let subject = key["subject"].as_str().filter(|_| key["keytype"] == "SCHEMA")?;
+    if key["keytype"] != "SCHEMA" {
+        return None;
+    }
+    let subject = key["subject"].as_str()?;
     let context = subject::split(subject).0;
     Some((context.to_owned(), parse(value)["id"].as_i64()?.try_into().ok()?))
 }

@@ -23,6 +23,7 @@ impl Contract {
     pub fn new(mut metadata: Value, mut rules: Value) -> Self {
         prune(&mut metadata);
         prune(&mut rules);
+
         let lists = rules.as_object_mut().into_iter().flat_map(|lists| lists.values_mut());
         for rule in lists.filter_map(Value::as_array_mut).flatten().filter(|rule| rule.is_object()) {
             prune(rule);
@@ -35,7 +36,8 @@ impl Contract {
     pub fn inherit(&self, previous: &Self, config: &Value) -> Self {
         let part = |own: &Value, previous, name: &str| {
             let own = if own.is_null() { previous } else { own.clone() };
-            merge(&merge(&config[format!("default{name}")], &own, 2), &config[format!("override{name}")], 2)
+            let with_defaults = merge(&config[format!("default{name}")], &own, 2);
+            merge(&with_defaults, &config[format!("override{name}")], 2)
         };
         let Self { metadata, rules } = previous.clone();
         Self::new(part(&self.metadata, metadata, "Metadata"), part(&self.rules, rules, "RuleSet"))
@@ -67,6 +69,7 @@ impl Contract {
                 hash_sorted(&self.metadata[name], hash);
             }
         }
+
         if !self.rules.is_null() {
             hash.update([1]);
             for rule in RULE_LISTS.iter().filter_map(|list| self.rules[list].as_array()).flatten() {
@@ -86,6 +89,7 @@ pub(crate) fn is_well_formed(parent: &str, name: &str, value: &Value) -> bool {
         value.as_object().is_some_and(|fields| fields.iter().all(|(name, value)| is_well_formed(parent, name, value)))
     };
     let one_of = |names: &str| names.split(' ').any(|name| value == name);
+
     match (parent, name) {
         ("properties" | "params", _) => value.is_string(),
         ("tags", _) => strings(value),

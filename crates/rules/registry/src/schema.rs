@@ -45,6 +45,7 @@ impl Schema {
         let references = Option::deserialize(take("references"))
             .map_err(|_| "`references` must be a list of objects with `name`, `subject` and `version`")?;
         let contract = Contract::new(take("metadata"), take("ruleSet"));
+
         let text = text.unwrap_or_default();
         let references = references.unwrap_or_default();
         Ok(Self { format, text, references, contract, ..Self::default() })
@@ -90,12 +91,16 @@ impl Schema {
                 [b'/', b'*', ..] if !quoted => until(b"*/").unwrap_or(rest.len()),
                 _ => rest.iter().take_while(|byte| byte.is_ascii_alphanumeric()).count().max(1),
             };
+
             let token;
             (token, rest) = rest.split_at(length.min(rest.len()));
             quoted ^= first == b'"';
             let optional = matches!(token, b"type" | b"namespace" | b"syntax" | b"proto2" | b"0");
-            words.extend((first.is_ascii_alphanumeric() && !optional).then_some(token));
+            if first.is_ascii_alphanumeric() && !optional {
+                words.push(token);
+            }
         }
+
         words.sort_unstable();
         words.dedup();
         let mut hash = DefaultHasher::new();

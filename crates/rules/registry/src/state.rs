@@ -142,13 +142,16 @@ impl State {
         let value = value.filter(|value| !value.is_empty() && key.keytype != KeyType::Noop).unwrap_or(b"null");
         let fields: Option<Map<String, Value>> =
             serde_json::from_slice(value).map_err(|error| format!("its value is invalid: {error}"))?;
+
         let number = |name| i32::try_from(fields.as_ref()?.get(name)?.as_i64()?).ok();
         let id = number("id");
         let last = number("version");
+        // This precedes the checks, so that the id of a skipped record is never assigned again.
         self.reserve_ids(id.unwrap_or(0));
         if fields.is_some() && key.seq.is_some_and(|seq| seq != offset) {
             return Err("its `seq` differs from its offset, so Redpanda ignores it too".into());
         }
+
         let subject = key.subject.unwrap_or_default();
         match (key.keytype, fields) {
             (KeyType::Schema, _) if subject::split(&subject).1 == RESERVATION => {
@@ -223,12 +226,15 @@ impl State {
         version.memory_bytes = 4 * version.subject.len() + memory_bytes(&version.unknown);
         let mut fields = std::mem::take(&mut version.unknown);
         let schema = Schema::take(&mut fields)?;
+
         let text = |name| fields.get(name).and_then(Value::as_str);
         let md5 = text("md5").and_then(|md5| BASE64.decode(md5.as_bytes()).ok()?.try_into().ok());
         version.guid = md5.or_else(|| parse_guid(text("guid")?)).unwrap_or_else(|| schema.guid());
         version.deleted = fields.get("deleted") == Some(&Value::Bool(true));
         let known = ["subject", "version", "id", "deleted"];
         version.unknown = fields.into_iter().filter(|(name, _)| !known.contains(&name.as_str())).collect();
+
+        // The versions with one id share the memory of their schema.
         let twin = self.find(&Term::Id(SchemaId::Number(version.id))).first();
         let twin = twin.filter(|twin| twin.context() == version.context() && twin.schema.fields() == schema.fields());
         version.schema = twin.map_or_else(|| Arc::new(schema), |twin| twin.schema.clone());
@@ -239,6 +245,7 @@ impl State {
     fn insert(&mut self, version: Version) {
         self.remove(&version.subject, version.number);
         self.memory.charge(version.owner(), version.memory_bytes);
+
         let version = Arc::new(version);
         for term in version.terms() {
             let Some(list) = self.index.get_mut(&term) else {
@@ -254,6 +261,7 @@ impl State {
     fn remove(&mut self, subject: &str, number: i32) {
         let Some(version) = self.version(subject, number).filter(|old| old.number == number).cloned() else { return };
         self.memory.release(version.owner(), version.memory_bytes);
+
         for term in version.terms() {
             let Some(list) = self.index.get_mut(&term) else { continue };
             if let Ok(at) = list.binary_search_by(|other| other.position().cmp(&version.position())) {
@@ -277,6 +285,7 @@ impl State {
         if let Some(old) = old {
             self.memory.release(old.owner.as_deref(), old.memory_bytes);
         }
+
         let keys = old.map(|old| old.keys.clone()).unwrap_or_default().with(spelling);
         self.settings.remove_mut(&name);
         if let Some(mut fields) = fields.filter(|fields| !fields.is_empty()) {
@@ -321,7 +330,8 @@ impl State {
         let versions = self.versions(subject);
         match versions.binary_search_by_key(&number, |version| version.number) {
             Ok(at) => Some(&versions[at]),
-            Err(_) => self.live(subject).next_back().filter(|_| number == LATEST),
+            Err(_) if number == LATEST => self.live(subject).next_back(),
+            Err(_) => None,
         }
     }
 
@@ -352,6 +362,7 @@ impl State {
             KeyType::Mode => json!({"mode": "READWRITE"}),
             _ => json!({"compatibilityLevel": "BACKWARD"}),
         };
+
         let context = subject::qualify(subject::split(scope).0, "");
         let settings = [ALL_CONTEXTS, &context, scope].map(|scope| self.setting(keytype, scope));
         settings.into_iter().flatten().fold(default, |wider, setting| {
@@ -363,6 +374,7 @@ impl State {
     pub(crate) fn resolve(&self, context: &str, schema: &Schema) -> Result<Source, String> {
         let mut found = Vec::new();
         self.collect(context, schema, 0, &mut BTreeSet::new(), &mut found)?;
+
         let bytes: usize = found.iter().map(|(name, text)| name.len() + text.len()).sum();
         if schema.text.len() + bytes > SOURCE_BYTES_MAX {
             return Err(format!("it has more than {SOURCE_BYTES_MAX} bytes with its references"));
@@ -386,6 +398,7 @@ impl State {
             if level >= LEVELS_MAX || names.len() > REFERENCES_MAX {
                 return Err(format!("it has more than {REFERENCES_MAX} references, or {LEVELS_MAX} levels of them"));
             }
+
             let target = self.version(&subject::qualify(context, subject), *version).ok_or_else(|| {
                 format!("the reference '{name}' needs version {version} of subject '{subject}'. Register that first")
             })?;

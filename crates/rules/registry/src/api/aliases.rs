@@ -20,6 +20,7 @@ impl Call<'_> {
         if target == name || (method == "GET" && self.is_referenced(&name, path)) {
             return self.route_subject(method, &name, path).await;
         }
+
         if method == "DELETE" {
             self.require(Permission::AlterConfigs(topic_of(&name)))?;
             return Err(Code::NotPermitted.because(format!(
@@ -27,6 +28,7 @@ impl Call<'_> {
                  the alias with DELETE /config/{name}."
             )));
         }
+
         let outcome = self.route_subject(method, &target, path).await?;
         if !outcome.records.is_empty() && !self.is_trusted(&name, &target) {
             return Err(Code::NotPermitted.because(format!(

@@ -34,6 +34,7 @@ impl Call<'_> {
             Some(LATEST) => self.state.version(subject, LATEST).into_iter().collect(),
             Some(number) => vec![self.find_version(subject, number, false).map_err(|_| no_version(number))?],
         };
+
         let proposal = self.proposal(subject)?;
         let verbose = self.flag("verbose");
         let messages = match self.validate(subject, &proposal).await {
@@ -41,6 +42,7 @@ impl Call<'_> {
             Err(ParserError::Invalid(reason)) if verbose => vec![format!("Invalid schema: {reason}")],
             Err(error) => return Err(error.into()),
         };
+
         let mut verdict = json!({"is_compatible": messages.is_empty()});
         if verbose {
             verdict["messages"] = json!(messages);
@@ -64,6 +66,7 @@ impl Call<'_> {
         if let Some(group) = proposal.config["compatibilityGroup"].as_str() {
             versions.retain(|version| version.schema.contract.property(group) == proposal.contract.property(group));
         }
+
         let count = if proposal.level().ends_with("_TRANSITIVE") { versions.len() } else { 1 };
         for version in versions.into_iter().rev().take(count) {
             let mut reasons = Vec::new();
@@ -78,6 +81,7 @@ impl Call<'_> {
                     Err(error) => return Err(error.into()),
                 }
             }
+
             reasons.dedup();
             if !reasons.is_empty() {
                 return Ok(Some((version.number, reasons)));
@@ -94,6 +98,7 @@ impl Call<'_> {
             let new = new.format.name();
             return Err(ParserError::Invalid(format!("`schemaType` changes from {old} to {new}")));
         }
+
         let (reader, writer) = if role == Role::Reader { (new, old) } else { (old, new) };
         self.parser.incompatibilities(reader, writer, role).await
     }

@@ -20,6 +20,7 @@ impl Call<'_> {
         self.require(Permission::AlterConfigs(topic_of(subject)))?;
         let last = self.find_version(subject, LATEST, true)?;
         self.require_writable(subject)?;
+
         let live: Vec<_> = self.state.live(subject).collect();
         let numbers = |versions: &[&Version]| versions.iter().map(|version| version.number).collect::<Value>();
         match (self.flag("permanent"), live.is_empty()) {
@@ -45,6 +46,7 @@ impl Call<'_> {
         let permanent = self.flag("permanent");
         let version = self.find_version(subject, number, permanent || number != LATEST)?;
         self.require_writable(subject)?;
+
         let name = format!("Version {} of subject '{subject}'", version.number);
         match (permanent, version.deleted) {
             (false, true) => Err(Code::VersionSoftDeleted.because(format!("{name} {SOFT_DELETED}"))),
@@ -74,6 +76,7 @@ impl Call<'_> {
     /// Deletes soft-deleted versions of one context permanently, and then writes `further`.
     pub(super) fn purge(&self, versions: &[&Version], further: Vec<Record>, body: &Value) -> Answer {
         self.require_unreferenced(versions)?;
+
         let mut records = self.reservation(versions);
         records.extend(versions.iter().rev().flat_map(|version| version.keys.tombstones()).chain(further));
         let highest_id = versions.first().map(|_| self.state.highest_id());
@@ -84,11 +87,16 @@ impl Call<'_> {
     fn reservation(&self, purged: &[&Version]) -> Vec<Record> {
         let Some(top) = purged.iter().max_by_key(|version| version.id) else { return Vec::new() };
         let context = top.context();
+
         let is_purged = membership(purged);
         let reserved = self.state.reservations.get(context);
         let covered = reserved.is_some_and(|&id| id > top.id)
             || self.state.with_id_from(top.id).any(|other| other.context() == context && !is_purged(other));
-        let Some(id) = self.state.highest_id().checked_add(1).filter(|_| !covered) else { return Vec::new() };
+        if covered {
+            return Vec::new();
+        }
+        let Some(id) = self.state.highest_id().checked_add(1) else { return Vec::new() };
+
         // Without the tombstone, Confluent's registry would keep the previous id for this key.
         let previous = reserved.map(|_| records::tombstone(records::reservation_key(context)));
         previous.into_iter().chain([records::reservation(context, id)]).collect()

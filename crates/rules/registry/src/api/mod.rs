@@ -178,9 +178,13 @@ impl<'a> Call<'a> {
     fn page<T>(&self, items: impl IntoIterator<Item = T>, show: impl Fn(T) -> Value) -> Answer {
         let number = |name| self.parameter(name)?.parse::<usize>().ok();
         let limit = number("limit").filter(|&limit| limit > 0).unwrap_or(usize::MAX);
+
         let mut body = String::from("[");
         for item in items.into_iter().skip(number("offset").unwrap_or(0)).take(limit) {
-            body.extend([if body.len() > 1 { "," } else { "" }, &show(item).to_string()]);
+            if body.len() > 1 {
+                body.push(',');
+            }
+            body.push_str(&show(item).to_string());
             if body.len() > LIST_BYTES_MAX {
                 return Err(
                     Code::TooLarge.because("The list is too long. Read it in parts, with `offset` and `limit`.")
@@ -207,7 +211,11 @@ impl<'a> Call<'a> {
                 return true;
             }
             let referrers = self.state.referrers(version).iter().map(|referrer| &**referrer);
-            pending.extend(referrers.filter(|referrer| visited.insert((&referrer.subject, referrer.number))));
+            for referrer in referrers {
+                if visited.insert((&referrer.subject, referrer.number)) {
+                    pending.push(referrer);
+                }
+            }
         }
         false
     }
@@ -227,14 +235,20 @@ impl<'a> Call<'a> {
         if record.key.len() + record.value.as_ref().map_or(0, |value| value.len()) > BODY_BYTES_MAX {
             return Err(Code::TooLarge.because(format!("The record would have more than {BODY_BYTES_MAX} bytes.")));
         }
+
         let fields = serde_json::from_slice(record.value.as_deref().unwrap_or_default()).map_err(invalid_schema)?;
-        if let Some(limit) = self.state.memory_bytes_max.filter(|&limit| self.state.memory_bytes() > limit) {
+        if let Some(limit) = self.state.memory_bytes_max
+            && self.state.memory_bytes() > limit
+        {
             return Err(Code::NotPermitted.because(format!(
                 "The registry is full: it has {} MiB, its share of the broker's memory. Delete unused subjects permanently.",
                 limit >> 20
             )));
         }
-        if let Some(owner) = self.caller.owner.filter(|_| memory_bytes(&fields) > self.caller.room_bytes) {
+
+        if let Some(owner) = self.caller.owner
+            && memory_bytes(&fields) > self.caller.room_bytes
+        {
             return Err(Code::NotPermitted.because(format!(
                 "The share of {owner} in the registry's memory is full: it has {} KiB. Delete unused subjects permanently, \
                  or raise yeoul.state.principal.percent.",

@@ -27,7 +27,7 @@ impl<'a> Call<'a> {
         let selected = self.selection();
         let latest_only = self.flag("latestOnly");
         let versions = self.subjects().flat_map(|versions| {
-            let latest = versions.iter().rposition(|version| selected(version)).filter(|_| latest_only);
+            let latest = if latest_only { versions.iter().rposition(|version| selected(version)) } else { None };
             &versions[latest.unwrap_or(0)..]
         });
         self.page(versions.filter(|version| selected(version)), |version| describe(version))
@@ -36,13 +36,22 @@ impl<'a> Call<'a> {
     pub(super) fn list_versions(&self, subject: &str) -> Answer {
         self.require_read(subject, None)?;
         let negative = self.flag("deletedAsNegative");
-        self.page(self.selected(subject)?, |v| json!(i64::from(v.number) * if v.deleted && negative { -1 } else { 1 }))
+        self.page(self.selected(subject)?, |version| {
+            let number = i64::from(version.number);
+            json!(if version.deleted && negative { -number } else { number })
+        })
     }
 
     pub(super) fn list_contexts(&self) -> Answer {
         let mut contexts: BTreeSet<_> = self.subjects().map(|versions| versions[0].context()).collect();
         contexts.insert(DEFAULT_CONTEXT);
-        contexts.extend(self.state.contexts().filter(|_| (self.caller.allowed)(Permission::AlterClusterConfigs)));
+        // Only an administrator of the cluster also sees the contexts without a visible subject.
+        for context in self.state.contexts() {
+            if (self.caller.allowed)(Permission::AlterClusterConfigs) {
+                contexts.insert(context);
+            }
+        }
+
         let prefix = self.parameter("contextPrefix").unwrap_or_default();
         self.page(contexts.into_iter().filter(|context| context.starts_with(&prefix)), Value::from)
     }
@@ -55,8 +64,10 @@ impl<'a> Call<'a> {
             }
             _ => (SchemaId::Guid(parse_guid(text).ok_or_else(no_schema)?), String::new()),
         };
+
         let holder =
             self.state.holder(id, &hint).ok_or_else(|| Code::NoSchema.because(format!("Schema {id} not found")))?;
+
         let users = self.state.find(&Term::Id(id)).iter().map(Arc::as_ref);
         let users: Vec<_> = users.filter(|user| kind == "guids" || user.context() == holder.context()).collect();
         if !self.may_read(users.iter().copied()) {
@@ -64,6 +75,7 @@ impl<'a> Call<'a> {
             return Err(Code::Denied
                 .because(format!("Schema {id} needs the permission Describe on a topic that uses it. {remedy}")));
         }
+
         match part {
             [] => {
                 let mut fields = holder.schema.fields();
@@ -95,6 +107,7 @@ impl<'a> Call<'a> {
 
     pub(super) async fn by_version(&self, subject: &str, number: i32, part: &[&str]) -> Answer {
         let version = self.find_version(subject, number, self.flag("deleted") || part == ["referencedby"]);
+        // The permission comes before the error of the lookup, which would reveal whether the version exists.
         self.require_read(subject, version.as_ref().ok().copied())?;
         let version = version?;
         match part {

@@ -58,9 +58,12 @@ impl<'a> Call<'a> {
         self.require_read(subject, self.state.versions(subject).iter().map(Arc::as_ref))?;
         let mut versions = self.selected(subject)?;
         let proposal = self.proposal(subject)?;
+
         versions.retain(|version| proposal.resembles(&version.schema));
+        // The search starts at the end, so it prefers a version that is not deleted.
         versions.sort_by_key(|version| !version.deleted);
         let found = self.find_equal(&proposal, &versions, usize::MAX).await?;
+
         self.require_read(subject, found)?;
         reply(self.show(found.ok_or_else(no_schema)?).await?)
     }
@@ -68,11 +71,14 @@ impl<'a> Call<'a> {
     pub(super) async fn register(&self, subject: &str) -> Answer {
         self.require(Permission::Write(topic_of(subject)))?;
         let mut proposal = self.proposal(subject)?;
+        // A client that registers a schema again gets the existing version.
         if let Some(version) = self.find_equal(&proposal, &self.repeatable(subject, &proposal), usize::MAX).await? {
             return reply(self.show(version).await?);
         }
+
         self.check_subject(subject, &proposal)?;
         let number = self.next_number(subject, &proposal)?;
+        // An import has an id, and skips the checks of new schemas.
         if proposal.id.is_none() {
             self.validate(subject, &proposal).await?;
             self.check_references(subject, &proposal.schema)?;
@@ -81,6 +87,7 @@ impl<'a> Call<'a> {
                 proposal.contract.set_version(number);
             }
         }
+
         let (id, guid, schema) = self.identify(subject::split(subject).0, &proposal).await?;
         let unknown = self.ownership();
         let version = Version { subject: subject.into(), number, id, guid, schema, unknown, ..Version::default() };
@@ -98,12 +105,14 @@ impl<'a> Call<'a> {
         // Some clients send 0 for a missing id.
         let id = number("id")?.filter(|&id| id > 0 || (id == 0 && self.mode(subject) == "IMPORT"));
         let number = number("version")?.filter(|&number| number > 0 || number == LATEST);
+
         let previous = self.state.version(subject, LATEST).map(|version| version.schema.clone()).unwrap_or_default();
         if schema.text.is_empty() && schema.contract != Contract::default() {
             self.require_read(subject, None)?;
             schema = Schema { contract: schema.contract, ..Schema::clone(&previous) };
         }
         check_limits(&schema)?;
+
         let context = subject::split(subject).0;
         for reference in &mut schema.references {
             let name = subject::qualify(context, &reference.subject);
@@ -112,6 +121,7 @@ impl<'a> Call<'a> {
             self.require_read(&name, target)?;
             reference.version = target.map_or(reference.version, |target| target.number);
         }
+
         let source = self.state.resolve(context, &schema).map_err(invalid_schema)?;
         let config = self.state.effective(KeyType::Config, subject);
         let contract =
@@ -125,6 +135,7 @@ impl<'a> Call<'a> {
         let switch = proposal.config["validateNewSchemas"].as_bool();
         let mut flaws = self.parse(proposal).await?.flaws.clone();
         flaws.retain(|flaw| switch.unwrap_or(!flaw.is_common));
+
         for version in self.state.versions(subject).iter().rev().take(CANDIDATES_MAX) {
             if !flaws.is_empty()
                 && let Some(earlier) = self.parse_stored(version, false).await?
@@ -132,6 +143,7 @@ impl<'a> Call<'a> {
                 flaws.retain(|flaw| !earlier.flaws.contains(flaw));
             }
         }
+
         let Some(flaw) = flaws.first() else { return Ok(()) };
         Err(ParserError::Invalid(format!(
             "{}. To accept such schemas, set `validateNewSchemas` to false with PUT /config/{subject}",
@@ -180,10 +192,12 @@ impl<'a> Call<'a> {
         if let Some(version) = spelled(&proposal.schema.text) {
             return Ok(Some(version));
         }
+
         let parsed = self.parse(proposal).await?;
         if let Some(version) = spelled(&parsed.text) {
             return Ok(Some(version));
         }
+
         let identity = Md5::digest(&parsed.identity).into();
         for version in versions.iter().rev().take(parses_max) {
             if self.identity(version, proposal.normalize).await? == Some(identity) {
@@ -209,6 +223,7 @@ impl<'a> Call<'a> {
         if subject::split(subject).1.is_empty() || subject.starts_with(ALL_CONTEXTS) {
             return Err(Code::InvalidSubject.because(format!("'{subject}' can have settings, but no schemas.")));
         }
+
         self.require_writable(subject)?;
         let problem = match (self.mode(subject) == "IMPORT", proposal.id) {
             (true, None) => "is in mode IMPORT. Send an `id`, or set the mode READWRITE",
@@ -254,9 +269,11 @@ impl<'a> Call<'a> {
             Some(id) => vec![Term::Id(SchemaId::Number(id))],
             None => vec![Term::Vocabulary(proposal.schema.vocabulary()), Term::Vocabulary(schema.vocabulary())],
         };
+
         let found = terms.iter().flat_map(|term| self.state.find(term)).map(Arc::as_ref);
         let mut candidates: Vec<_> = found.filter(|version| version.context() == context).collect();
-        let taken = proposal.id.filter(|_| !candidates.is_empty());
+        let taken = if candidates.is_empty() { None } else { proposal.id };
+
         candidates.sort_by_key(|version| (version.id, version.offset));
         candidates.dedup_by_key(|version| version.id);
         candidates.retain(|version| proposal.can_share(&version.schema));
@@ -265,10 +282,12 @@ impl<'a> Call<'a> {
         {
             return Ok((twin.id, twin.guid, twin.schema.clone()));
         }
+
         if let Some(id) = taken {
             return Err(Code::NotPermitted
                 .because(format!("The id {id} belongs to another schema. Import into another context.")));
         }
+
         let id = proposal.id.or(self.state.highest_id().checked_add(1));
         let id = id.ok_or_else(|| {
             Code::NotPermitted.because("The highest possible id is in use. Choose ids in mode IMPORT.")
@@ -288,12 +307,15 @@ impl<'a> Call<'a> {
         // An import keeps its text, and so its GUID. A descriptor in base64 has no brace.
         let verbatim = proposal.id.is_some() && !proposal.normalize && text.contains('{');
         let text = if verbatim { text } else { parsed.text.clone() };
+
         // An Avro reference can use the names that an earlier one defines.
         if proposal.normalize && format != Format::Avro {
             references.sort();
         }
+
         let schema = Schema { format, text, references, contract: proposal.contract.clone(), ..Schema::default() };
-        check_limits(&schema).map(|()| schema)
+        check_limits(&schema)?;
+        Ok(schema)
     }
 
     /// Confluent's GUID ignores the format and the context. If it names another schema already, the id joins the hash.
@@ -316,6 +338,7 @@ impl<'a> Call<'a> {
             let value = merge(&json!({"tenant": "default", "context": context}), &self.ownership().into(), 1);
             records.push(records::record(records::key(KeyType::Context, context), &value));
         }
+
         if self.state.reservations.get(context) == Some(&version.id) {
             records.push(records::tombstone(records::reservation_key(context)));
         }
@@ -325,19 +348,25 @@ impl<'a> Call<'a> {
 }
 
 fn check_limits(schema: &Schema) -> Answer<()> {
+    if schema.text.trim().is_empty() {
+        return Err(Code::InvalidSchema.because("Empty schema"));
+    }
+    if schema.text.len() > SCHEMA_BYTES_MAX {
+        let message = format!("The schema has more than {SCHEMA_BYTES_MAX} bytes. Split it with references.");
+        return Err(Code::TooLarge.because(message));
+    }
+    if schema.references.len() > REFERENCES_MAX {
+        return Err(invalid_schema(format!("it has more than {REFERENCES_MAX} references")));
+    }
+
     let Contract { metadata, rules } = &schema.contract;
-    Err(if schema.text.trim().is_empty() {
-        Code::InvalidSchema.because("Empty schema")
-    } else if schema.text.len() > SCHEMA_BYTES_MAX {
-        Code::TooLarge.because(format!("The schema has more than {SCHEMA_BYTES_MAX} bytes. Split it with references."))
-    } else if schema.references.len() > REFERENCES_MAX {
-        invalid_schema(format!("it has more than {REFERENCES_MAX} references"))
-    } else if !is_well_formed("", "metadata", metadata) {
-        invalid_schema("in `metadata`, each property must be a string, and each entry of `tags` a list of strings")
-    } else if !is_well_formed("", "ruleSet", rules) {
-        Code::InvalidRules
-            .because("A rule lacks its name, or has an unknown kind or mode, or a field of the wrong type.")
-    } else {
-        return Ok(());
-    })
+    if !is_well_formed("", "metadata", metadata) {
+        let reason = "in `metadata`, each property must be a string, and each entry of `tags` a list of strings";
+        return Err(invalid_schema(reason));
+    }
+    if !is_well_formed("", "ruleSet", rules) {
+        let message = "A rule lacks its name, or has an unknown kind or mode, or a field of the wrong type.";
+        return Err(Code::InvalidRules.because(message));
+    }
+    Ok(())
 }

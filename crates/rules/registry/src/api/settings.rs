@@ -32,6 +32,7 @@ impl Call<'_> {
             (_, "") => self.require(Permission::AlterClusterConfigs)?,
             _ => self.require(Permission::AlterConfigs(topic_of(scope)))?,
         }
+
         match (method, keytype) {
             ("GET", _) => reply(self.setting(keytype, scope, self.flag("defaultToGlobal"))?),
             ("PUT", KeyType::Mode) => self.set_mode(scope),
@@ -50,6 +51,7 @@ impl Call<'_> {
         if mode == "READWRITE" || mode == "IMPORT" {
             return Ok(());
         }
+
         let path = if self.state.setting(KeyType::Mode, scope).is_some() { scope } else { "" };
         Err(Code::NotPermitted
             .because(format!("The mode {mode} is read-only. Set the mode READWRITE with PUT /mode/{path}.")))
@@ -61,12 +63,15 @@ impl Call<'_> {
 
     fn setting(&self, keytype: KeyType, scope: &str, inherit: bool) -> Answer<Value> {
         let effective = self.state.effective(keytype, scope);
+        if inherit || scope.is_empty() || scope == ALL_CONTEXTS {
+            return Ok(effective);
+        }
+
         let (code, field, name) = match keytype {
             KeyType::Mode => (Code::NoMode, "mode", "mode"),
             _ => (Code::NoConfig, "compatibilityLevel", "compatibility level"),
         };
         match self.state.setting(keytype, scope) {
-            _ if inherit || scope.is_empty() || scope == ALL_CONTEXTS => Ok(effective),
             Some(own) => Ok(merge(&own.value, &json!({field: effective[field]}), 1)),
             None => {
                 Err(code.because(format!("Subject '{scope}' has no {name} of its own. Add `?defaultToGlobal=true`.")))
@@ -80,28 +85,35 @@ impl Call<'_> {
         if let Some((name, _)) = changes.iter().find(|(name, value)| !is_well_formed("", name, value)) {
             return Err(Code::InvalidConfig.because(format!("`{name}` or one of its fields has the wrong type.")));
         }
+
         let level = changes.get("compatibility").filter(|level| !level.is_null());
         if level.is_some() || changes.is_empty() {
             let level = choose("compatibility", level, &LEVELS, Code::InvalidConfig)?;
             changes.insert("compatibility".into(), level.into());
         }
+
         self.require_writable(scope)?;
         let old = self.state.setting(KeyType::Config, scope);
         let mut config = old.and_then(|old| old.value.as_object()).cloned().unwrap_or_default();
+
         let alias = changes.get("alias").and_then(Value::as_str);
         self.check_alias(scope, alias.unwrap_or_default())?;
         if alias.is_some() || old.is_some_and(|old| old.is_alias_checked) {
             config.insert(ALIAS_CHECKED.into(), true.into());
         }
+
         for (name, value) in &changes {
-            config.insert(if name == "compatibility" { "compatibilityLevel" } else { name }.into(), value.clone());
+            let stored_name = if name == "compatibility" { "compatibilityLevel" } else { name };
+            config.insert(stored_name.into(), value.clone());
         }
         config.retain(|_, value| !value.is_null());
-        write(vec![self.admit(self.set(KeyType::Config, scope, config.into())?)?], Value::from(changes))
+        let record = self.set(KeyType::Config, scope, config.into())?;
+        write(vec![self.admit(record)?], Value::from(changes))
     }
 
     fn set_mode(&self, scope: &str) -> Answer {
         let mode = choose("mode", self.body()?.get("mode"), &MODES, Code::InvalidMode)?;
+
         let mut obsolete = Vec::new();
         if mode == "IMPORT" {
             // All subjects share the ids. An import can use up the rest, or give a deleted id a new meaning.
@@ -113,6 +125,7 @@ impl Call<'_> {
         if obsolete.iter().any(|version| !version.deleted) {
             return Err(Code::NotPermitted.because("Schemas exist already. To import beside them, add `?force=true`."));
         }
+
         let value = json!({"mode": mode});
         let record = self.set(KeyType::Mode, scope, value.clone())?;
         // A full registry must be able to leave a read-only mode, because deletions need that.
