@@ -34,6 +34,7 @@ impl<K: Ord + Clone, V> Generations<K, V> {
             self.current_bytes = 0;
             self.current_since = now;
         }
+
         self.current.entry(key.clone()).or_insert_with(|| {
             // The nodes of the tree are at least half full.
             self.current_bytes += heap_bytes + 2 * size_of::<(K, V)>();

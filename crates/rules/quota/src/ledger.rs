@@ -162,6 +162,7 @@ impl Ledger {
             }
             (None, _) => {}
         }
+
         if bytes > old_bytes { self.add(charge, bytes - old_bytes) } else { self.subtract(charge, old_bytes - bytes) }
     }
 
@@ -171,6 +172,7 @@ impl Ledger {
         let name = self.name_of(sender);
         let allowed_bytes = self.allowed_bytes(name, limit);
         let Some(account) = self.accounts.get_mut(name) else { return };
+
         self.held.overdraft -= account.overdraft;
         account.overdraft = (account.overdraft + growth).min(account.bytes.saturating_sub(allowed_bytes));
         self.held.overdraft += account.overdraft;
@@ -203,6 +205,7 @@ impl Ledger {
             let neighbors = self.local_accounts().map(|(_, account)| account.granted()).sum::<usize>() - own;
             share = share.min((limit.share(others - neighbors) + limit.reserve()).saturating_sub(neighbors));
         }
+
         // A failover can load more than the limit.
         // Small holders must continue then, so unchecked bytes leave them the reserve.
         let replicated = self.account(OTHER_BROKERS).granted().min(others);
@@ -230,8 +233,11 @@ impl Ledger {
             self.refund(holder, freed);
             *part -= freed;
             bytes -= freed;
-            charge.parts.pop_if(|(_, part)| *part == 0);
+            if *part == 0 {
+                charge.parts.pop();
+            }
         }
+
         charge.loaded_bytes -= bytes;
         self.loaded_bytes -= bytes;
     }
@@ -283,8 +289,10 @@ fn of_largest<K, O: Ord>(slots: impl Iterator<Item = (K, O)>, newcomer: O) -> Op
     for (key, owner) in slots {
         counts.entry(owner).or_insert((0_usize, key)).0 += 1;
     }
+
     let own = counts.get(&newcomer).map_or(0, |(count, _)| *count);
-    counts.into_values().max_by_key(|(count, _)| *count).filter(|(count, _)| *count > own + 1).map(|(_, key)| key)
+    let (largest, key) = counts.into_values().max_by_key(|(count, _)| *count)?;
+    (largest > own + 1).then_some(key)
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ impl Rate {
             let incomplete_ns = covered.as_nanos() % window.sample.as_nanos().max(1);
             covered = window.span_min() + Duration::from_nanos(u64::try_from(incomplete_ns).unwrap_or(0));
         }
+
         (current().map(|sample| sample.amount).sum(), covered.max(Duration::from_millis(1)).as_secs_f64())
     }
 }

@@ -66,8 +66,9 @@ impl Meter {
             Measure::Rate(rate) => rate.throttle_time(window, self.limit, now),
             Measure::Tokens(bucket) => bucket.throttle_time(window, self.limit, now),
         };
-        self.throttled = self.throttled.saturating_add(time.min(time_max));
-        time.min(time_max)
+        let time = time.min(time_max);
+        self.throttled = self.throttled.saturating_add(time);
+        time
     }
 
     fn value(&self, window: Window, now: Duration) -> f64 {
@@ -126,6 +127,7 @@ impl Usage {
         if delay.is_zero() {
             return Ok(());
         }
+
         rate.record(window, -1.0, now);
         Err(delay.min(window.sample))
     }
