@@ -56,6 +56,7 @@ fn constant(line: &Line<'_>) -> Option<String> {
     let documentation = format!("{}. {}", permission(line), line.note.unwrap_or_default());
     let (resource, is_on_any) = line.resource.strip_prefix("ANY_").map_or((line.resource, false), |kind| (kind, true));
     let or_on_cluster = line.or_on_cluster.map_or("None".to_owned(), |or| format!("Some(Operation::{})", camel(or)));
+
     // Checks that only hide something still have a code, for the responses that name the reason.
     let of_resource = if resource == "USER" { "DELEGATION_TOKEN" } else { resource };
     let error = camel(line.error.unwrap_or(&format!("{of_resource}_AUTHORIZATION_FAILED")));
@@ -105,7 +106,12 @@ fn camel(name: &str) -> String {
 
 /// Turns `ListOffsets` into `list_offsets`.
 fn snake(name: &str) -> String {
-    let separated =
-        |(at, letter): (usize, char)| (at > 0 && letter.is_uppercase()).then_some('_').into_iter().chain([letter]);
-    name.char_indices().flat_map(separated).collect::<String>().to_lowercase()
+    let mut separated = String::new();
+    for (at, letter) in name.char_indices() {
+        if at > 0 && letter.is_uppercase() {
+            separated.push('_');
+        }
+        separated.push(letter);
+    }
+    separated.to_lowercase()
 }

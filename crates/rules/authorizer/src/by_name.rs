@@ -35,7 +35,9 @@ impl<V: Clone> ByName<V> {
             Some(value) => shard.insert(name.into(), value),
             None => shard.remove(name),
         };
-        slot.take_if(|shard| shard.is_empty());
+        if shard.is_empty() {
+            *slot = None;
+        }
     }
 }
 

@@ -40,6 +40,7 @@ impl Subject<'_> {
         if check.or_on_cluster.is_some_and(|operation| on_cluster(operation) == Verdict::Allowed) {
             return Verdict::Allowed;
         }
+
         match check.resource {
             ResourceType::Cluster => on_cluster(check.operation),
             resource if !check.is_on_any => self.decide(resource, name, check.operation),
@@ -71,6 +72,7 @@ impl Subject<'_> {
             |(_, principals): &(&str, &Principals)| self.grants(once(*principals)).allowed & operation.bit() != 0;
         let literal = patterns.literal.iter().filter(allows).filter(|(name, _)| *name != WILDCARD);
         let prefixed = patterns.prefixed.iter().filter(allows);
+
         once(self.grants(patterns.of_all_with_prefix("")))
             .chain(literal.map(|(name, _)| self.grants(patterns.of_name(name))))
             .chain(prefixed.map(|(prefix, _)| self.grants(patterns.of_all_with_prefix(prefix))))

@@ -63,7 +63,10 @@ fn address(text: &str) -> Option<IpAddr> {
 }
 
 fn decimal(text: &str) -> Option<u8> {
-    text.parse().ok().filter(|_| text.len() <= 3 && !text.starts_with('+'))
+    if text.len() > 3 || text.starts_with('+') {
+        return None;
+    }
+    text.parse().ok()
 }
 
 fn width(address: IpAddr) -> u8 {

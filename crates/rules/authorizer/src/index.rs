@@ -94,20 +94,25 @@ impl Index {
             // A controller stores no other pattern types.
             _ => return,
         };
+
         let mut principals = by_name.get(acl.name).cloned().unwrap_or_default();
         let mut entries = principals.entries.get(acl.principal).cloned().unwrap_or_default();
         let before = entries.len();
         edit(&mut entries);
         let after = entries.len();
+
         if after > 0 {
             principals.entries.insert_mut(acl.principal.into(), entries);
         } else {
             principals.entries.remove_mut(acl.principal);
         }
         by_name.set(acl.name, Some(principals).filter(|principals| !principals.entries.is_empty()));
+
         if acl.pattern == PatternType::Prefixed {
             let count = patterns.prefix_lengths.remove(&acl.name.len()).unwrap_or(0) + after - before;
-            patterns.prefix_lengths.extend((count > 0).then_some((acl.name.len(), count)));
+            if count > 0 {
+                patterns.prefix_lengths.insert(acl.name.len(), count);
+            }
         }
     }
 }
