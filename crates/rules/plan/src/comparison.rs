@@ -55,6 +55,7 @@ impl<'a> Plan<'a> {
     /// If an input is out of its range.
     pub fn new(workload: Workload, market: Market<'a>) -> Result<Plan<'a>, OutOfRange> {
         workload.check()?;
+
         let choices = [
             Choice::Cloud,
             Choice::CloudTiered,
@@ -78,7 +79,10 @@ impl<'a> Plan<'a> {
 
     /// Returns the cheapest estimate that survives the loss of a zone, unless it is the cheapest of all.
     pub fn cheapest_safer(&self) -> Option<&Estimate<'a>> {
-        self.cheapest_of(Estimate::survives_a_zone).filter(|_| !self.cheapest().is_some_and(Estimate::survives_a_zone))
+        if self.cheapest().is_some_and(Estimate::survives_a_zone) {
+            return None;
+        }
+        self.cheapest_of(Estimate::survives_a_zone)
     }
 
     fn cheapest_of(&self, competes: fn(&Estimate<'a>) -> bool) -> Option<&Estimate<'a>> {
@@ -123,6 +127,8 @@ impl<'a> Plan<'a> {
         let against = estimate_of(other)?;
         let saving_at = |write| Some(self.total_at(other, write)? - self.total_at(choice, write)?);
         let saving = saving_at(self.workload.write)?;
+
+        // Walk away from the workload's rate until the other choice is the cheaper one.
         let is_unchanged = |write| Some((saving_at(write)? > 0.0) == (saving > 0.0));
         let step = if saving > 0.0 { 1.0 / SEARCH_STEP } else { SEARCH_STEP };
         let mut near = self.workload.write;
@@ -134,9 +140,15 @@ impl<'a> Plan<'a> {
             near = far;
             far *= step;
         }
+
+        // The crossing is between `near` and `far`. Find it by bisection.
         for _ in 0..12 {
             let middle = near.midpoint(far);
-            (near, far) = if is_unchanged(middle)? { (middle, far) } else { (near, middle) };
+            if is_unchanged(middle)? {
+                near = middle;
+            } else {
+                far = middle;
+            }
         }
         Some(BreakEven { estimate, against, saving, write: Some(near.max(far)) })
     }
@@ -155,12 +167,14 @@ impl<'a> Plan<'a> {
             ("retention", Workload { retention_hours: now.retention_hours * more, ..now }),
             ("local-retention", Workload { local_retention_hours, ..now }),
         ];
+
         let effect = |name: &str, is_price, dollars| Sensitivity { name: name.to_owned(), is_price, dollars };
         let inputs = changes.iter().filter_map(|(input, workload)| {
             Some(effect(input, false, estimate.choice.estimate(workload, self.market).total()? - total))
         });
         let prices =
             estimate.charges.iter().filter_map(|it| Some(effect(&it.item, true, it.dollars()? * SENSITIVITY_STEP)));
+
         let mut all: Vec<_> = inputs.chain(prices).filter(|it| it.dollars > 0.0).collect();
         // Whole cents, so that rounding errors do not decide between equal effects.
         all.sort_by_key(|it| std::cmp::Reverse((it.dollars * 100.0).round() as u64));

@@ -121,6 +121,7 @@ impl Choice {
             }
             Choice::OwnServers => return own_servers(workload, market),
         };
+
         let rank = |estimate: &Estimate| {
             let cents = estimate.total().map(|dollars| (dollars * 100.0).round() as u64);
             (cents.is_none(), estimate.size.brokers.max(BROKERS_PREFERRED_MAX), cents)
@@ -201,6 +202,7 @@ fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Mark
     let disk_gib = disk_gib(&workload, size, DISK_FILL);
     let extra_throughput = demand.disk_writes / USABLE - GP3_INCLUDED * size.brokers as f64;
     let tiered_gib = workload.local_retention_hours.map_or(0.0, |_| gib(workload.write, workload.retention_hours));
+
     Estimate::new(choice, workload, size, disk_gib, market)
         .rent(AWS, "vm")
         .rent_witness()
@@ -244,6 +246,7 @@ fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Estimate<'a> {
     let servers = size.brokers as f64 + f64::from(witness.is_some());
     let bought_gib = disk_gib + witness.map_or(0.0, |it| it.disk_gib);
     let remote = if workload.has_remote_clients { workload.write.max(workload.read) * workload.peak } else { 0.0 };
+
     Estimate { witness, ..Estimate::new(Choice::OwnServers, workload, size, disk_gib, market) }
         .charge(Part::Machines, OWN, "server", servers * MONTHLY_PART)
         .charge(Part::Machines, OWN, "switches", (servers / SERVERS_PER_SWITCH).ceil() * MONTHLY_PART)

@@ -59,6 +59,7 @@ impl Price {
         if currency != "USD" {
             return Err(format!("the currency is {currency}. Convert the price to USD"));
         }
+
         let dollars = price.parse().ok().filter(|dollars| (0.0..=1e9).contains(dollars));
         let dollars = dollars.ok_or_else(|| format!("the price `{price}` is not a number from 0 to 1000000000"))?;
         let [item, provider, region, unit, date, source] =
@@ -97,6 +98,7 @@ impl Prices {
                 COLUMNS.join(" ")
             ));
         }
+
         let mut prices = Prices::default();
         for (line, number) in lines {
             let added = Price::parse(line).and_then(|price| prices.add(price, known));
@@ -109,6 +111,7 @@ impl Prices {
         if self.find(&price.provider, &price.region, &price.item).is_some() {
             return Err(format!("{} already has a price in the region {}", price.item, price.region));
         }
+
         let model = known.0.iter().find(|model| model.item == price.item && model.provider == price.provider);
         if let Some(model) = model.filter(|model| model.measure() != price.measure()) {
             return Err(format!("the unit of {} must be `{}`. Convert the price", price.item, model.measure()));

@@ -135,7 +135,10 @@ impl Workload {
             ("partitions", self.partitions.into(), 1.0, 1_000_000.0, ""),
         ];
         let wrong = ranges.into_iter().find(|(_, value, min, max, _)| !(min..=max).contains(&value));
-        wrong.map_or(Ok(()), |(input, _, min, max, unit)| Err(OutOfRange { input, min, max, unit }))
+        match wrong {
+            Some((input, _, min, max, unit)) => Err(OutOfRange { input, min, max, unit }),
+            None => Ok(()),
+        }
     }
 
     /// Whether the cluster has a witness. Two replicas need it to survive the loss of a broker.
@@ -173,13 +176,16 @@ impl Workload {
         let read = self.read * self.peak;
         let replicas = f64::from(self.replicas);
         let copies = write * replicas;
+
         let (tls_write, tls_read) = if self.has_tls { TLS_WRITE_AND_READ_CPU } else { (0.0, 0.0) };
         let (passes, (request_cpus, padding)) =
             if self.has_small_batches { (2.0, small_batch_costs(write, replicas)) } else { (1.0, (0.0, 0.0)) };
         let byte_cpus = (copies * (WRITE_CPU + tls_write) + read * (READ_CPU + tls_read)) * MIB / 1e9;
+
         let uploads = self.uploads() * self.peak;
         // Sending to a bucket always needs TLS.
         let upload_cpus = uploads * (UPLOAD_CPU + TLS_WRITE_AND_READ_CPU.1) * MIB / 1e9;
+
         Demand {
             disk_writes: copies * DISK_BYTES_PER_BYTE * passes + padding,
             network_in: copies,
