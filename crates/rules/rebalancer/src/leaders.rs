@@ -15,6 +15,7 @@ pub fn choose(
     let current = leaders(current);
     let mut placement = Placement::new(brokers, partitions, &current, &leaders(&replicas), |_| 0, tolerance);
     search::improve(&mut placement, &LeaderRules { brokers, replicas: &replicas });
+
     for (replicas, leader) in replicas.iter_mut().zip(placement.finish()) {
         replicas.sort_by_key(|broker| !leader.contains(broker));
     }

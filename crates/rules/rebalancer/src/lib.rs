@@ -63,6 +63,7 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Vec
     let brokers = with_unknown(brokers, partitions);
     let index = |id: &i32| brokers.partition_point(|broker| broker.id < *id);
     let current: Vec<Vec<usize>> = partitions.iter().map(|it| it.replicas.iter().map(index).collect()).collect();
+
     let placed = replicas::place(&brokers, partitions, &current, tolerance);
     let ordered = leaders::choose(&brokers, partitions, &current, placed, tolerance);
     ordered.iter().map(|replicas| replicas.iter().map(|index| brokers[*index].id).collect()).collect()
@@ -74,14 +75,17 @@ pub fn grow(brokers: &[Broker], partitions: &[Partition], replicas_min: usize, t
     // The missing replicas start on imaginary brokers with negative IDs, and the first plan drains these.
     let imaginary = (i32::MIN..0).take(replicas_min);
     let drained = imaginary.clone().map(|id| Broker { id, rack: None, role: Role::Drained, incoming_bytes_max: 0 });
+
     let mut grown = partitions.to_vec();
-    for it in grown.iter_mut() {
-        it.replicas.extend(imaginary.clone().skip(it.replicas.len()));
+    for partition in &mut grown {
+        partition.replicas.extend(imaginary.clone().skip(partition.replicas.len()));
     }
     let placed = plan(&Vec::from_iter(drained.chain(brokers.iter().cloned())), &grown, tolerance);
     for (partition, replicas) in grown.iter_mut().zip(placed) {
         partition.replicas = replicas.into_iter().filter(|id| *id >= 0).collect();
     }
+
+    // The second plan only balances the leaders, because no broker has space for a further replica.
     let full = brokers.iter().map(|broker| Broker { incoming_bytes_max: 0, ..broker.clone() });
     plan(&Vec::from_iter(full), &grown, tolerance)
 }

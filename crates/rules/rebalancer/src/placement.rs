@@ -72,6 +72,7 @@ impl<'a> Placement<'a> {
             tolerance,
             has_steps: false,
         };
+
         for (partition, holders) in planned.iter().enumerate() {
             for broker in holders.iter() {
                 placement.account(partition, *broker, 1);
@@ -170,10 +171,12 @@ impl<'a> Placement<'a> {
         let Partition { topic, bytes, .. } = self.partitions[partition];
         let incoming_bytes = if self.is_new(partition, broker) { i128::from(bytes) } else { 0 };
         let holding = &mut self.holdings[broker];
-        match sign > 0 {
-            true => holding.partitions.insert(partition.reverse_bits()),
-            false => holding.partitions.remove(&partition.reverse_bits()),
-        };
+        if sign > 0 {
+            holding.partitions.insert(partition.reverse_bits());
+        } else {
+            holding.partitions.remove(&partition.reverse_bits());
+        }
+
         *holding.count_by_topic.entry(topic).or_default() += sign;
         holding.load = array::from_fn(|kind| holding.load[kind] + f64::from(sign) * self.weights[partition][kind]);
         holding.incoming_bytes = holding.incoming_bytes.saturating_add_signed(i128::from(sign) * incoming_bytes);

@@ -10,6 +10,7 @@ use crate::{Broker, Partition, Role};
 pub fn place(brokers: &[Broker], partitions: &[Partition], current: &[Vec<usize>], tolerance: f64) -> Vec<Vec<usize>> {
     let mut placement = Placement::new(brokers, partitions, current, current, |it| it.bytes, tolerance);
     let rules = ReplicaRules::new(brokers);
+
     // Large replicas go first, because small replicas fit into the remaining space.
     let mut by_size: Vec<usize> = (0..partitions.len()).collect();
     by_size.sort_by_key(|partition| Reverse(partitions[*partition].bytes));
@@ -18,6 +19,7 @@ pub fn place(brokers: &[Broker], partitions: &[Partition], current: &[Vec<usize>
             placement.apply(step);
         }
     }
+
     search::improve(&mut placement, &rules);
     placement.finish()
 }
@@ -42,9 +44,11 @@ impl ReplicaRules<'_> {
         let sources = holders.iter().filter(|from| self.should_leave(holders, **from));
         let steps = sources.flat_map(|&from| placement.balanced.iter().map(move |&to| Step { partition, from, to }));
         let possible = steps.filter(|step| !holders.contains(&step.to) && self.can_copy(placement, *step));
+
         let rack_gain = |step: &Step| self.rack_gain(holders, *step);
         let highest = possible.clone().map(|step| rack_gain(&step)).max().filter(|gain| self.is_drain || *gain > 0)?;
         let mut candidates: Vec<Step> = possible.filter(|step| rack_gain(step) == highest).collect();
+
         // The last candidate wins a tie.
         candidates.sort_by_cached_key(|step| placement.topic_gain(*step));
         search::best(candidates.into_iter().map(|step| (step, placement.profit(step)))).map(|(step, _)| step)

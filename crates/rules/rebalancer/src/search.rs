@@ -28,7 +28,14 @@ pub trait Rules {
 /// Improves a placement as far as possible.
 pub fn improve(placement: &mut Placement, rules: &impl Rules) {
     let mut search = Search { placement, rules };
-    while search.apply_steps() | search.apply_chains() || search.apply_swaps() {}
+    loop {
+        let has_stepped = search.apply_steps();
+        let has_chained = search.apply_chains();
+        // Swaps run only when neither steps nor chains help any more.
+        if !has_stepped && !has_chained && !search.apply_swaps() {
+            return;
+        }
+    }
 }
 
 /// Returns the item with the highest score.
@@ -97,15 +104,21 @@ impl<R: Rules> Search<'_, '_, R> {
     /// Searches breadth-first for a profitable chain of free steps to a broker with at least two partitions less.
     fn chain_from(&self, first: usize) -> Option<Vec<Step>> {
         let is_end = |broker: usize| self.placement.count(broker) + 2 <= self.placement.count(first);
-        self.placement.balanced.iter().find(|broker| is_end(**broker))?;
+        if !self.placement.balanced.iter().any(|broker| is_end(*broker)) {
+            return None;
+        }
+
         let mut chains = BTreeMap::from([(first, Vec::<Step>::new())]);
         let mut queue = VecDeque::from([first]);
-        while let Some(from) = queue.pop_front().filter(|_| chains.len() < self.placement.balanced.len()) {
+        while let Some(from) = queue.pop_front()
+            && chains.len() < self.placement.balanced.len()
+        {
             for step in self.free_steps_from(from) {
                 let is_repeated = || chains[&from].iter().any(|earlier| earlier.partition == step.partition);
                 if chains.contains_key(&step.to) || is_repeated() || !self.is_possible(step) {
                     continue;
                 }
+
                 let chain = [&chains[&from][..], &[step]].concat();
                 if is_end(step.to) && self.profit_of_chain(&chain) > PROFIT_MIN {
                     return Some(chain);
