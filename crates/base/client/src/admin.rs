@@ -128,7 +128,10 @@ impl Cluster {
             validate_only,
         };
         let response = self.call_any(&request).await?;
-        response.topics.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_deref()))
+        for topic in &response.topics {
+            check(topic.error_code, topic.error_message.as_deref())?;
+        }
+        Ok(())
     }
 
     /// Deletes topics.
@@ -160,13 +163,17 @@ impl Cluster {
             timeout_ms: millis(self.options().request_timeout),
         };
         let response = connection.call(&request).await?;
+
         for name in names.iter() {
             self.forget(name);
         }
         for topic in response.responses.iter().filter(|topic| topic.kept_until_ms > 0) {
             note(topic.name.as_deref().unwrap_or_default(), topic.kept_until_ms);
         }
-        response.responses.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_deref()))
+        for topic in &response.responses {
+            check(topic.error_code, topic.error_message.as_deref())?;
+        }
+        Ok(())
     }
 
     /// Increases the number of partitions of a topic to `count`. The new partitions are on the nodes of `assignment`,
@@ -211,8 +218,10 @@ impl Cluster {
             timeout_ms: millis(self.options().request_timeout),
             validate_only,
         };
+
         let results = self.call_any(&request).await?.results;
         self.forget(topic);
+
         for result in results.iter() {
             check(result.error_code, result.error_message.as_deref())?;
         }
@@ -240,6 +249,7 @@ impl Cluster {
             topics: names.iter().map(|name| TopicRequest { name: name.clone() }).collect(),
             ..DescribeTopicPartitionsRequest::default()
         };
+
         loop {
             let response = self.call_any(&request).await?;
             for topic in response.topics {
@@ -252,10 +262,12 @@ impl Cluster {
                 });
                 known.partitions.extend(topic.partitions.into_iter().map(described));
             }
+
             let Some(next) = response.next_cursor else { break };
             request.topics.retain(|topic| topic.name >= next.topic_name);
             request.cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
         }
+
         let mut topics: Vec<DescribedTopic> = found.into_values().collect();
         for topic in topics.iter_mut() {
             topic.partitions.sort_by_key(|it| it.partition);
@@ -268,6 +280,7 @@ impl Cluster {
         for topic in topics.iter() {
             check(topic.error_code, None)?;
         }
+
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics.into_iter().map(described_by_metadata).collect())
     }
@@ -303,10 +316,12 @@ impl Cluster {
             resources: names.iter().map(resource).collect(),
             ..DescribeConfigsRequest::default()
         };
+
         let mut results = self.call_any(&request).await?.results;
         for result in results.iter() {
             check(result.error_code, result.error_message.as_deref())?;
         }
+
         results.sort_by_key(|result| names.iter().position(|name| *name == result.resource_name));
         Ok(results.into_iter().map(|result| result.configs).collect())
     }
@@ -332,6 +347,7 @@ fn described_by_metadata(topic: MetadataResponseTopic) -> DescribedTopic {
         eligible_leader_replicas: None,
         last_known_elr: None,
     };
+
     let mut partitions: Vec<DescribedPartition> = topic.partitions.into_iter().map(partition).collect();
     partitions.sort_by_key(|partition| partition.partition);
     DescribedTopic { name: topic.name.unwrap_or_default(), topic_id: topic.topic_id, partitions }
@@ -344,6 +360,7 @@ fn creatable(topic: &NewTopic) -> CreatableTopic {
         partition_index: partition,
         broker_ids: brokers.clone(),
     };
+
     CreatableTopic {
         name: topic.name.clone(),
         num_partitions: topic.partitions.unwrap_or(-1),

@@ -65,6 +65,7 @@ impl Unreachable {
             self.by_address.remove(address);
             return;
         };
+
         let in_a_row = self.by_address.get(address).map_or(1, |failures| failures.in_a_row.saturating_add(1));
         let not_before = now + backoff.pause(in_a_row, dice);
         let last = repeated(address, error);

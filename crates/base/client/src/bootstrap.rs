@@ -12,14 +12,11 @@ use crate::error::ClientError;
 /// are configuration errors.
 pub(crate) async fn servers(list: &str, sockets: &dyn Sockets) -> Result<Vec<String>, ClientError> {
     let servers = bootstrap_addresses(list).collect::<Result<Vec<_>, _>>()?;
-    let mut is_there = false;
     for server in &servers {
         match sockets.resolve(server).await {
-            Ok(addresses) => is_there |= !addresses.is_empty(),
+            Ok(addresses) if !addresses.is_empty() => return Ok(servers),
+            Ok(_) => {}
             Err(error) => tracing::warn!("cannot resolve `{server}`: {error}"),
-        }
-        if is_there {
-            return Ok(servers);
         }
     }
     Err(ClientError::NoServer(list.to_owned()))

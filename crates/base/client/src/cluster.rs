@@ -269,12 +269,15 @@ impl Cluster {
         if let Some(open) = preferred.as_ref().and_then(|address| self.usable(address)) {
             return Ok(open);
         }
+
         let mut addresses = Vec::from_iter(self.all_addresses());
+        // The preferred address comes first, then those with an open connection.
         addresses.sort_by_key(|address| (Some(address) != preferred.as_ref(), self.usable(address).is_none()));
         let connection = match &addresses[..] {
             [only] => self.open(only).await?,
             several => self.open_first(several).await?,
         };
+
         locked(&self.known).preferred = Some(connection.origin().0.to_owned());
         Ok(connection)
     }
@@ -305,8 +308,10 @@ impl Cluster {
                 let opening = self.watch(&address, Duration::ZERO).open();
                 attempts.spawn(async move { (opening.await, address) });
             }
+
             let Ok(ended) = timeout(NEXT_ADDRESS_AFTER, attempts.join_next()).await else { continue };
             let Some(Ok((tried, address))) = ended else { return Err(failure) };
+
             self.unreachable.note(&address, &tried, Instant::now(), self.options.reconnect_backoff, dice());
             match tried {
                 Ok(connection) => {
@@ -322,7 +327,7 @@ impl Cluster {
     /// Logs an error that is retried, once.
     pub(crate) fn warn(&mut self, error: &ClientError) {
         let message = error.to_string();
-        if self.warnings.is_new(&message, Instant::now()) {
+        if self.warnings.insert_if_new(&message, Instant::now()) {
             let is_away = matches!(error, ClientError::Connect { .. } | ClientError::NoBroker(_));
             // Among several brokers, another broker takes over.
             let advice =
@@ -335,6 +340,7 @@ impl Cluster {
         if let Some(connection) = self.usable(address) {
             return Ok(connection);
         }
+
         self.connections.remove(address);
         let connection = self.open_new(address, Duration::ZERO).await?;
         self.connections.insert(address.to_owned(), connection.clone());
@@ -430,10 +436,12 @@ impl Cluster {
     pub(crate) async fn pause(&self, deadline: Instant) -> bool {
         let pause = self.options.retry_backoff.pause(1, dice());
         let next = Instant::now() + pause;
-        if next < deadline {
-            sleep(pause).await;
+        if next >= deadline {
+            return false;
         }
-        next < deadline
+
+        sleep(pause).await;
+        true
     }
 
     /// Requests the metadata of these topics, or of all topics. The response includes topics with errors.
@@ -459,7 +467,8 @@ impl Cluster {
         may_create: bool,
         deadline: Instant,
     ) -> Result<MetadataResponse, ClientError> {
-        Ok(self.best_answer(&metadata_request(topics, may_create), deadline).await?.1.metadata)
+        let (_, answer) = self.best_answer(&metadata_request(topics, may_create), deadline).await?;
+        Ok(answer.metadata)
     }
 
     /// Returns the names of the topics with these ids, without those that do not exist.
@@ -467,9 +476,10 @@ impl Cluster {
         let by_id = |id: &Uuid| MetadataRequestTopic { topic_id: *id, name: None };
         let topics = Some(ids.iter().map(by_id).collect());
         let request = MetadataRequest { topics, ..metadata_request(None, false) };
-        let response = self.best_answer(&request, self.retry_deadline()).await?.1.metadata;
-        let there = response.topics.into_iter().filter(|topic| topic.error_code == 0);
-        Ok(there.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
+        let (_, answer) = self.best_answer(&request, self.retry_deadline()).await?;
+
+        let existing = answer.metadata.topics.into_iter().filter(|topic| topic.error_code == 0);
+        Ok(existing.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
     }
 
     fn remember(&mut self, response: &MetadataResponse) {
@@ -502,10 +512,12 @@ impl Cluster {
             if let Some(known) = self.fresh_leaders(topic) {
                 return Ok(known.partitions.clone());
             }
+
             let response = self.metadata_until(Some(&[topic.to_owned()]), may_create, deadline).await?;
             if let Some(found) = response.topics.first().filter(|topic| topic.error_code == 0) {
                 return Ok(partitions(found));
             }
+
             let code = response.topics.first().map_or(0, |topic| topic.error_code);
             // The broker creates a missing topic in the background, so the first response does not have it yet.
             let code = if code == 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::from(code) };
@@ -575,11 +587,13 @@ impl Cluster {
             0..=3 => key.clone_into(&mut request.key),
             _ => request.coordinator_keys.push(key.to_owned()),
         }
+
         let found = only_coordinator(connection.call(&request).await?);
         if found.error_code == ErrorCode::GroupAuthorizationFailed.code() {
             return Err(ClientError::refused_for(key, ErrorCode::GroupAuthorizationFailed));
         }
         check(found.error_code, found.error_message.as_deref())?;
+
         let port = u16::try_from(found.port).unwrap_or(0);
         let address = HostPort(&found.host, port).to_string();
         self.addresses.insert(found.node_id, address.clone());
@@ -602,6 +616,7 @@ impl Cluster {
                 Ok(connection) => connection.call_up_to(request, version_max).await,
                 Err(error) => Err(error),
             };
+
             let is_final = match &answer {
                 Ok(answer) => !ErrorCode::from(code(answer)).is_retriable(),
                 Err(error) => !error.is_retriable(),
@@ -626,6 +641,7 @@ impl Cluster {
         if let Some(known) = self.coordinators.get(&cache_key) {
             return Ok(known.clone());
         }
+
         let found = self.find_coordinator_until(kind, key, deadline).await?;
         self.coordinators.insert(cache_key, found.clone());
         Ok(found)

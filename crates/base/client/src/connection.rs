@@ -169,6 +169,7 @@ impl Shared {
         if let Some(why) = waiting.closed.clone() {
             return Err(self.ended(why));
         }
+
         waiting.last_request = Instant::now();
         let (sender, receiver) = oneshot::channel();
         waiting.by_id.insert(id, sender);
@@ -182,6 +183,7 @@ impl Shared {
             correlation_id: id,
             client_id: Some(self.options.client_id.clone()),
         };
+
         let mut writer = Writer::new();
         encode_request_header(&header, &mut writer)?;
         request.encode(&mut writer, version)?;
@@ -231,6 +233,7 @@ impl Connection {
         let opened = async {
             security.check_usable()?;
             let connection = Connection::over(connect(address, &options).await?, address, options);
+
             if let Err(error) = connection.negotiate().await {
                 return Err(connection.explain_rejection(error).await);
             }
@@ -246,11 +249,11 @@ impl Connection {
     /// Some TLS listeners close a plaintext connection without an alert.
     async fn explain_rejection(&self, error: ClientError) -> ClientError {
         let Shared { address, options, .. } = &*self.shared;
-        if matches!(error, ClientError::Disconnected(_)) && options.explains_disconnects && !options.security.has_tls()
-        {
-            return diagnosis::needs_tls(address, options).await.map_or(error, ClientError::from);
+        let may_need_tls = matches!(error, ClientError::Disconnected(_)) && !options.security.has_tls();
+        if !may_need_tls || !options.explains_disconnects {
+            return error;
         }
-        error
+        diagnosis::needs_tls(address, options).await.map_or(error, ClientError::from)
     }
 
     fn over(stream: Stream, address: &str, options: ClientOptions) -> Connection {
@@ -270,6 +273,7 @@ impl Connection {
             }),
             is_admitted: AtomicBool::new(false),
         });
+
         tokio::spawn(write_frames(write, queue, shared.clone()));
         let reader = tokio::spawn(read_frames(read, shared.clone())).abort_handle();
         Connection { shared, frames, _reader: Arc::new(Reading(reader)), watch: None }
@@ -308,6 +312,7 @@ impl Connection {
             Ok(_) | Err(ClientError::Decode(_)) => self.call_version(&ApiVersionsRequest::default(), 0, after).await?,
             Err(error) => return Err(error),
         };
+
         crate::error::check(response.error_code, None)?;
         *locked(&self.shared.versions) = version_table(&response);
         Ok(())
@@ -360,7 +365,9 @@ impl Connection {
 
     pub(crate) async fn wait_while_throttled(&self) {
         let until = locked(&self.shared.waiting).throttled_until;
-        if let Some(until) = until.filter(|until| *until > Instant::now()) {
+        if let Some(until) = until
+            && until > Instant::now()
+        {
             let _ = timeout_at(until, self.closed()).await;
         }
     }
@@ -399,7 +406,8 @@ impl Connection {
         after: Duration,
     ) -> Result<R::Response, ClientError> {
         self.wait_while_throttled().await;
-        match self.call_version(request, self.version::<R>(max)?, after).await {
+        let version = self.version::<R>(max)?;
+        match self.call_version(request, version, after).await {
             Ok(response) => {
                 self.shared.is_admitted.fetch_or(R::API_KEY != ApiKey::API_VERSIONS, Ordering::Relaxed);
                 Ok(response)
@@ -423,7 +431,9 @@ impl Connection {
 
     /// Sends a request that has no response: Produce with acks=0. Returns when the operating system has all of it.
     pub(crate) async fn send_without_response<R: Request>(&self, request: &R, max: i16) -> Result<(), ClientError> {
-        self.write(self.shared.frame(request, self.version::<R>(max)?, self.shared.next_id())?).await
+        let version = self.version::<R>(max)?;
+        let parts = self.shared.frame(request, version, self.shared.next_id())?;
+        self.write(parts).await
     }
 
     async fn write(&self, parts: Vec<Part>) -> Result<(), ClientError> {
@@ -441,12 +451,14 @@ impl Connection {
     ) -> Result<R::Response, ClientError> {
         let id = self.shared.next_id();
         let parts = self.shared.frame(request, version, id)?;
-        read_answer::<R>(self.exchange(R::API_KEY, id, parts, after).await?, version)
+        let frame = self.exchange(R::API_KEY, id, parts, after).await?;
+        read_answer::<R>(frame, version)
     }
 
     /// Sends an encoded request, and returns the frame of its response. It is not generic, so that it compiles once.
     async fn exchange(&self, api: ApiKey, id: i32, parts: Vec<Part>, after: Duration) -> Result<Bytes, ClientError> {
         let shared = &self.shared;
+        // The versions are unknown only until the first ApiVersions response.
         let needs_login = !locked(&shared.versions).is_empty();
         let frame = Frame { parts, written: None, needs_login };
         let answer = shared.expect_answer(id)?;
@@ -473,12 +485,14 @@ async fn connect(address: &str, options: &ClientOptions) -> Result<Stream, Clien
     let connected = timeout(options.connect_timeout, options.sockets.connect(address)).await;
     let stream = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(fail)?;
     let Some(tls) = options.security.tls() else { return Ok(stream) };
+
     // The box keeps the large state of a handshake out of the callers' futures.
     let (error, why) = match timeout(options.connect_timeout, Box::pin(start_tls(tls, address, stream))).await {
         Ok(Ok(stream)) => return Ok(stream),
         Ok(Err(error)) => (error, "the server closed the connection during the TLS handshake"),
         Err(elapsed) => (elapsed.into(), "the TLS handshake timed out"),
     };
+
     let explanation = match tls_failure(&error) {
         Some(why) => Some(SecurityError::Tls { address: address.to_owned(), why }),
         None if options.explains_disconnects => diagnosis::lacks_tls(address, options).await,
@@ -515,8 +529,10 @@ async fn write_frames(mut stream: WriteHalf, mut queue: mpsc::Receiver<Frame>, s
             && let Err(error) = session.renew(&shared, &mut stream).await
         {
             shared.options.security.report(&error);
-            return shared.close(Closed::by(error));
+            shared.close(Closed::by(error));
+            return;
         }
+
         if write_parts(&mut stream, frames.iter().flat_map(|frame| &frame.parts)).await.is_err() {
             return;
         }
@@ -524,6 +540,7 @@ async fn write_frames(mut stream: WriteHalf, mut queue: mpsc::Receiver<Frame>, s
             let _ = written.send(());
         }
     }
+
     if shared.options.security.has_tls() {
         // Without the closing message of TLS, the broker cannot distinguish this end from a failure.
         let _ = timeout(shared.options.connect_timeout, stream.shutdown()).await;
@@ -538,6 +555,7 @@ async fn write_parts(stream: &mut WriteHalf, parts: impl Iterator<Item = &Part> 
         Part::External { .. } => None,
     });
     let mut slices: Vec<IoSlice<'_>> = in_memory.collect();
+
     let mut rest = &mut slices[..];
     while !rest.is_empty() {
         match stream.write_vectored(rest).await? {
@@ -545,6 +563,7 @@ async fn write_parts(stream: &mut WriteHalf, parts: impl Iterator<Item = &Part> 
             written => IoSlice::advance_slices(&mut rest, written),
         }
     }
+
     // TLS keeps the bytes that the socket did not accept.
     stream.flush().await
 }
@@ -560,11 +579,13 @@ fn describe_protocol(first: [u8; 4]) -> String {
 async fn read_frames(mut stream: ReadHalf, shared: Arc<Shared>) {
     let mut reader = FrameReader::new(Budget::new(usize::MAX), shared.options.response_bytes_max);
     let (mut scratch, mut frames) = (vec![0; SCRATCH_BYTES], VecDeque::new());
+
     let why = loop {
         let read = poll_fn(|cx| reader.poll_read(&mut stream, cx, &mut scratch, &mut frames)).await;
         // Responses before an invalid length are valid.
         let answered = frames.drain(..).try_for_each(|frame| shared.answer(frame.bytes));
-        match answered.and(read.map_err(|error| Closed::after(error, &shared.address))) {
+        let read = read.map_err(|error| Closed::after(error, &shared.address));
+        match answered.and(read) {
             Ok(0) => break Closed::Lost,
             Ok(_) => {}
             Err(why) => break why,

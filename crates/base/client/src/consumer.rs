@@ -282,6 +282,7 @@ impl Consumer {
         self.changes.clear();
         self.update_partitions().await?;
         offsets::resolve(&mut self.cluster, &self.options, &mut self.positions).await?;
+
         let wait_max = self.options.wait_max;
         let is_idle = !self.positions.values().any(|position| matches!(position, Position::At(_)));
         match &mut self.source {
@@ -371,10 +372,12 @@ impl Consumer {
         let offsets = self.offsets();
         let Source::Group(membership) = &mut self.source else { return Ok(()) };
         membership.stop_task().await;
-        let committed = match membership.commits_automatically() {
-            true => membership.commit(&mut self.cluster, &offsets).await,
-            false => Ok(()),
+        let committed = if membership.commits_automatically() {
+            membership.commit(&mut self.cluster, &offsets).await
+        } else {
+            Ok(())
         };
+        // The member leaves even if the commit has failed.
         membership.leave(&mut self.cluster).await?;
         committed
     }
@@ -404,7 +407,9 @@ impl Consumer {
         for change in membership.take_changes() {
             let change = match change {
                 Change::Assigned(assigned) => {
-                    self.rebalancing += self.waiting_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+                    if let Some(since) = self.waiting_since.take() {
+                        self.rebalancing += since.elapsed();
+                    }
                     add_partitions(&mut self.positions, assigned, self.options.reset)
                 }
                 Change::Revoked(partitions) => {

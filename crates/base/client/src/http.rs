@@ -25,7 +25,10 @@ impl Url {
     pub fn parse(text: &str) -> Option<Url> {
         let uri: Uri = text.parse().ok()?;
         let has_host = !uri.host()?.is_empty() && !uri.authority()?.as_str().contains('@');
-        (has_host && matches!(uri.scheme_str(), Some("http" | "https"))).then_some(Url(uri))
+        if !has_host || !matches!(uri.scheme_str(), Some("http" | "https")) {
+            return None;
+        }
+        Some(Url(uri))
     }
 
     /// Returns an `http://` address. `path` starts with a slash.
@@ -64,8 +67,10 @@ impl Response {
     /// # Errors
     /// Unless the status is 2xx. The message has the status, but not the body.
     pub fn success(self) -> io::Result<Bytes> {
-        let failed = || io::Error::other(format!("the response has status {}", self.status));
-        self.status.is_success().then_some(self.body).ok_or_else(failed)
+        if !self.status.is_success() {
+            return Err(io::Error::other(format!("the response has status {}", self.status)));
+        }
+        Ok(self.body)
     }
 }
 
@@ -173,6 +178,7 @@ impl Endpoint {
     async fn exchange(&self, request: RequestBuilder) -> io::Result<Response> {
         let request = request.header(header::ACCEPT, "application/json").header(header::CONNECTION, "close");
         let mut response = request.send().await.map_err(cause)?;
+
         let mut body = Vec::<u8>::new();
         while let Some(chunk) = response.chunk().await.map_err(cause)? {
             if body.len() + chunk.len() > self.response_bytes_max {

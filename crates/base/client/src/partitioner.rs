@@ -9,6 +9,7 @@ pub fn murmur2(data: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     let mut hash = SEED ^ data.len() as u32;
+
     let (words, tail) = data.as_chunks::<4>();
     for word in words {
         let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
@@ -19,6 +20,7 @@ pub fn murmur2(data: &[u8]) -> i32 {
         let rest = tail.iter().rev().fold(0, |rest, byte| (rest << 8) | u32::from(*byte));
         hash = (hash ^ rest).wrapping_mul(M);
     }
+
     hash = (hash ^ (hash >> 13)).wrapping_mul(M);
     (hash ^ (hash >> 15)) as i32
 }
@@ -99,7 +101,12 @@ impl Sticky {
 
     /// Advances to the next partition that has a leader, if there is any.
     pub(crate) fn skip(&mut self, offline: &BTreeSet<i32>, partitions: i32) {
-        while (1..partitions as usize).contains(&offline.len()) && offline.contains(&self.partition(partitions)) {
+        // If all partitions are offline, the search would never end.
+        if offline.len() >= partitions as usize {
+            return;
+        }
+
+        while offline.contains(&self.partition(partitions)) {
             *self = Sticky::starting_at(self.turn.wrapping_add(1));
         }
     }

@@ -66,16 +66,17 @@ impl KeySample {
     /// Chooses the partition for the encoded `key`. `is_complete` says that no record outside the sample has this key.
     pub fn place(&self, key: &[u8], is_complete: bool) -> Placement {
         // As in a lookup, the later timestamp wins, and then the higher partition.
-        if let Some((_, partition, is_live)) =
-            self.found.iter().map(|(at, (time, has_value))| (*time, *at, *has_value)).max()
-        {
+        let newest = self.found.iter().map(|(at, (time, has_value))| (*time, *at, *has_value)).max();
+        if let Some((_, partition, is_live)) = newest {
             let others =
                 self.found.iter().filter(|(other, (_, has_value))| **other != partition && (is_live || *has_value));
             return Placement::Found { partition, conflicts: others.map(|(other, _)| *other).collect() };
         }
+
         let murmur2 = partition_for_key(key, self.partitions);
         let crc32 = Partitioner::Crc32.partition(Some(key), self.partitions).unwrap_or(murmur2);
         let partition = if self.crc32_misses < self.murmur2_misses { crc32 } else { murmur2 };
+
         let is_explained = match (self.murmur2_misses, self.crc32_misses) {
             (0, 0) => is_complete || self.partitions == 1,
             (0, _) | (_, 0) => true,

@@ -165,6 +165,7 @@ impl Producer {
     pub async fn send(&self, record: ProducerRecord) -> Receipt {
         // Lets other tasks run if the caller sends in a tight loop.
         consume_budget().await;
+
         let mut deadline = None;
         loop {
             match self.append(&record) {
@@ -190,6 +191,7 @@ impl Producer {
         let appended = accumulator.append(record, Instant::now);
         let must_notify = accumulator.take_notification();
         drop(accumulator);
+
         if must_notify {
             self.shared.work.notify_one();
         }

@@ -73,6 +73,7 @@ impl Connection {
         if connection.version::<ReportRequest>(0).is_err() {
             return Ok(None);
         }
+
         let response = connection.call(&ReportRequest { kind: kind as i8, query }).await?;
         check(response.error_code, None)?;
         Ok(Some(response.report))

@@ -64,7 +64,9 @@ impl PartitionOffsets {
             Scenario::ShiftBy(count) => self.target(Scenario::ToOffset(self.committed?.saturating_add(count)))?,
             Scenario::ToTime(_) => self.at_time.map_or(Target::NoRecordSince(self.latest), Target::At),
             Scenario::BackToTime(_) => {
-                Target::At(self.at_time.unwrap_or(self.latest).min(self.committed.unwrap_or(self.earliest)))
+                let at_time = self.at_time.unwrap_or(self.latest);
+                let first_unread = self.committed.unwrap_or(self.earliest);
+                Target::At(at_time.min(first_unread))
             }
         })
     }

@@ -161,13 +161,16 @@ impl Security {
     }
 
     pub(crate) fn check_usable(&self) -> Result<(), SecurityError> {
-        self.obstacle.as_deref().map_or(Ok(()), |reason| Err(SecurityError::Settings(reason.to_owned())))
+        match self.obstacle.as_deref() {
+            Some(reason) => Err(SecurityError::Settings(reason.to_owned())),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn report(&self, error: &ClientError) {
         let (Some(log), ClientError::Security(error)) = (&self.log, error) else { return };
         let message = error.to_string();
-        if log.warnings.lock().unwrap_or_else(PoisonError::into_inner).is_new(&message, Instant::now()) {
+        if log.warnings.lock().unwrap_or_else(PoisonError::into_inner).insert_if_new(&message, Instant::now()) {
             tracing::warn!(hint = log.hint, "this node cannot connect to another node, and keeps trying: {message}");
         }
     }
@@ -192,7 +195,8 @@ fn connector(settings: Lookup<'_>) -> Result<Connector, String> {
 
 /// Performs the handshake, and checks that the certificate names the host of `host:port`.
 pub(crate) async fn start_tls(tls: &Connector, address: &str, stream: Stream) -> io::Result<Stream> {
-    tls.connect(address.rsplit_once(':').map_or(address, |(host, _)| host), stream).await
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    tls.connect(host, stream).await
 }
 
 /// Describes an error of TLS with advice. `None` if the connection was only lost.

@@ -15,8 +15,8 @@ pub(crate) struct Warnings {
 }
 
 impl Warnings {
-    /// Whether a warning is new, and notes it.
-    pub(crate) fn is_new(&mut self, message: &str, now: Instant) -> bool {
+    /// Notes a warning, unless it is known. Returns whether it was new.
+    pub(crate) fn insert_if_new(&mut self, message: &str, now: Instant) -> bool {
         self.logged.retain(|_, at| now < *at + REPEAT_AFTER);
         let is_new = !self.logged.contains_key(message);
         if is_new {
@@ -34,8 +34,8 @@ mod tests {
     fn the_same_warning_is_logged_again_only_after_a_long_time() {
         let mut warnings = Warnings::default();
         let now = Instant::now();
-        assert!(warnings.is_new("a", now) && warnings.is_new("b", now));
-        assert!(!warnings.is_new("a", now + REPEAT_AFTER / 2));
-        assert!(warnings.is_new("a", now + REPEAT_AFTER));
+        assert!(warnings.insert_if_new("a", now) && warnings.insert_if_new("b", now));
+        assert!(!warnings.insert_if_new("a", now + REPEAT_AFTER / 2));
+        assert!(warnings.insert_if_new("a", now + REPEAT_AFTER));
     }
 }

@@ -28,7 +28,10 @@ impl Cluster {
     /// The error of the first ACL that fails. The other ACLs may exist then, and creating them again is harmless.
     pub async fn create_acls(&mut self, creations: Vec<AclCreation>) -> Result<(), ClientError> {
         let response = self.call_controller(&CreateAclsRequest { creations }).await?;
-        response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+        for result in &response.results {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
     }
 
     /// Deletes the ACLs that match any of the filters, and returns their number.
@@ -40,7 +43,11 @@ impl Cluster {
         for result in results.iter() {
             check(result.error_code, result.error_message.as_deref())?;
         }
-        let mut deleted = results.iter().flat_map(|result| &result.matching_acls);
-        deleted.try_fold(0, |count, acl| check(acl.error_code, acl.error_message.as_deref()).map(|()| count + 1))
+        let mut deleted = 0;
+        for acl in results.iter().flat_map(|result| &result.matching_acls) {
+            check(acl.error_code, acl.error_message.as_deref())?;
+            deleted += 1;
+        }
+        Ok(deleted)
     }
 }

@@ -83,6 +83,7 @@ impl Cluster {
             ..DescribeConfigsRequest::default()
         };
         let results = self.responsible(resource, false).await?.call(&request).await?.results;
+
         let mut configs = Vec::new();
         for result in results {
             check(result.error_code, result.error_message.as_deref())?;
@@ -112,10 +113,14 @@ impl Cluster {
             configs: changes.iter().map(change).collect(),
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: false };
+
         // Log levels are not in the metadata log.
         let needs_active = resource.kind != ConfigResourceType::BrokerLogger;
         let responses = self.responsible(resource, needs_active).await?.call(&request).await?.responses;
-        responses.iter().try_for_each(|response| check(response.error_code, response.error_message.as_deref()))
+        for response in &responses {
+            check(response.error_code, response.error_message.as_deref())?;
+        }
+        Ok(())
     }
 
     /// Returns the names of all resources of a type that have their own settings.
@@ -136,10 +141,15 @@ impl Cluster {
     async fn responsible(&mut self, resource: &ConfigResource, needs_active: bool) -> Result<Connection, ClientError> {
         let any = self.current_connection().await?;
         let is_of_a_node = matches!(resource.kind, ConfigResourceType::Broker | ConfigResourceType::BrokerLogger);
-        let id = resource.name.parse().ok().filter(|_| is_of_a_node);
-        if any.version::<MetadataRequest>(i16::MAX).is_err() {
-            return self.broker_or_controller(id.filter(|_| !needs_active)).await;
+        let id = if is_of_a_node { resource.name.parse().ok() } else { None };
+
+        // Only brokers support Metadata.
+        let is_controller = any.version::<MetadataRequest>(i16::MAX).is_err();
+        if is_controller {
+            let controller = if needs_active { None } else { id };
+            return self.broker_or_controller(controller).await;
         }
+
         let Some(id) = id else { return Ok(any) };
         self.node(id).await
     }

@@ -49,12 +49,14 @@ impl Cluster {
             DescribeUserScramCredentialsRequest { users: names.map(|names| names.iter().map(user).collect()) };
         let response = self.call_any(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
+
         let mut users = Vec::new();
         for result in response.results {
             match check(result.error_code, result.error_message.as_deref()) {
                 Err(error) if error.code() == Some(ErrorCode::ResourceNotFound) => continue,
                 checked => checked?,
             }
+
             let known = |info: &protocol::messages::describe_user_scram_credentials_response::CredentialInfo| {
                 Some((ScramMechanism::from_code(info.mechanism)?, info.iterations))
             };
@@ -89,7 +91,11 @@ impl Cluster {
                 }
             }
         }
+
         let results = self.call_controller(&request).await?.results;
-        results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+        for result in &results {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
     }
 }

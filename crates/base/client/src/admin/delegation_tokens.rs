@@ -57,6 +57,7 @@ impl Cluster {
             renewers: renewers.iter().map(renewer).collect(),
             max_lifetime_ms: lifetime_max_ms,
         };
+
         let created = self.call_controller(&request).await?;
         check(created.error_code, None)?;
         Ok(DelegationToken {
@@ -80,7 +81,8 @@ impl Cluster {
     pub async fn renew_delegation_token(&mut self, hmac: &Secret, period_ms: i64) -> Result<i64, ClientError> {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let renewed = self.call_controller(&RenewDelegationTokenRequest { hmac, renew_period_ms: period_ms }).await?;
-        check(renewed.error_code, None).map(|()| renewed.expiry_timestamp_ms)
+        check(renewed.error_code, None)?;
+        Ok(renewed.expiry_timestamp_ms)
     }
 
     /// Lets a token expire after a period from now, and returns its new expiry.
@@ -93,7 +95,8 @@ impl Cluster {
         let hmac = Bytes::copy_from_slice(hmac.expose());
         let request = ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: period_ms };
         let expired = self.call_controller(&request).await?;
-        check(expired.error_code, None).map(|()| expired.expiry_timestamp_ms)
+        check(expired.error_code, None)?;
+        Ok(expired.expiry_timestamp_ms)
     }
 
     /// Returns the tokens that this client may see: all of them, or those whose owner, requester or renewer is in the

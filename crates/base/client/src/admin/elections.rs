@@ -34,8 +34,10 @@ impl Cluster {
             topic_partitions: partitions.map(|partitions| by_topic(partitions).into_iter().map(topic).collect()),
             timeout_ms: millis(self.options().request_timeout),
         };
+
         let response = self.call_controller(&request).await?;
         check(response.error_code, None)?;
+
         let mut outcome = ByPartition::new();
         for topic in response.replica_election_results {
             for partition in topic.partition_result {

@@ -46,6 +46,7 @@ impl Cluster {
     /// Only if no node responds. It needs no permission.
     pub async fn describe_features(&mut self) -> Result<DescribedFeatures, ClientError> {
         let versions = self.any_api_versions().await?;
+
         let level = |name: &str| {
             let agreed = versions.finalized_features.iter().find(|feature| feature.name == name);
             agreed.map_or(0, |feature| feature.max_version_level)
@@ -53,14 +54,15 @@ impl Cluster {
         let mut features: Vec<DescribedFeature> = versions
             .supported_features
             .iter()
-            .map(|it| DescribedFeature {
-                name: it.name.clone(),
-                min: it.min_version,
-                max: it.max_version,
-                level: level(&it.name),
+            .map(|supported| DescribedFeature {
+                name: supported.name.clone(),
+                min: supported.min_version,
+                max: supported.max_version,
+                level: level(&supported.name),
             })
             .collect();
         features.sort_by(|a, b| a.name.cmp(&b.name));
+
         let epoch = Some(versions.finalized_features_epoch).filter(|epoch| *epoch >= 0);
         Ok(DescribedFeatures { features, epoch })
     }
@@ -82,6 +84,7 @@ impl Cluster {
             UpgradeType::UnsafeDowngrade if !is_old => 3,
             _ => 1,
         };
+
         let update = |(feature, level): &(String, i16)| FeatureUpdateKey {
             feature: feature.clone(),
             max_version_level: *level,
@@ -93,9 +96,12 @@ impl Cluster {
             feature_updates: levels.iter().map(update).collect(),
             validate_only,
         };
+
         let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
-        let mut results = response.results.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+        for result in &response.results {
+            check(result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
     }
 }

@@ -53,7 +53,10 @@ pub struct LastRebalance {
 }
 
 fn last_rebalance(cause: String, description: String, time_ms: i64) -> Option<LastRebalance> {
-    (!cause.is_empty()).then_some(LastRebalance { cause, description, time_ms })
+    if cause.is_empty() {
+        return None;
+    }
+    Some(LastRebalance { cause, description, time_ms })
 }
 
 /// The description of a group member.
@@ -187,7 +190,12 @@ impl Cluster {
         let (_, response) =
             self.call_group_coordinator(group_id, &request, i16::MAX, |response| response.error_code).await?;
         let codes = response.members.iter().map(|member| member.error_code).chain([response.error_code]);
-        codes.filter(|code| *code != ErrorCode::UnknownMemberId.code()).try_for_each(|code| check(code, None))
+        for code in codes {
+            if code != ErrorCode::UnknownMemberId.code() {
+                check(code, None)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns all committed offsets of a group. A group that does not exist has none.
@@ -222,11 +230,13 @@ impl Cluster {
         if offsets.is_empty() {
             return Ok(());
         }
+
         let request = OffsetCommitRequest {
             group_id: group_id.to_owned(),
             topics: commit_topics(offsets),
             ..OffsetCommitRequest::default()
         };
+
         let code = |response: &OffsetCommitResponse| {
             let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
             answers.find(|partition| partition.error_code != 0).map_or(0, |partition| partition.error_code)
@@ -257,6 +267,7 @@ impl Cluster {
             topics: commit_topics(offsets),
             ..OffsetCommitRequest::default()
         };
+
         let waits = ErrorCode::RebalanceInProgress.code();
         let code = |response: &OffsetCommitResponse| {
             let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
@@ -264,6 +275,7 @@ impl Cluster {
         };
         let (_, response) = self.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?;
         check(code(&response), None)?;
+
         let waiting = response.topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter().filter(|it| it.error_code == waits);
             partitions.map(|it| (topic.name.clone(), it.partition_index))
@@ -300,16 +312,17 @@ impl Cluster {
         let topic = |(name, partitions): (&str, Vec<_>)| OffsetDeleteRequestTopic { name: name.to_owned(), partitions };
         let request =
             OffsetDeleteRequest { group_id: group_id.to_owned(), topics: topics.into_iter().map(topic).collect() };
+
         let (_, response) =
             self.call_group_coordinator(group_id, &request, i16::MAX, |response| response.error_code).await?;
         check(response.error_code, None)?;
-        let answers = response.topics.into_iter().flat_map(|topic| {
-            topic
-                .partitions
-                .into_iter()
-                .map(move |it| ((topic.name.clone(), it.partition_index), check(it.error_code, None)))
-        });
-        Ok(answers.collect())
+        let mut results = BTreeMap::new();
+        for topic in response.topics {
+            for partition in topic.partitions {
+                results.insert((topic.name.clone(), partition.partition_index), check(partition.error_code, None));
+            }
+        }
+        Ok(results)
     }
 
     /// Sends a request that lists only this group, and returns the group's entry in the response.
@@ -323,7 +336,8 @@ impl Cluster {
     ) -> Result<(Coordinator, Entry), ClientError> {
         let first_code = |response: &R::Response| entries(response).first().map_or(0, code);
         let (coordinator, response) = self.call_group_coordinator(group_id, request, i16::MAX, first_code).await?;
-        Ok((coordinator, entries(&response).first().ok_or_else(no_response)?.clone()))
+        let entry = entries(&response).first().ok_or_else(no_response)?;
+        Ok((coordinator, entry.clone()))
     }
 
     /// Sends a request to the coordinator of a group. Retries while the response has a retriable error code.
@@ -355,6 +369,7 @@ fn described(group: consumer::DescribedGroup, coordinator: Coordinator) -> Descr
         epoch: Some(member.member_epoch),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type != CLASSIC_MEMBER),
     };
+
     DescribedGroup {
         last_rebalance: last_rebalance(group.rebalance_cause, group.rebalance_description, group.rebalance_time_ms),
         group_id: group.group_id,
@@ -368,12 +383,13 @@ fn described(group: consumer::DescribedGroup, coordinator: Coordinator) -> Descr
 }
 
 fn topic_partitions(assignment: consumer::Assignment) -> Vec<TopicPartition> {
-    let topics = assignment.topic_partitions.into_iter();
-    let each = |topic: consumer::TopicPartitions| {
-        let name = topic.topic_name;
-        topic.partitions.into_iter().map(move |partition| (name.clone(), partition))
-    };
-    topics.flat_map(each).collect()
+    let mut partitions = Vec::new();
+    for topic in assignment.topic_partitions {
+        for partition in topic.partitions {
+            partitions.push((topic.topic_name.clone(), partition));
+        }
+    }
+    partitions
 }
 
 fn described_classic(group: classic::DescribedGroup, coordinator: Coordinator) -> Result<DescribedGroup, ClientError> {
@@ -390,6 +406,7 @@ fn described_classic(group: classic::DescribedGroup, coordinator: Coordinator) -
             ..DescribedMember::default()
         })
     };
+
     Ok(DescribedGroup {
         group_id: group.group_id,
         state: group.group_state,

@@ -75,7 +75,7 @@ impl Cluster {
             let topics = by_topic(&partitions).into_iter().map(topic).collect();
             let directories = self.log_dirs(broker, &DescribeLogDirsRequest { topics: Some(topics) }).await?;
             for directory in directories {
-                note(&mut found, broker, directory);
+                record_replicas(&mut found, broker, directory);
             }
         }
         Ok(found)
@@ -94,10 +94,11 @@ impl Cluster {
         let mut outcome = BTreeMap::new();
         for broker in by_broker(wanted.keys()).into_keys() {
             let request = AlterReplicaLogDirsRequest { dirs: by_path(wanted, broker) };
-            for topic in self.node(broker).await?.call(&request).await?.results {
-                for it in topic.partitions {
-                    let tp = (topic.topic_name.clone(), it.partition_index);
-                    outcome.insert(Replica { broker, partition: tp }, check(it.error_code, None));
+            let response = self.node(broker).await?.call(&request).await?;
+            for topic in response.results {
+                for partition in topic.partitions {
+                    let tp = (topic.topic_name.clone(), partition.partition_index);
+                    outcome.insert(Replica { broker, partition: tp }, check(partition.error_code, None));
                 }
             }
         }
@@ -119,6 +120,7 @@ fn by_path(wanted: &BTreeMap<Replica, String>, broker: i32) -> Vec<AlterReplicaL
     for (replica, path) in wanted.iter().filter(|(replica, _)| replica.broker == broker) {
         paths.entry(path).or_default().push(replica.partition.clone());
     }
+
     let topic = |(name, partitions)| AlterReplicaLogDirTopic { name, partitions };
     let directory = |(path, partitions): (&String, Vec<TopicPartition>)| AlterReplicaLogDir {
         path: path.clone(),
@@ -128,13 +130,13 @@ fn by_path(wanted: &BTreeMap<Replica, String>, broker: i32) -> Vec<AlterReplicaL
 }
 
 /// Records the replicas in a directory. A failed directory lists none.
-fn note(found: &mut BTreeMap<Replica, ReplicaLogDirs>, broker: i32, directory: DescribeLogDirsResult) {
+fn record_replicas(found: &mut BTreeMap<Replica, ReplicaLogDirs>, broker: i32, directory: DescribeLogDirsResult) {
     for topic in directory.topics {
-        for it in topic.partitions {
-            let replica = Replica { broker, partition: (topic.name.clone(), it.partition_index) };
+        for partition in topic.partitions {
+            let replica = Replica { broker, partition: (topic.name.clone(), partition.partition_index) };
             let Some(known) = found.get_mut(&replica) else { continue };
-            let part = if it.is_future_key { &mut known.future } else { &mut known.current };
-            *part = Some(directory.log_dir.clone());
+            let path = if partition.is_future_key { &mut known.future } else { &mut known.current };
+            *path = Some(directory.log_dir.clone());
         }
     }
 }

@@ -30,6 +30,7 @@ impl Cluster {
             include_fenced_brokers: with_fenced_brokers,
             ..DescribeClusterRequest::default()
         };
+
         let mut response = self.call_any(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         response.brokers.sort_by_key(|node| node.broker_id);
@@ -59,15 +60,18 @@ impl Cluster {
         if any.version::<MetadataRequest>(i16::MAX).is_ok() {
             return Ok(any);
         }
+
         let described = any.call(&DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() }).await?;
         // Before metadata.version 3.7, controllers do not register, and the list is empty.
         if described.brokers.len() <= 1 {
             return Ok(any);
         }
+
         let find = |id| described.brokers.iter().find(|node| node.broker_id == id);
         let node = id.and_then(find).or_else(|| find(described.controller_id));
         let node = node.ok_or_else(|| ClientError::refused(ErrorCode::NotController))?;
-        self.know_node(node.broker_id, &HostPort(&node.host, u16::try_from(node.port).unwrap_or(0)).to_string());
+        let port = u16::try_from(node.port).unwrap_or(0);
+        self.know_node(node.broker_id, &HostPort(&node.host, port).to_string());
         self.node(node.broker_id).await
     }
 

@@ -116,6 +116,7 @@ impl Cluster {
                 Err(error) if error.is_retriable() && self.pause(deadline).await => continue,
                 new => answers.extend(new?),
             }
+
             open.retain(|(tp, _)| matches!(answers.get(tp), Some(Err(error)) if is_temporary(error)));
             if open.is_empty() || !self.pause(deadline).await {
                 return Ok(answers);
@@ -139,14 +140,15 @@ impl Cluster {
                 Some(leader) if *leader >= 0 => {
                     by_leader.entry(*leader).or_default().push((tp.clone(), *what));
                 }
-                known => {
-                    let is_there = known.is_some();
-                    let code =
-                        if is_there { ErrorCode::LeaderNotAvailable } else { ErrorCode::UnknownTopicOrPartition };
-                    answers.insert(tp.clone(), Err(ClientError::refused(code)));
+                Some(_) => {
+                    answers.insert(tp.clone(), Err(ClientError::refused(ErrorCode::LeaderNotAvailable)));
+                }
+                None => {
+                    answers.insert(tp.clone(), Err(ClientError::refused(ErrorCode::UnknownTopicOrPartition)));
                 }
             }
         }
+
         for (leader, partitions) in by_leader {
             let connection = self.node(leader).await?;
             answers.extend(call(&connection, &partitions).await?);
@@ -163,13 +165,18 @@ impl Cluster {
         if topics.is_empty() {
             return Ok(BTreeMap::new());
         }
+
         let topics: Vec<String> = topics.into_iter().collect();
         let metadata = self.metadata(Some(&topics), false).await?;
-        let partitions = metadata.topics.into_iter().flat_map(|topic| {
+
+        let mut leaders = BTreeMap::new();
+        for topic in metadata.topics {
             let name = topic.name.unwrap_or_default();
-            topic.partitions.into_iter().map(move |it| ((name.clone(), it.partition_index), it.leader_id))
-        });
-        Ok(partitions.collect())
+            for partition in topic.partitions {
+                leaders.insert((name.clone(), partition.partition_index), partition.leader_id);
+            }
+        }
+        Ok(leaders)
     }
 }
 
@@ -189,6 +196,7 @@ pub(crate) async fn list_offsets(
     if partitions.iter().any(|(_, spec)| spec.since() > version) {
         return Err(unsupported(ListOffsetsRequest::API_KEY));
     }
+
     let request = ListOffsetsRequest {
         replica_id: -1,
         isolation_level: i8::from(read_committed),
@@ -202,13 +210,15 @@ pub(crate) async fn list_offsets(
         ..ListOffsetsRequest::default()
     };
     let response = leader.call(&request).await?;
-    let answers = response.topics.into_iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |it| {
-            let found = FoundOffset { offset: it.offset, timestamp: it.timestamp };
-            ((topic.name.clone(), it.partition_index), check(it.error_code, None).map(|()| found))
-        })
-    });
-    Ok(answers.collect())
+    let mut answers = Vec::new();
+    for topic in response.topics {
+        for partition in topic.partitions {
+            let found = FoundOffset { offset: partition.offset, timestamp: partition.timestamp };
+            let answer = check(partition.error_code, None).map(|()| found);
+            answers.push(((topic.name.clone(), partition.partition_index), answer));
+        }
+    }
+    Ok(answers)
 }
 
 async fn delete_records(
@@ -220,13 +230,14 @@ async fn delete_records(
         .map(|(name, partitions)| DeleteRecordsTopic { name, partitions })
         .collect();
     let response = leader.call(&DeleteRecordsRequest { topics, timeout_ms }).await?;
-    let answers = response.topics.into_iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |it| {
-            let left = check(it.error_code, None).map(|()| it.low_watermark);
-            ((topic.name.clone(), it.partition_index), left)
-        })
-    });
-    Ok(answers.collect())
+    let mut answers = Vec::new();
+    for topic in response.topics {
+        for partition in topic.partitions {
+            let log_start = check(partition.error_code, None).map(|()| partition.low_watermark);
+            answers.push(((topic.name.clone(), partition.partition_index), log_start));
+        }
+    }
+    Ok(answers)
 }
 
 /// Groups partitions by topic, as requests need them.

@@ -36,6 +36,7 @@ impl Cluster {
     pub async fn describe_quorum(&mut self) -> Result<DescribedQuorum, ClientError> {
         let response = self.call_controller(&describe_quorum_request()).await?;
         check(response.error_code, response.error_message.as_deref())?;
+
         let state = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let state = state.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
         check(state.error_code, state.error_message.as_deref())?;

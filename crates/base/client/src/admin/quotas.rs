@@ -98,8 +98,12 @@ impl Cluster {
         };
         let entry = EntryData { entity: entity.iter().map(data).collect(), ops: changes.iter().map(change).collect() };
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
+
         let entries = self.call_controller(&request).await?.entries;
-        entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))
+        for entry in &entries {
+            check(entry.error_code, entry.error_message.as_deref())?;
+        }
+        Ok(())
     }
 }
 

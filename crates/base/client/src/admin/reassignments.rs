@@ -38,15 +38,16 @@ impl Cluster {
         };
         let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
+
         let mut ongoing = BTreeMap::new();
         for topic in response.topics {
-            for it in topic.partitions {
+            for partition in topic.partitions {
                 let reassignment = PartitionReassignment {
-                    replicas: it.replicas,
-                    adding_replicas: it.adding_replicas,
-                    removing_replicas: it.removing_replicas,
+                    replicas: partition.replicas,
+                    adding_replicas: partition.adding_replicas,
+                    removing_replicas: partition.removing_replicas,
                 };
-                ongoing.insert((topic.name.clone(), it.partition_index), reassignment);
+                ongoing.insert((topic.name.clone(), partition.partition_index), reassignment);
             }
         }
         Ok(ongoing)
@@ -70,11 +71,12 @@ impl Cluster {
         };
         let response = self.call_controller(&request).await?;
         check(response.error_code, response.error_message.as_deref())?;
+
         let mut outcome = ByPartition::new();
         for topic in response.responses {
-            for it in topic.partitions {
-                let result = check(it.error_code, it.error_message.as_deref());
-                outcome.insert((topic.name.clone(), it.partition_index), result);
+            for partition in topic.partitions {
+                let result = check(partition.error_code, partition.error_message.as_deref());
+                outcome.insert((topic.name.clone(), partition.partition_index), result);
             }
         }
         Ok(outcome)

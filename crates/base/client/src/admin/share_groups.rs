@@ -40,6 +40,7 @@ impl Cluster {
         let (coordinator, group) =
             self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         check(group.error_code, group.error_message.as_deref())?;
+
         Ok(DescribedGroup {
             group_id: group.group_id,
             state: group.group_state,
@@ -66,10 +67,13 @@ impl Cluster {
         let (_, group) =
             self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
         check(group.error_code, group.error_message.as_deref())?;
-        let offsets = group.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| ((topic.topic_name.clone(), it.partition_index), partition_offset(it)))
-        });
-        Ok(offsets.collect())
+        let mut offsets = ByPartition::new();
+        for topic in &group.topics {
+            for partition in &topic.partitions {
+                offsets.insert((topic.topic_name.clone(), partition.partition_index), partition_offset(partition));
+            }
+        }
+        Ok(offsets)
     }
 
     /// Sets the start offsets of a share group without members, and creates the group if necessary.
@@ -91,15 +95,18 @@ impl Cluster {
             .into_iter()
             .map(|(topic_name, partitions)| AlterShareGroupOffsetsRequestTopic { topic_name, partitions });
         let request = AlterShareGroupOffsetsRequest { group_id: group_id.to_owned(), topics: topics.collect() };
+
         let (_, response) =
             self.call_group_coordinator(group_id, &request, i16::MAX, |response| response.error_code).await?;
         check(response.error_code, response.error_message.as_deref())?;
-        let results = response.responses.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| {
-                ((topic.topic_name.clone(), it.partition_index), check(it.error_code, it.error_message.as_deref()))
-            })
-        });
-        Ok(results.collect())
+        let mut results = ByPartition::new();
+        for topic in &response.responses {
+            for partition in &topic.partitions {
+                let result = check(partition.error_code, partition.error_message.as_deref());
+                results.insert((topic.topic_name.clone(), partition.partition_index), result);
+            }
+        }
+        Ok(results)
     }
 
     /// Deletes the start offsets and the delivery state of a share group without members.
@@ -117,6 +124,7 @@ impl Cluster {
         let (_, response) =
             self.call_group_coordinator(group_id, &request, i16::MAX, |response| response.error_code).await?;
         check(response.error_code, response.error_message.as_deref())?;
+
         let topics = response.responses.into_iter();
         Ok(topics.map(|it| (it.topic_name, check(it.error_code, it.error_message.as_deref()))).collect())
     }
@@ -141,6 +149,7 @@ fn partition_offset(found: &DescribeShareGroupOffsetsResponsePartition) -> Resul
     if found.start_offset < 0 {
         return Ok(SharePartitionOffset::default());
     }
+
     Ok(SharePartitionOffset {
         start_offset: Some(found.start_offset),
         leader_epoch: Some(found.leader_epoch).filter(|epoch| *epoch >= 0),

@@ -29,8 +29,9 @@ impl Cluster {
         };
         let (coordinator, group) =
             self.call_for_group(group_id, &request, |response| &response.groups, |group| group.error_code).await?;
-        let disabled = (group.error_code == ErrorCode::UnsupportedVersion.code()).then_some(DISABLED);
-        check(group.error_code, disabled.or(group.error_message.as_deref()))?;
+        let is_disabled = group.error_code == ErrorCode::UnsupportedVersion.code();
+        let message = if is_disabled { Some(DISABLED) } else { group.error_message.as_deref() };
+        check(group.error_code, message)?;
         Ok((coordinator, group))
     }
 }

@@ -84,6 +84,7 @@ impl Cluster {
             transactional_id_pattern: filter.id_pattern.clone(),
             ..ListTransactionsRequest::default()
         };
+
         let mut transactions = BTreeMap::new();
         for broker in self.metadata(Some(&[]), false).await?.brokers {
             let response = self.call_broker(broker.node_id, &request, |response| response.error_code).await?;
@@ -121,6 +122,7 @@ impl Cluster {
                 response.transaction_states.first().map_or(0, |state| state.error_code)
             })
             .await?;
+
         let state = response.transaction_states.into_iter().next().ok_or_else(no_response)?;
         check(state.error_code, None)?;
         Ok(described(state, coordinator))
@@ -142,22 +144,25 @@ impl Cluster {
         while !open.is_empty() {
             let answers = self.describe_producers_once(&open, broker).await?;
             open.clear();
-            let mut again = None;
+            let mut last_error = None;
             for (tp, answer) in answers {
                 match answer {
-                    Ok(found) => drop(producers.insert(tp, found)),
+                    Ok(found) => {
+                        producers.insert(tp, found);
+                    }
                     // With a given broker there is no retry: that it is not the leader will not change soon.
                     Err(error) if error.is_retriable() && broker.is_none() => {
                         self.forget(&tp.0);
                         open.push(tp);
-                        again = Some(error);
+                        last_error = Some(error);
                     }
                     Err(error) => return Err(error),
                 }
             }
-            match again {
-                Some(error) if !self.pause(deadline).await => return Err(error),
-                _ => {}
+            if let Some(error) = last_error
+                && !self.pause(deadline).await
+            {
+                return Err(error);
             }
         }
         Ok(producers)
@@ -176,12 +181,14 @@ impl Cluster {
             };
             by_broker.entry(broker).or_default().push(tp.clone());
         }
+
         let mut answers = ByPartition::new();
         for (broker, partitions) in by_broker {
             let topic = |(name, partition_indexes)| TopicRequest { name, partition_indexes };
             let topics = by_topic(&partitions).into_iter().map(topic).collect();
             let connection = self.known_node(broker).await?;
-            answers.extend(producers(connection.call(&DescribeProducersRequest { topics }).await?));
+            let response = connection.call(&DescribeProducersRequest { topics }).await?;
+            answers.extend(producers(response));
         }
         Ok(answers)
     }
@@ -201,7 +208,8 @@ impl Cluster {
     async fn leader(&mut self, (topic, partition): &TopicPartition) -> Result<i32, ClientError> {
         let deadline = self.retry_deadline();
         loop {
-            match leader_of(&self.partitions_until(topic, false, deadline).await?, *partition) {
+            let partitions = self.partitions_until(topic, false, deadline).await?;
+            match leader_of(&partitions, *partition) {
                 Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) && self.pause(deadline).await => {}
                 leader => return leader,
             }
@@ -225,6 +233,7 @@ impl Cluster {
             ..WritableTxnMarker::default()
         };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
+
         let deadline = self.retry_deadline();
         loop {
             match self.write_markers_once(&spec.partition, &request).await {
@@ -241,6 +250,7 @@ impl Cluster {
     ) -> Result<(), ClientError> {
         let leader = self.leader(tp).await?;
         let response = self.node(leader).await?.call(request).await?;
+
         let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         let codes: Vec<i16> = topics.flat_map(|topic| topic.partitions.iter().map(|it| it.error_code)).collect();
         match codes[..] {
@@ -264,6 +274,7 @@ impl Cluster {
             producer_epoch: -1,
             ..InitProducerIdRequest::default()
         };
+
         let deadline = self.retry_deadline();
         let (_, response) = self
             .call_coordinator((CoordinatorType::Transaction, id), &request, i16::MAX, deadline, |response| {
@@ -277,18 +288,11 @@ impl Cluster {
 /// Checks the error code of a ListTransactions response. The messages are those of Kafka's client, which names the
 /// broker and not the error.
 fn check_listing(broker: i32, code: i16) -> Result<(), ClientError> {
-    match ErrorCode::from(code) {
-        ErrorCode::CoordinatorNotAvailable => check(
-            code,
-            Some(&format!(
-                "ListTransactions request sent to broker {broker} failed because the coordinator is shutting down"
-            )),
-        ),
-        _ => check(
-            code,
-            Some(&format!("ListTransactions request sent to broker {broker} failed with an unexpected exception")),
-        ),
-    }
+    let reason = match ErrorCode::from(code) {
+        ErrorCode::CoordinatorNotAvailable => "because the coordinator is shutting down",
+        _ => "with an unexpected exception",
+    };
+    check(code, Some(&format!("ListTransactions request sent to broker {broker} failed {reason}")))
 }
 
 fn described(state: DescribedState, coordinator: Coordinator) -> DescribedTransaction {
@@ -310,9 +314,10 @@ fn described(state: DescribedState, coordinator: Coordinator) -> DescribedTransa
 fn producers(response: DescribeProducersResponse) -> ByPartition<Vec<DescribedProducer>> {
     let mut answers = ByPartition::new();
     for topic in response.topics {
-        for it in topic.partitions {
-            let answer = check(it.error_code, it.error_message.as_deref()).map(|()| it.active_producers);
-            answers.insert((topic.name.clone(), it.partition_index), answer);
+        for partition in topic.partitions {
+            let answer =
+                check(partition.error_code, partition.error_message.as_deref()).map(|()| partition.active_producers);
+            answers.insert((topic.name.clone(), partition.partition_index), answer);
         }
     }
     answers

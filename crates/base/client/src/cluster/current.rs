@@ -56,7 +56,9 @@ impl Cluster {
         if any.version::<MetadataRequest>(i16::MAX).is_err() {
             return Ok(any);
         }
-        Ok(self.best_answer_once(&metadata_request(Some(&[]), false), self.retry_deadline()).await?.0)
+        let request = metadata_request(Some(&[]), false);
+        let (connection, _) = self.best_answer_once(&request, self.retry_deadline()).await?;
+        Ok(connection)
     }
 
     /// Like [`metadata`](Cluster::metadata), for decisions that old metadata would make wrong.
@@ -69,7 +71,10 @@ impl Cluster {
         topics: Option<&[String]>,
     ) -> Result<(Connection, MetadataResponse), ClientError> {
         let (connection, answer) = self.best_answer(&metadata_request(topics, false), self.retry_deadline()).await?;
-        if answer.is_confirmed() { Ok((connection, answer.metadata)) } else { Err(outdated()) }
+        if !answer.is_confirmed() {
+            return Err(outdated());
+        }
+        Ok((connection, answer.metadata))
     }
 
     /// Stores the leader epoch of a record of a known topic.
@@ -98,6 +103,7 @@ impl Cluster {
     ) -> Result<(Connection, Answer), ClientError> {
         let mut connection = self.any_connection().await?;
         let mut answer = ask(&connection, request, self.limit(deadline)).await?;
+
         if !locked(&self.known).trusts(&answer) {
             (connection, answer) =
                 self.ask_others(request, connection, answer).await.inspect_err(|error| self.warn(error))?;
@@ -105,6 +111,7 @@ impl Cluster {
                 self.connections.insert(answer.address.clone(), connection.clone());
             }
         }
+
         locked(&self.known).accept(&answer);
         self.remember(&answer.metadata);
         Ok((connection, answer))
@@ -119,18 +126,22 @@ impl Cluster {
         let mut addresses = self.all_addresses();
         addresses.extend(first.brokers());
         addresses.remove(&first.address);
+
         let mut attempts = JoinSet::new();
         for address in addresses {
             let opening = self.watch(&address, Duration::ZERO).open();
             let request = request.clone();
             attempts.spawn(timeout(SECOND_OPINION_TIMEOUT, async move {
                 let connection = opening.await?;
-                ask(&connection, &request, SECOND_OPINION_TIMEOUT).await.map(|answer| (connection, answer))
+                let answer = ask(&connection, &request, SECOND_OPINION_TIMEOUT).await?;
+                Ok::<_, ClientError>((connection, answer))
             }));
         }
+
         let mut connections = vec![connection];
         let mut answers = vec![first];
         while let Some(attempt) = attempts.join_next().await {
+            // A broker that fails or stays silent has no opinion.
             let Ok(Ok(Ok((connection, answer)))) = attempt else { continue };
             if locked(&self.known).trusts(&answer) {
                 return Ok((connection, answer));
@@ -138,6 +149,7 @@ impl Cluster {
             connections.push(connection);
             answers.push(answer);
         }
+
         let best = locked(&self.known).choose(&answers).ok_or_else(outdated)?;
         Ok((connections.swap_remove(best), answers.swap_remove(best)))
     }

@@ -77,6 +77,7 @@ impl Known {
     pub(super) fn choose(&self, answers: &[Answer]) -> Option<usize> {
         let confirms = |address: &String| answers.iter().any(|it| it.address == *address && it.is_confirmed());
         let has_majority = |it: &Answer| 2 * it.brokers().filter(confirms).count() > it.brokers().count();
+
         let agreed = answers.iter().position(|it| it.is_confirmed() && has_majority(it));
         agreed.or_else(|| answers.iter().position(|it| !self.contradicts(it)))
     }
@@ -94,6 +95,7 @@ impl Known {
         if answer.has_all_topics {
             versions.extend(self.topics.keys().map(|name| (name.clone(), TopicVersion::default())));
         }
+
         for topic in &answer.metadata.topics {
             let name = topic.name.clone().unwrap_or_default();
             let is_deleted =
@@ -109,8 +111,11 @@ impl Known {
         for (name, version) in self.versions_in(answer) {
             self.topics.insert(name, (version, Some(answer.address.clone())));
         }
+
         self.brokers.extend(answer.metadata.brokers.iter().map(|broker| (broker.node_id, address_of(broker))));
-        self.responders.extend(answer.is_confirmed().then(|| (answer.address.clone(), answer.metadata.controller_id)));
+        if answer.is_confirmed() {
+            self.responders.insert(answer.address.clone(), answer.metadata.controller_id);
+        }
         self.preferred = Some(answer.address.clone());
     }
 

@@ -84,9 +84,15 @@ impl BrokerWatch {
 /// Waits until a response is overdue, and then until the cluster has fenced the broker.
 /// For a broker that is only slow, it never returns.
 pub(crate) async fn fenced(watch: Option<&Arc<BrokerWatch>>) {
-    let Some(watch) = watch.filter(|watch| locked(&watch.known).brokers.len() > 1) else { return pending().await };
+    let Some(watch) = watch else { return pending().await };
+    // Only another broker can report the fence.
+    if locked(&watch.known).brokers.len() <= 1 {
+        return pending().await;
+    }
+
     sleep(watch.overdue_after).await;
     let _turn = watch.turn.lock().await;
+
     let others = locked(&watch.known).brokers.clone().into_values().filter(|address| *address != watch.address);
     let mut reports: JoinSet<()> = others.map(|address| watch.clone().await_report(address)).collect();
     if reports.join_next().await.is_none() {

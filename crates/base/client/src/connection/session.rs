@@ -49,13 +49,16 @@ impl Session {
     /// Logs in if the session is about to expire.
     pub(super) async fn renew(&mut self, shared: &Shared, stream: &mut WriteHalf) -> Result<(), ClientError> {
         let Some(login) = shared.options.security.login() else { return Ok(()) };
-        if self.renewal.is_some_and(|renewal| renewal <= Instant::now()) {
-            if Instant::now() < self.next_login_min {
-                sleep_until(self.next_login_min).await;
-            }
-            // The box keeps the task of a connection small.
-            *self = Box::pin(Authenticator { shared, stream, login }.log_in()).await?;
+        let is_due = self.renewal.is_some_and(|renewal| renewal <= Instant::now());
+        if !is_due {
+            return Ok(());
         }
+
+        if Instant::now() < self.next_login_min {
+            sleep_until(self.next_login_min).await;
+        }
+        // The box keeps the task of a connection small.
+        *self = Box::pin(Authenticator { shared, stream, login }.log_in()).await?;
         Ok(())
     }
 }
@@ -71,6 +74,7 @@ impl Authenticator<'_> {
         let login = self.login;
         let (mut exchange, mut message) = login.start().await?;
         self.shake_hands().await?;
+
         loop {
             let sent = Instant::now();
             let response =
@@ -80,6 +84,7 @@ impl Authenticator<'_> {
                 let why = response.error_message.as_deref().unwrap_or(code.message()).trim_end_matches('.');
                 return Err(self.failure(format!("{why}. {}", login.remedy())));
             }
+
             match exchange.step(&response.auth_bytes).map_err(|error| self.failure(error.to_string()))? {
                 Some(next) => message = next,
                 None => return Ok(Session::new(sent, Instant::now(), response.session_lifetime_ms)),
@@ -89,7 +94,7 @@ impl Authenticator<'_> {
 
     async fn shake_hands(&mut self) -> Result<(), ClientError> {
         let response = self.call(&SaslHandshakeRequest { mechanism: self.login.mechanism().to_owned() }).await?;
-        Err(self.failure(match ErrorCode::from(response.error_code) {
+        let why = match ErrorCode::from(response.error_code) {
             ErrorCode::None => return Ok(()),
             ErrorCode::UnsupportedSaslMechanism => format!(
                 "the listener does not enable this mechanism. Set {} to {}",
@@ -101,7 +106,8 @@ impl Authenticator<'_> {
                 format!("the listener does not use SASL. Set security.protocol={protocol}")
             }
             code => code.message().to_owned(),
-        }))
+        };
+        Err(self.failure(why))
     }
 
     async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
@@ -111,6 +117,7 @@ impl Authenticator<'_> {
         let version = shared.version::<R>(R::MAX_VERSION)?;
         let parts = shared.frame(request, version, id)?;
         let answer = shared.expect_answer(id)?;
+
         let exchange = async {
             write_parts(self.stream, parts.iter()).await.map_err(|_| shared.lost())?;
             answer.await.map_err(|_| shared.lost())

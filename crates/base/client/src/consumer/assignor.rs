@@ -93,7 +93,11 @@ fn assign_in_turn(topics: &Counts, members: &Members) -> Assignments {
     let mut partitions: BTreeMap<&str, Vec<TopicPartition>> =
         members.keys().map(|member| (member.as_str(), Vec::new())).collect();
     let mut turn = members.iter().cycle();
-    for (topic, count) in topics.iter().filter(|(topic, _)| members.values().any(|wants| wants.contains(topic))) {
+    for (topic, count) in topics {
+        // The search in the endless cycle ends only at a subscriber.
+        if !members.values().any(|wants| wants.contains(topic)) {
+            continue;
+        }
         for partition in 0..*count {
             let next = turn.find(|(_, wants)| wants.contains(topic));
             if let Some(assignment) = next.and_then(|(member, _)| partitions.get_mut(member.as_str())) {
@@ -101,6 +105,7 @@ fn assign_in_turn(topics: &Counts, members: &Members) -> Assignments {
             }
         }
     }
+
     partitions.into_iter().map(|(member, partitions)| (member.to_owned(), by_topic(partitions))).collect()
 }
 
@@ -112,7 +117,9 @@ fn assign_ranges(topics: &Counts, members: &Members) -> Assignments {
         let wanting: Vec<&String> =
             members.iter().filter(|(_, wants)| wants.contains(topic)).map(|(member, _)| member).collect();
         for (member, run) in wanting.iter().zip(runs(*partitions, wanting.len())) {
-            if let Some(assignment) = assigned.get_mut(*member).filter(|_| !run.is_empty()) {
+            if !run.is_empty()
+                && let Some(assignment) = assigned.get_mut(*member)
+            {
                 assignment.push((topic.clone(), run));
             }
         }

@@ -73,6 +73,7 @@ impl Fetcher {
         while let Some(result) = self.requests.try_join_next() {
             self.on_result(cluster, options, positions, result.ok())?;
         }
+
         if self.fetched.is_empty() {
             sent?;
             // A response that takes longer is used by a later call.
@@ -83,6 +84,7 @@ impl Fetcher {
             // A call that has to wait for them reports any error.
             let _ = self.send_requests(cluster, options, positions).await;
         }
+
         self.take_records(options, positions)
     }
 
@@ -97,6 +99,7 @@ impl Fetcher {
         if !self.outstanding.is_empty() && self.outstanding.len() >= self.brokers {
             return Ok(());
         }
+
         let mut unreachable = None;
         for (broker, wanted) in self.wanted(cluster, options, positions).await? {
             let connection = match self.connection(cluster, broker, options.wait_max).await {
@@ -111,6 +114,7 @@ impl Fetcher {
                 }
                 Err(error) => return Err(error),
             };
+
             let requested = wanted.iter().map(|(tp, wanted)| (tp.clone(), wanted.from)).collect();
             let session = self.sessions.entry(broker).or_default();
             let request = request(options, session.next(wanted, options.partition_bytes_max));
@@ -121,7 +125,10 @@ impl Fetcher {
                 FetchResult { broker, requested, response }
             });
         }
-        unreachable.filter(|_| self.outstanding.is_empty()).map_or(Ok(()), Err)
+        match unreachable {
+            Some(error) if self.outstanding.is_empty() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the partitions to fetch from each broker. Skips a broker while one of its partitions has enough fetched
@@ -138,9 +145,11 @@ impl Fetcher {
             cluster.options().metadata_age_max.max(REDIRECTION_MIN),
             &self.outstanding,
         );
+
         let ahead = Ahead::of(&self.fetched, positions);
         let mut brokers = BTreeMap::<i32, BTreeMap<TopicPartition, Wanted>>::new();
         let mut postponed = BTreeSet::new();
+        // The positions are sorted by topic, so one lookup serves all partitions of a topic.
         let mut known: (&str, Vec<Partition>) = ("", Vec::new());
         for (tp, position) in positions {
             let Position::At(position) = *position else { continue };
@@ -149,6 +158,7 @@ impl Fetcher {
             }
             let partition = known.1.iter().find(|known| known.partition == tp.1);
             let partition = partition.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+
             let broker = self.read_replicas.get(tp).unwrap_or(partition.leader);
             let wanted = brokers.entry(broker).or_default();
             if let Some(from) = ahead.next(tp, position, options) {
@@ -157,6 +167,7 @@ impl Fetcher {
                 postponed.insert(broker);
             }
         }
+
         self.brokers = brokers.len();
         brokers.retain(|broker, _| !postponed.contains(broker) && !self.outstanding.contains(broker));
         Ok(brokers)
@@ -166,7 +177,7 @@ impl Fetcher {
     pub(super) async fn close(&mut self, cluster: &mut Cluster) {
         for (broker, session) in std::mem::take(&mut self.sessions) {
             let is_reached = self.connections.get(&broker).is_some_and(Connection::is_open);
-            if let Some(last) = session.end().filter(|_| is_reached) {
+            if is_reached && let Some(last) = session.end() {
                 let _ = timeout(CLOSE_TIMEOUT, end(cluster, broker, &last)).await;
             }
         }
@@ -181,6 +192,7 @@ impl Fetcher {
         if let Some(open) = self.connections.get(&broker).filter(|connection| connection.is_open()) {
             return Ok(open.clone());
         }
+
         let connection = cluster.connect_separately(broker, wait_max).await?;
         self.connections.insert(broker, connection.clone());
         Ok(connection)
@@ -195,12 +207,14 @@ impl Fetcher {
         result: Option<FetchResult>,
     ) -> Result<(), ClientError> {
         let Some(FetchResult { broker, requested, response }) = result else {
+            // The broker of the failed task is unknown, so all sessions start again.
             self.outstanding.clear();
             for session in self.sessions.values_mut() {
                 session.restart();
             }
             return Err(ClientError::refused(ErrorCode::UnknownServerError));
         };
+
         self.outstanding.retain(|other| *other != broker);
         if response.is_err() {
             self.read_replicas.remove_broker(broker);
@@ -209,9 +223,11 @@ impl Fetcher {
             // Otherwise the request for the new leader could wait for the same broker.
             cluster.disconnect(broker);
         }
+
         let response = self.sessions.entry(broker).or_default().on_response(response);
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
         if taken.is_err() && !self.fetched.is_empty() {
+            // Return the records first. The next fetch reports the error.
             for (topic, _) in positions.keys() {
                 cluster.forget(topic);
             }
@@ -228,30 +244,36 @@ impl Fetcher {
         response: FetchResponse,
     ) -> Result<(), ClientError> {
         check(response.error_code, None)?;
+
         let requested: HashMap<&TopicPartition, i64> = requested.iter().map(|(tp, from)| (tp, *from)).collect();
         let mut result = Ok(());
         for topic in response.responses {
             for data in topic.partitions {
                 let tp = (topic.topic.clone(), data.partition_index);
                 let Some(from) = requested.get(&tp).copied() else { continue };
-                match ErrorCode::from(data.error_code) {
+                let outcome = match ErrorCode::from(data.error_code) {
                     ErrorCode::None if data.preferred_read_replica >= 0 => {
                         self.read_replicas.redirect(tp, data.preferred_read_replica, Instant::now());
+                        Ok(())
                     }
                     ErrorCode::None => {
                         let fetched = Fetched::new(tp, from, options.read_committed, data);
-                        self.fetched.extend((!fetched.is_empty()).then_some(fetched));
+                        if !fetched.is_empty() {
+                            self.fetched.push_back(fetched);
+                        }
+                        Ok(())
                     }
                     // Only the leader decides whether the position must be reset.
-                    _ if self.read_replicas.remove(&tp) => {
-                        result = result.and(Err(ClientError::refused(ErrorCode::NotLeaderOrFollower)))
-                    }
-                    ErrorCode::OffsetOutOfRange => {
-                        let here = positions.get_mut(&tp).filter(|here| **here == Position::At(from));
-                        result = result.and(here.map_or(Ok(()), |here| reset(options, &tp, here)));
-                    }
-                    code => result = result.and(Err(ClientError::refused_for(&tp.0, code))),
-                }
+                    _ if self.read_replicas.remove(&tp) => Err(ClientError::refused(ErrorCode::NotLeaderOrFollower)),
+                    ErrorCode::OffsetOutOfRange => match positions.get_mut(&tp) {
+                        Some(position) if *position == Position::At(from) => reset(options, &tp, position),
+                        // The error is about an offset that is not the position.
+                        _ => Ok(()),
+                    },
+                    code => Err(ClientError::refused_for(&tp.0, code)),
+                };
+                // Keep the first error, and still handle the other partitions.
+                result = result.and(outcome);
             }
         }
         result
@@ -271,12 +293,15 @@ impl Fetcher {
                 self.fetched.pop_front();
                 continue;
             };
-            let given = first.take_records(&mut found, options.poll_records_max);
+
+            let exhausted = first.take_records(&mut found, options.poll_records_max);
             *here = Position::At(first.next());
-            if !matches!(given, Ok(false)) {
+            let has_more = matches!(exhausted, Ok(false));
+            if !has_more {
                 self.fetched.pop_front();
             }
-            match given {
+
+            match exhausted {
                 Ok(_) => {}
                 Err(error) if found.is_empty() => return Err(error),
                 // Return the records first. The next fetch reports the error.
@@ -298,13 +323,16 @@ impl<'a> Ahead<'a> {
         let mut ahead = Ahead { by_partition: HashMap::new(), bytes: 0 };
         for fetched in fetched {
             let end = ahead.by_partition.get(&fetched.partition).map(|(end, _)| Position::At(*end));
-            // The caller changed the position, so these records are not needed.
-            if end.or(positions.get(&fetched.partition).copied()) == Some(Position::At(fetched.next())) {
-                let (end, bytes) = ahead.by_partition.entry(&fetched.partition).or_default();
-                *end = fetched.end();
-                *bytes += fetched.bytes();
-                ahead.bytes += fetched.bytes();
+            let expected = end.or(positions.get(&fetched.partition).copied());
+            if expected != Some(Position::At(fetched.next())) {
+                // The caller changed the position, so these records are not needed.
+                continue;
             }
+
+            let (end, bytes) = ahead.by_partition.entry(&fetched.partition).or_default();
+            *end = fetched.end();
+            *bytes += fetched.bytes();
+            ahead.bytes += fetched.bytes();
         }
         ahead
     }
@@ -316,7 +344,7 @@ impl<'a> Ahead<'a> {
         let (end, bytes) = self.by_partition.get(tp).copied().unwrap_or((position, 0));
         let much = |bytes: usize, max: i32| bytes > usize::try_from(max).unwrap_or(0);
         let is_enough = much(bytes, options.partition_bytes_max) || much(self.bytes, options.fetch_bytes_max / 2);
-        (!is_enough).then_some(end)
+        if is_enough { None } else { Some(end) }
     }
 }
 

@@ -40,6 +40,7 @@ impl FetchSession {
     pub(super) fn next(&mut self, wanted: BTreeMap<TopicPartition, Wanted>, partition_bytes_max: i32) -> FetchRequest {
         let known = std::mem::replace(&mut self.known, wanted);
         let known = if self.epoch == FIRST { BTreeMap::new() } else { known };
+
         let mut request = FetchRequest { session_id: self.id, session_epoch: self.epoch, ..FetchRequest::default() };
         for (tp, wanted) in self.known.iter().filter(|(tp, wanted)| known.get(*tp) != Some(*wanted)) {
             add(&mut request.topics, tp, *wanted, partition_bytes_max);
@@ -89,8 +90,10 @@ impl FetchSession {
 
     /// Returns the request that closes the session, if there is one.
     pub(super) fn end(&self) -> Option<FetchRequest> {
-        let last = FetchRequest { session_id: self.id, session_epoch: LAST, ..FetchRequest::default() };
-        (self.id != 0).then_some(last)
+        if self.id == 0 {
+            return None;
+        }
+        Some(FetchRequest { session_id: self.id, session_epoch: LAST, ..FetchRequest::default() })
     }
 }
 

@@ -106,6 +106,7 @@ impl Fetched {
             self.open = None;
             return Ok(false);
         };
+
         // A batch may start before the fetch offset.
         if record.offset >= self.next {
             self.next = record.offset + 1;
@@ -137,6 +138,7 @@ impl Fetched {
             None | Some(Err(BatchError::Short { .. })) => return Ok(false),
             Some(batch) => batch?,
         };
+
         verify(batch)?;
         if self.aborted.hides(&header, batch)? {
             self.next = header.next_offset();
@@ -160,7 +162,7 @@ pub struct Aborted {
 impl Aborted {
     /// Starts before the first batch of a response, which has `listed` these aborted transactions.
     pub fn new(read_committed: bool, listed: Option<Vec<AbortedTransaction>>) -> Aborted {
-        let mut ahead = listed.filter(|_| read_committed).unwrap_or_default();
+        let mut ahead = if read_committed { listed.unwrap_or_default() } else { Vec::new() };
         ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Aborted { ahead, now: HashSet::new() }
     }
@@ -170,9 +172,10 @@ impl Aborted {
     /// # Errors
     /// A control batch is invalid.
     pub fn hides(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<bool, BatchError> {
-        while self.ahead.last().is_some_and(|next| next.first_offset <= header.last_offset()) {
-            self.now.extend(self.ahead.pop().map(|transaction| transaction.producer_id));
+        while let Some(begun) = self.ahead.pop_if(|next| next.first_offset <= header.last_offset()) {
+            self.now.insert(begun.producer_id);
         }
+
         if header.is_control() {
             if read_end_txn(batch)?.is_some_and(|end| !end.committed) {
                 self.now.remove(&header.producer_id);

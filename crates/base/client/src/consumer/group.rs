@@ -112,10 +112,11 @@ impl Membership {
         cluster: &mut Cluster,
         offsets: &[(TopicPartition, i64)],
     ) -> Result<(), ClientError> {
-        self.check_error()?;
+        self.take_error()?;
         if Instant::now() < self.retry_at {
             return Ok(());
         }
+
         match self.execute_steps(cluster, offsets).await {
             Err(error) if error.is_retriable() => {
                 tracing::debug!(%error, "not part of the group yet");
@@ -139,13 +140,17 @@ impl Membership {
     ) -> Result<(), ClientError> {
         self.commit_if_due(cluster, offsets).await?;
         self.refresh_topics(cluster).await?;
+
         loop {
             let coordinator = self.coordinator(cluster).await?;
             self.heartbeat.start(&self.shared, cluster);
-            self.check_error()?;
-            let regex = self.subscription.expression().filter(|_| self.may_send_regex);
+            self.take_error()?;
+
+            let regex = if self.may_send_regex { self.subscription.expression() } else { None };
             self.shared.set_subscription(self.subscription.names(), regex.map(str::to_owned));
-            match self.shared.decide(|member, view| member.next_step(view, &self.names, Instant::now()))? {
+
+            let step = self.shared.decide(|member, view| member.next_step(view, &self.names, Instant::now()))?;
+            match step {
                 PollStep::Wait(until) => {
                     self.next_step_at = until;
                     return Ok(());
@@ -189,6 +194,7 @@ impl Membership {
         if let Some(connection) = self.shared.coordinator() {
             return Ok(connection);
         }
+
         let connection = connect_to_coordinator(cluster, &self.shared.options.group_id).await?;
         let version = connection.version::<ConsumerGroupHeartbeatRequest>(i16::MAX);
         self.may_send_regex &= version.is_ok_and(|version| version >= REGEX_FROM);
@@ -196,8 +202,8 @@ impl Membership {
         Ok(connection)
     }
 
-    /// Returns an error of the background task.
-    fn check_error(&self) -> Result<(), ClientError> {
+    /// Returns an error of the background task, once.
+    fn take_error(&self) -> Result<(), ClientError> {
         self.shared.take_error().map_or(Ok(()), Err)
     }
 
@@ -234,9 +240,11 @@ impl Membership {
             Err(error) if error.is_retriable() => return Err(error),
             Err(error) => return self.shared.change(|member| member.on_error(error)),
         };
+
         if !self.shared.change(|member| member.on_assigned()) {
             return Ok(());
         }
+
         let offset = |tp: &TopicPartition| committed.get(tp).map(|committed| committed.offset);
         let assigned: Vec<_> = partitions.into_iter().map(|tp| (tp.clone(), offset(&tp))).collect();
         let known = assigned.iter().filter_map(|(tp, offset)| Some((tp.clone(), (*offset)?)));
@@ -259,6 +267,7 @@ impl Membership {
         if Instant::now() < self.commit_due || !self.shared.read(|member| member.is_stable()) {
             return Ok(());
         }
+
         self.commit_due = Instant::now() + interval;
         match self.commit_once(cluster, offsets).await {
             // The member left the group a moment ago.
@@ -302,6 +311,7 @@ impl Membership {
         if changed.is_empty() {
             return Ok(());
         }
+
         let identity = self.identity().ok_or(ClientError::NotMember)?;
         let coordinator = self.coordinator(cluster).await?;
         let ids: TopicIds<'_> = self.names.iter().map(|(id, name)| (name.as_str(), *id)).collect();
@@ -314,7 +324,7 @@ impl Membership {
     async fn send_heartbeat(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
         self.run_due_steps(cluster, &[]).await?;
         self.wait(cluster.options().request_timeout).await;
-        self.check_error()
+        self.take_error()
     }
 
     /// Stops the background task, so that only this side sends requests.
@@ -326,6 +336,7 @@ impl Membership {
         self.stop_task().await;
         let leave_request = self.shared.read(|member| member.leave_request(&self.shared.options));
         let Some(leave_request) = leave_request else { return Ok(()) };
+
         let coordinator = self.coordinator(cluster).await?;
         let code = match exchange(&coordinator, leave_request, Duration::ZERO).await? {
             MemberResponse::Leave(left) => ErrorCode::from(left.error_code),

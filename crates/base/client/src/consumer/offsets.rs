@@ -19,11 +19,10 @@ pub(super) async fn resolve(
 ) -> Result<(), ClientError> {
     check_reset_policy(positions)?;
     for (tp, position) in positions.iter_mut() {
-        if let Position::Unresolved(start) = *position {
-            match offset(cluster, options, tp, start).await {
-                Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => cluster.warn(&error),
-                offset => *position = Position::At(offset?),
-            }
+        let Position::Unresolved(start) = *position else { continue };
+        match offset(cluster, options, tp, start).await {
+            Err(error) if error.code() == Some(ErrorCode::LeaderNotAvailable) => cluster.warn(&error),
+            offset => *position = Position::At(offset?),
         }
     }
     Ok(())
@@ -55,6 +54,7 @@ async fn offset(
         Start::Since(duration) => OffsetSpec::Timestamp(ago(duration)),
         Start::Fail => return Err(ClientError::NoOffset(vec![format!("{}-{}", tp.0, tp.1)])),
     };
+
     match look_up(cluster, options, tp, spec).await? {
         // All records are older than the requested time.
         -1 => look_up(cluster, options, tp, OffsetSpec::Latest).await,
@@ -69,8 +69,10 @@ async fn look_up(
     spec: OffsetSpec,
 ) -> Result<i64, ClientError> {
     let (topic, partition) = tp;
-    let leader = leader_of(&cluster.partitions(topic, options.creates_topics).await?, *partition)?;
+    let partitions = cluster.partitions(topic, options.creates_topics).await?;
+    let leader = leader_of(&partitions, *partition)?;
     let connection = cluster.node(leader).await?;
+
     let answers = list_offsets(&connection, &[(tp.clone(), spec)], options.read_committed).await?;
     let (_, answer) = answers.into_iter().next().ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;
     Ok(answer?.offset)

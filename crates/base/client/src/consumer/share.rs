@@ -148,8 +148,10 @@ impl ShareConsumer {
         while let Some(Ok(exchange)) = self.requests.try_join_next() {
             self.on_exchange(exchange);
         }
+
         let wanted = if self.deliveries.needs_records() { self.wanted().await? } else { Wanted::new() };
         self.send_requests(&wanted);
+
         if !self.deliveries.has_records() && (self.error.is_none() || !self.requests.is_empty()) {
             tokio::select! {
                 Some(Ok(exchange)) = self.requests.join_next() => self.on_exchange(exchange),
@@ -157,26 +159,35 @@ impl ShareConsumer {
                 () = sleep(self.options.wait_max + EXTRA_WAIT) => {}
             }
         }
+
         let records = self.deliveries.take_records(self.options.poll_records_max)?;
-        self.error.take_if(|_| records.is_empty()).map_or(Ok(records), Err)
+        if records.is_empty()
+            && let Some(error) = self.error.take()
+        {
+            return Err(error);
+        }
+        Ok(records)
     }
 
     /// Returns the partitions to fetch now, and connects to their leaders. A missing leader does not block the others.
     async fn wanted(&mut self) -> Result<Wanted, ClientError> {
         self.subscription.refresh(&mut self.cluster).await?;
         let assignment: Vec<IdPartition> = self.heartbeats.assignment()?.into_iter().collect();
+
         let mut wanted = Wanted::new();
         for partitions in assignment.chunk_by(|one, other| one.0 == other.0) {
             if let Err(error) = self.add_by_leader(partitions, &mut wanted).await {
                 self.note_error(error);
             }
         }
+
         for leader in wanted.keys().copied().collect::<Vec<_>>() {
             if let Err(error) = self.connect(leader).await {
                 wanted.remove(&leader);
                 self.note_error(error);
             }
         }
+
         Ok(match self.acquire_mode {
             AcquireMode::BatchOptimized => wanted,
             AcquireMode::RecordLimit => self.next_leader_of(wanted).into_iter().collect(),
@@ -188,11 +199,15 @@ impl ShareConsumer {
         let Some((topic_id, _)) = partitions.first() else { return Ok(()) };
         let topic = self.topic_name(*topic_id).await?;
         let known = self.cluster.partitions_until(&topic, false, Instant::now()).await?;
+
         let mut result = Ok(());
         for partition in partitions {
-            let added =
-                leader_of(&known, partition.1).map(|leader| wanted.entry(leader).or_default().insert(*partition));
-            result = result.and(added.map(drop));
+            match leader_of(&known, partition.1) {
+                Ok(leader) => {
+                    wanted.entry(leader).or_default().insert(*partition);
+                }
+                Err(error) => result = result.and(Err(error)),
+            }
         }
         result
     }
@@ -210,6 +225,7 @@ impl ShareConsumer {
         if self.deliveries.sessions.values().any(Session::is_fetching) {
             return None;
         }
+
         let next = wanted.keys().find(|leader| **leader > self.last_leader).or(wanted.keys().next());
         self.last_leader = *next?;
         wanted.remove_entry(&self.last_leader)
@@ -217,11 +233,13 @@ impl ShareConsumer {
 
     async fn connect(&mut self, leader: i32) -> Result<(), ClientError> {
         let is_busy = self.deliveries.sessions.get(&leader).is_some_and(Session::is_busy);
-        if !is_busy && !self.connections.get(&leader).is_some_and(Connection::is_open) {
-            self.deliveries.restart(leader);
-            let connection = self.cluster.connect_separately(leader, self.options.wait_max).await?;
-            self.connections.insert(leader, connection);
+        if is_busy || self.connections.get(&leader).is_some_and(Connection::is_open) {
+            return Ok(());
         }
+
+        self.deliveries.restart(leader);
+        let connection = self.cluster.connect_separately(leader, self.options.wait_max).await?;
+        self.connections.insert(leader, connection);
         Ok(())
     }
 

@@ -76,20 +76,24 @@ impl Subscription {
         if Instant::now() < self.due {
             return Ok(None);
         }
+
         let counts = match &self.topics {
             Topics::Named(names) => {
-                counts(&cluster.metadata(Some(names), self.creates_topics).await?.topics, |_| true)?
+                let metadata = cluster.metadata(Some(names), self.creates_topics).await?;
+                counts(&metadata.topics, |_| true)?
             }
             Topics::Matching(matches) | Topics::Expression(_, matches) => {
                 counts(&cluster.topics().await?, |name| matches(name))?
             }
         };
+
         let missing = self.missing(&counts);
         if let Some(missing) = &missing {
             tracing::warn!("{missing}");
         }
         let pause = if missing.is_some() { LOOK_FOR_MISSING_EVERY } else { cluster.options().metadata_age_max };
         self.due = Instant::now() + pause;
+
         let is_new = counts != self.counts;
         self.counts = counts;
         Ok(is_new.then_some(&self.counts))

@@ -28,6 +28,7 @@ impl Cluster {
         if connection.version::<ConfirmErasureRequest>(0).is_err() {
             return Ok(());
         }
+
         let response = connection.call(request).await?;
         check(response.error_code, response.error_message.as_deref())
     }

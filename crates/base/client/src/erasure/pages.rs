@@ -24,7 +24,10 @@ impl Pages {
     /// Adds a response without an error. An older broker sends everything in the first one.
     pub fn accept(&mut self, response: DescribeErasuresResponse) {
         let cursor = response.next_cursor;
-        self.next = self.next.take().filter(|_| !cursor.is_zero()).map(|it| DescribeErasuresRequest { cursor, ..it });
+        self.next = match self.next.take() {
+            Some(request) if !cursor.is_zero() => Some(DescribeErasuresRequest { cursor, ..request }),
+            _ => None,
+        };
         self.erasures.extend(response.erasures);
     }
 

@@ -48,11 +48,13 @@ impl Readers {
         for topic in topics {
             readers.positions.insert(topic.as_ref().to_owned(), BTreeMap::new());
         }
+
         let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
         let cluster = transport.send(None, &request).await.unwrap_or_default();
         // Without this permission, ListGroups omits groups silently.
         readers.is_complete =
             cluster.cluster_authorized_operations & DESCRIBE != 0 && has_all_coordinators(transport).await;
+
         for broker in cluster.brokers {
             let has_answered = readers.ask_broker(transport, Some(broker.broker_id)).await.is_some();
             readers.is_complete &= has_answered;
@@ -63,14 +65,17 @@ impl Readers {
     async fn ask_broker(&mut self, transport: &mut impl Transport, broker: Option<i32>) -> Option<()> {
         let listed = transport.send(broker, &ListGroupsRequest::default()).await?;
         self.is_complete &= listed.error_code == 0;
+
         let mut share_groups = Vec::new();
         let mut groups = Vec::new();
         for ListedGroup { group_id, group_type, .. } in listed.groups {
-            match group_type.eq_ignore_ascii_case("share") {
-                true => share_groups.push(group_id),
-                false => groups.push(OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }),
+            if group_type.eq_ignore_ascii_case("share") {
+                share_groups.push(group_id);
+            } else {
+                groups.push(OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() });
             }
         }
+
         for groups in groups.chunks(REQUEST_GROUPS_MAX) {
             let request = OffsetFetchRequest { groups: groups.to_vec(), ..Default::default() };
             self.add_commits(transport.send(broker, &request).await?);
@@ -97,25 +102,37 @@ impl Readers {
         let group = transport.send(broker, &DescribeShareGroupOffsetsRequest { groups }).await?.groups.pop()?;
         for topic in group.topics {
             let name = &topic.topic_name;
-            let ends = if self.positions.contains_key(name) { ends(transport, name).await } else { continue };
-            for it in topic.partitions {
+            if !self.positions.contains_key(name) {
+                continue;
+            }
+
+            let ends = ends(transport, name).await;
+            for partition in topic.partitions {
                 // The stored start offset can stay far behind the acknowledged records. Only the lag counts them.
-                let end = ends.get(&it.partition_index).filter(|_| it.lag >= 0);
-                self.is_complete &= end.is_some() || it.start_offset < 0;
-                let next = end.map_or(it.start_offset, |end| end.saturating_sub(it.lag).max(it.start_offset));
-                self.add(id, name, it.partition_index, next, it.error_code);
+                let end = if partition.lag >= 0 { ends.get(&partition.partition_index) } else { None };
+                self.is_complete &= end.is_some() || partition.start_offset < 0;
+                let next = match end {
+                    Some(end) => end.saturating_sub(partition.lag).max(partition.start_offset),
+                    None => partition.start_offset,
+                };
+                self.add(id, name, partition.partition_index, next, partition.error_code);
             }
         }
+
         let resources = vec![DescribeConfigsResource {
             resource_type: ConfigResourceType::Group.code(),
             resource_name: id.to_owned(),
             configuration_keys: Some(vec![ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name.to_owned()]),
         }];
+
         let mut settings =
             transport.send(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop()?;
         self.is_complete &= group.error_code == 0 && settings.error_code == 0;
+
         let topic = settings.configs.pop().and_then(|setting| setting.value).filter(|name| !name.is_empty());
-        self.dead_letters.extend(topic.map(|topic| (id.to_owned(), topic)));
+        if let Some(topic) = topic {
+            self.dead_letters.insert(id.to_owned(), topic);
+        }
         Some(())
     }
 
@@ -139,13 +156,16 @@ impl Readers {
     }
 
     fn groups(&self, topic: &str, records: &[Selected], matches: impl Fn(&Selected, i64) -> bool) -> Vec<String> {
+        let Some(partitions) = self.positions.get(topic) else { return Vec::new() };
+
         let mut groups = BTreeSet::new();
         for records in records.chunk_by(|first, second| first.entry.partition == second.entry.partition) {
-            let positions =
-                self.positions.get(topic).and_then(|partitions| partitions.get(&records[0].entry.partition));
-            let found =
-                positions.into_iter().flatten().filter(|(_, next)| records.iter().any(|record| matches(record, *next)));
-            groups.extend(found.map(|(group, _)| group));
+            let Some(positions) = partitions.get(&records[0].entry.partition) else { continue };
+            for (group, next) in positions {
+                if records.iter().any(|record| matches(record, *next)) {
+                    groups.insert(group);
+                }
+            }
         }
         groups.into_iter().cloned().collect()
     }
@@ -167,17 +187,20 @@ async fn describe(transport: &mut impl Transport, topic: &str) -> Option<Metadat
 /// Returns the high watermark of each partition whose leader answers.
 async fn ends(transport: &mut impl Transport, topic: &str) -> BTreeMap<i32, i64> {
     let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
-    let mut ends = BTreeMap::new();
-    for it in describe(transport, topic).await.unwrap_or_default().partitions {
-        let partition_index = it.partition_index;
+    for described in describe(transport, topic).await.unwrap_or_default().partitions {
+        let partition_index = described.partition_index;
         let timestamp = OffsetSpec::Latest.timestamp();
         let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-        by_leader.entry(it.leader_id).or_default().push(partition);
+        by_leader.entry(described.leader_id).or_default().push(partition);
     }
+
+    let mut ends = BTreeMap::new();
+    // A negative id stands for no leader.
     for (leader, partitions) in by_leader.split_off(&0) {
         let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let found = transport.send(Some(leader), &request).await.unwrap_or_default().topics.pop().unwrap_or_default();
+        let mut response = transport.send(Some(leader), &request).await.unwrap_or_default();
+        let found = response.topics.pop().unwrap_or_default();
         ends.extend(found.partitions.iter().filter(|it| it.error_code == 0).map(|it| (it.partition_index, it.offset)));
     }
     ends

@@ -135,8 +135,12 @@ impl Receipt {
         let request = &erasure.request;
         let finished_ms = Some(erasure.completed_ms).filter(|time| *time >= 0);
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
+
         let has_table = places.iter().any(|place| place.kind == "table");
         let has_tier = places.iter().any(|place| place.kind == "tier");
+        let has_unchecked = places
+            .iter()
+            .any(|place| place.state == State::NotChecked && (place.node_id.is_some() || place.kind == "table"));
         let limits = [
             Some(if has_table { FIELD_NAMES } else { NO_TABLE }),
             has_table.then_some(CATALOG_FILES),
@@ -144,15 +148,13 @@ impl Receipt {
             (has_table || has_tier).then_some(LATE_WRITES),
             (!request.dead_letter_topics.is_empty()).then_some(COPIES),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
-            places
-                .iter()
-                .any(|it| it.state == State::NotChecked && (it.node_id.is_some() || it.kind == "table"))
-                .then_some(UNCHECKED_DISKS),
+            has_unchecked.then_some(UNCHECKED_DISKS),
             places.iter().any(|place| place.kind == "restored topic").then_some(RESTORED),
             places.iter().any(|place| place.kind == "other copies").then_some(OTHER_COPIES),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),
             erasure.places.iter().any(|place| place.keeps_versions).then_some(OLD_VERSIONS),
         ];
+
         Receipt {
             id: request.erasure_id.to_string(),
             topic: request.topic_name.clone(),
@@ -194,12 +196,14 @@ fn place(place: &ErasurePlace, flags: &str) -> Place {
         _ if place.is_witness => "witness",
         _ => "broker",
     };
+
     let time_ms = Some(place.time_ms).filter(|time| *time >= 0);
     let (state, time_ms) = match place.state {
         ErasurePlace::ERASED => (State::Erased, time_ms),
         ErasurePlace::NOT_CHECKED => (State::NotChecked, time_ms),
         _ => (State::Pending, None),
     };
+
     let obstacle = Some(with_flags(&place.obstacle, flags)).filter(|text| !text.is_empty());
     Place { kind, node_id, state, time_ms, obstacle, strays: place.strays.clone() }
 }
@@ -211,7 +215,10 @@ pub fn with_flags(text: &str, flags: &str) -> String {
 
 /// Formats milliseconds since 1970 as `2026-01-01T10:00:00.000Z`. Returns `None` for a negative or an absurd time.
 pub fn utc(time_ms: i64) -> Option<String> {
-    let time = DateTime::from_timestamp_millis(time_ms).filter(|_| time_ms >= 0)?;
+    if time_ms < 0 {
+        return None;
+    }
+    let time = DateTime::from_timestamp_millis(time_ms)?;
     Some(time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 

@@ -61,12 +61,16 @@ impl Scan {
     pub fn new(partition: i32, offsets: Range<i64>, wanted: Wanted) -> Result<Scan, Refusal> {
         let Range { start, end } = offsets;
         if let Wanted::Offsets(wanted) = &wanted {
-            wanted.iter().try_for_each(|&(offset, timestamp)| match offset {
-                _ if !(0..end).contains(&offset) => Err(Refusal::OutOfRange { offset, end }),
-                _ if offset < start && timestamp.is_none() => Err(Refusal::Deleted { offset, start }),
-                _ => Ok(()),
-            })?;
+            for &(offset, timestamp) in wanted {
+                if !(0..end).contains(&offset) {
+                    return Err(Refusal::OutOfRange { offset, end });
+                }
+                if offset < start && timestamp.is_none() {
+                    return Err(Refusal::Deleted { offset, start });
+                }
+            }
         }
+
         Ok(Scan {
             partition,
             offsets,
@@ -87,9 +91,11 @@ impl Scan {
     fn next_read(&self) -> Option<(i64, i32)> {
         let position = self.position?;
         let Wanted::Offsets(wanted) = &self.wanted else { return Some((position, FETCH_BYTES)) };
+
         let mut offsets = wanted.range((position, None)..).map(|(offset, _)| *offset);
         let first = offsets.next().unwrap_or(self.offsets.end);
-        Some((first, if offsets.next().is_some_and(|second| second - first <= NEAR_OFFSETS) { FETCH_BYTES } else { 1 }))
+        let is_second_near = offsets.next().is_some_and(|second| second - first <= NEAR_OFFSETS);
+        Some((first, if is_second_near { FETCH_BYTES } else { 1 }))
     }
 
     /// Returns the next request, or `None` when the selection has all wanted records.
@@ -112,6 +118,7 @@ impl Scan {
     /// All other errors are final.
     pub fn accept(&mut self, response: FetchResponse, selection: &mut Selection) -> Result<(), Refusal> {
         let Some((from, _)) = self.next_read() else { return Ok(()) };
+
         // A quota or a new leader can cause an empty response. It does not prove that the records are gone.
         let empty = || ClientError::Refused {
             code: ErrorCode::OffsetNotAvailable,
@@ -121,11 +128,13 @@ impl Scan {
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(empty)?;
         let has_moved = data.error_code == ErrorCode::OffsetOutOfRange.code();
         check(data.error_code, has_moved.then_some("the broker has deleted records during the read. Try again"))?;
+
         let was_stable = from < self.stable_end;
         let stable_end = data.last_stable_offset;
         let next = self.read(from, data, selection)?;
         self.position = Some(next);
         self.stable_end = stable_end;
+
         if self.next_read().is_some_and(|(offset, _)| offset >= self.offsets.end) {
             self.finish(selection);
         } else if next == from && was_stable == (from < stable_end) {
@@ -141,34 +150,45 @@ impl Scan {
             Records::Chunks(chunks) => chunks.concat().into(),
             Records::Null | Records::External { .. } => Bytes::new(),
         };
+
         let topic = selection.topic.clone();
         let partition = self.partition;
         let corrupt =
             |error: BatchError| ClientError::Corrupt { topic: topic.clone(), partition, why: error.to_string() };
+
         let mut aborted = Aborted::new(true, data.aborted_transactions);
         let mut next = from;
         for batch in Batches::new(&bytes).take_while(|batch| !matches!(batch, Err(BatchError::Short { .. }))) {
             let (header, batch) = batch.map_err(corrupt)?;
             verify(batch).map_err(corrupt)?;
-            let kind = match aborted.hides(&header, batch).map_err(corrupt)? {
-                true => Kind::Aborted,
-                false if header.is_transactional() && from >= self.stable_end => Kind::Open,
-                false => Kind::Committed,
+            let kind = if aborted.hides(&header, batch).map_err(corrupt)? {
+                Kind::Aborted
+            } else if header.is_transactional() && from >= self.stable_end {
+                Kind::Open
+            } else {
+                Kind::Committed
             };
+
             for record in records(&bytes.slice_ref(batch), DECOMPRESSED_BYTES_MAX).map_err(corrupt)? {
                 let record = record.map_err(corrupt)?;
-                if (next..self.offsets.end).contains(&record.offset) && self.wants(&header, &record, selection)? {
+                if (next..self.offsets.end).contains(&record.offset) && self.advance_to(&header, &record, selection)? {
                     selection.add(partition, header.partition_leader_epoch, &record, kind)?;
                 }
             }
+
             self.lacks_batch |= header.base_offset > next;
             next = next.max(header.next_offset());
         }
         Ok(next)
     }
 
-    /// Returns whether to select a record. Also settles the wanted offsets up to this record.
-    fn wants(&mut self, header: &BatchHeader, record: &Record, selection: &mut Selection) -> Result<bool, Refusal> {
+    /// Settles the wanted offsets up to this record. Returns whether to select the record.
+    fn advance_to(
+        &mut self,
+        header: &BatchHeader,
+        record: &Record,
+        selection: &mut Selection,
+    ) -> Result<bool, Refusal> {
         self.records_read += 1;
         let offsets = match &mut self.wanted {
             Wanted::Key { encodings, .. } => {
@@ -176,17 +196,21 @@ impl Scan {
             }
             Wanted::Offsets(offsets) => offsets,
         };
+
         let mut is_wanted = false;
         while let Some(&(offset, timestamp)) = offsets.first().filter(|(offset, _)| *offset <= record.offset) {
             offsets.pop_first();
-            match timestamp.filter(|wanted| !is_same_time(*wanted, record.timestamp)) {
-                _ if offset < record.offset => selection.add_absent(self.partition, offset, timestamp, Kind::NotInLog),
-                Some(_) if selection.has_table => {
-                    selection.add_absent(self.partition, offset, timestamp, Kind::Replaced)
-                }
-                _ if header.is_control() => return Err(Refusal::Marker { offset }),
-                Some(wanted) => return Err(Refusal::OtherRecord { offset, wanted, found: record.timestamp }),
-                None => is_wanted = true,
+            let other_time = timestamp.filter(|wanted| !is_same_time(*wanted, record.timestamp));
+            if offset < record.offset {
+                selection.add_absent(self.partition, offset, timestamp, Kind::NotInLog);
+            } else if other_time.is_some() && selection.has_table {
+                selection.add_absent(self.partition, offset, timestamp, Kind::Replaced);
+            } else if header.is_control() {
+                return Err(Refusal::Marker { offset });
+            } else if let Some(wanted) = other_time {
+                return Err(Refusal::OtherRecord { offset, wanted, found: record.timestamp });
+            } else {
+                is_wanted = true;
             }
         }
         Ok(is_wanted)
@@ -197,6 +221,7 @@ impl Scan {
         let partition = self.partition;
         let Range { start, end } = self.offsets.clone();
         self.position = None;
+
         match &self.wanted {
             Wanted::Offsets(rest) => {
                 for &(offset, time) in rest.iter() {
@@ -211,6 +236,7 @@ impl Scan {
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
                 // The table can have rows of an earlier topic, or rows that the log has lost. Any entry covers them.
                 let unseen_end = unseen_end.max(selection.has_table.into());
+
                 let scanned = ErasureEntry { partition, leader_epoch: *leader_epoch, ..Default::default() };
                 if unseen_end > 0 {
                     let bounds = ErasureEntry { offset: unseen_end - 1, scanned_end: end, ..scanned };

@@ -149,16 +149,22 @@ impl Selection {
         if self.is_compacted && kind == Kind::Open {
             return Err(Refusal::OpenTransaction { offset });
         }
+
         let is_tombstone = self.is_compacted && kind == Kind::Committed && record.value.is_none();
         let kind = if is_tombstone { Kind::Tombstone } else { kind };
         // After an aborted record, the older value is still current.
-        let key = record.key.as_deref().filter(|_| self.is_compacted && kind != Kind::Aborted);
+        let covers_older_values = self.is_compacted && kind != Kind::Aborted;
+        let key = if covers_older_values { record.key.as_deref() } else { None };
         let entry = ErasureEntry { partition, offset, leader_epoch, timestamp, ..self.hashes(key) };
+
         let table_key = self.table_key;
         let shown = |key: &[u8]| cut(table_key(key).as_deref().map_or(key, str::as_bytes));
-        let excerpt =
-            || Box::new(Excerpt { key: record.key.as_deref().map(shown), value: record.value.as_deref().map(cut) });
-        self.records.push(Selected { entry, kind, excerpt: (self.records.len() < EXCERPTS_MAX).then(excerpt) });
+        let excerpt = if self.records.len() < EXCERPTS_MAX {
+            Some(Box::new(Excerpt { key: record.key.as_deref().map(shown), value: record.value.as_deref().map(cut) }))
+        } else {
+            None
+        };
+        self.records.push(Selected { entry, kind, excerpt });
         Ok(())
     }
 
@@ -172,7 +178,10 @@ impl Selection {
     /// Adds a record that the leader does not have.
     /// Only its timestamp distinguishes it from other records with this offset.
     pub(super) fn add_absent(&mut self, partition: i32, offset: i64, timestamp: Option<i64>, kind: Kind) {
-        let Some(timestamp) = timestamp else { return self.missing.push((partition, offset)) };
+        let Some(timestamp) = timestamp else {
+            self.missing.push((partition, offset));
+            return;
+        };
         let entry = ErasureEntry { partition, offset, leader_epoch: NO_LEADER_EPOCH, timestamp, ..Default::default() };
         self.records.push(Selected { entry, kind, excerpt: None });
     }
@@ -181,7 +190,11 @@ impl Selection {
     pub fn take_lost_rows(&mut self, partition: i32, end: i64, wanted: &mut Wanted) {
         let Wanted::Offsets(offsets) = wanted else { return };
         offsets.retain(|&(offset, timestamp)| {
-            let Some(timestamp) = timestamp.filter(|_| self.has_table && offset >= end) else { return true };
+            let Some(timestamp) = timestamp else { return true };
+            if !self.has_table || offset < end {
+                return true;
+            }
+
             let row = ErasureEntry { partition, offset, timestamp, ..Default::default() };
             let entry = ErasureEntry { leader_epoch: NO_LEADER_EPOCH, key_hash: NO_KEY, ..row };
             self.records.push(Selected { entry, kind: Kind::Replaced, excerpt: None });
@@ -206,6 +219,7 @@ impl Selection {
         // The erasures of other keys have the same entry for all keys, and this receipt must not complete without it.
         let mut keys = self.records.iter().filter(|it| it.kind == Kind::Unseen && it.entry.key_hash != ALL_KEYS);
         let has_same_key = keys.any(|it| earlier.contains(&it.entry));
+
         let before = self.records.len() + self.missing.len();
         self.missing.retain(|place| !offsets.contains(place));
         self.records.retain(|Selected { entry, kind, .. }| match kind {

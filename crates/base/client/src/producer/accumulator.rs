@@ -81,6 +81,7 @@ impl Accumulator {
             let sticky = Sticky::starting_anywhere();
             self.topics.push(TopicBatches { name, partitions: 0, offline: BTreeSet::new(), sticky, open: Vec::new() });
         }
+
         let batches = &mut self.topics[at];
         batches.partitions = partitions;
         batches.offline = offline;
@@ -98,15 +99,20 @@ impl Accumulator {
         if self.is_closed {
             return Appended::Taken(Receipt::of_failure(ended()));
         }
+
         let size = size(record);
         let bytes_max = self.options.request_bytes_max.min(self.options.buffer_bytes);
         if size > bytes_max {
             return Appended::Taken(Receipt::of_failure(too_large(size, bytes_max)));
         }
         if !self.has_memory() {
-            self.must_notify |= !std::mem::replace(&mut self.has_waiting_callers, true);
+            if !self.has_waiting_callers {
+                self.has_waiting_callers = true;
+                self.must_notify = true;
+            }
             return Appended::BufferFull;
         }
+
         let Some(topic) = self.topic(&record.topic) else { return Appended::UnknownTopic };
         let Some(partition) = self.partition(topic, record, size) else {
             let unknown = ClientError::refused(ErrorCode::UnknownTopicOrPartition);
@@ -132,6 +138,7 @@ impl Accumulator {
         if named.is_some() {
             return named.filter(|partition| (0..topic.partitions).contains(partition));
         }
+
         // Round robin changes the partition after each record, others after each batch.
         let counted = match partitioner {
             Partitioner::RoundRobin => self.options.batch_bytes,
@@ -157,10 +164,16 @@ impl Accumulator {
             self.sealed.push(((name.clone(), partition), full));
             self.must_notify = true;
         }
+
         let batch = open.get_or_insert_with(|| {
-            self.must_notify |= !std::mem::replace(&mut self.is_due_time_known, true);
+            if !self.is_due_time_known {
+                self.is_due_time_known = true;
+                self.must_notify = true;
+            }
             Batch::open(now(), self.options.compression, self.options.batch_bytes.max(size))
         });
+
+        // The first record also brings the header of its batch into the buffer.
         let before = if batch.count() == 0 { 0 } else { batch.bytes };
         let receipt = batch.push(record);
         self.buffered += batch.bytes - before;
@@ -184,10 +197,11 @@ impl Accumulator {
         let linger = if self.has_waiting_callers { Duration::ZERO } else { self.options.linger };
         for topic in &mut self.topics {
             for (partition, open) in (0..).zip(&mut topic.open) {
-                let is_due = |batch: &Batch| all || batch.opened + linger <= now;
+                let Some(batch) = open else { continue };
                 let tp = || (topic.name.clone(), partition);
-                if open.as_ref().is_some_and(is_due) && (all || can_send(&tp())) {
-                    self.sealed.extend(open.take().map(|batch| (tp(), batch)));
+                let is_due = all || (batch.opened + linger <= now && can_send(&tp()));
+                if is_due && let Some(batch) = open.take() {
+                    self.sealed.push((tp(), batch));
                 }
             }
         }

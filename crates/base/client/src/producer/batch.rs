@@ -105,6 +105,7 @@ impl Batch {
             let record = record.expect("the producer has encoded the record");
             builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
         }
+
         self.builder = Some(builder);
         self.identity = None;
         self.follows_gap = false;

@@ -25,11 +25,13 @@ impl Pipeline {
         let (queued, receiver) = oneshot::channel();
         let previous = self.last_queued.replace(receiver);
         self.in_flight += 1;
+
         async move {
             if let Some(previous) = previous {
                 let _ = previous.await;
             }
             connection.wait_while_throttled().await;
+
             let mut call = pin!(call);
             // The first poll queues the request.
             let first = poll_fn(|context| Poll::Ready(call.as_mut().poll(context))).await;

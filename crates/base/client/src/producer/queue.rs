@@ -51,6 +51,7 @@ impl Queue {
         self.place = if self.in_flight == 0 { 0 } else { self.place + 1 };
         batch.place = self.place;
         self.in_flight += 1;
+
         // Retries go alone, and so does a batch before them, which can have another producer id.
         let mut next_two = std::iter::once(&batch).chain(self.sealed.front());
         self.is_confirmed &= next_two.all(|batch| batch.identity.is_none());
@@ -74,11 +75,13 @@ impl Queue {
         if self.in_flight > 0 || self.failed.is_empty() {
             return None;
         }
+
         self.failed.sort_by_key(|(batch, _)| batch.place);
         for (mut batch, _) in self.failed.drain(1..).rev() {
             batch.sent = batch.sent.saturating_sub(1);
             self.sealed.push_front(batch);
         }
+
         self.is_confirmed = false;
         self.failed.pop()
     }

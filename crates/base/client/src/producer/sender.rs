@@ -90,8 +90,10 @@ impl SenderTask {
                 },
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
             }
+
             self.take_due(!open || !self.flushes.is_empty());
             while self.send_ready().await {}
+
             if self.is_idle() {
                 for done in self.flushes.drain(..) {
                     let _ = done.send(());
@@ -103,7 +105,9 @@ impl SenderTask {
     async fn execute(&mut self, command: Command) {
         match command {
             Command::Find(topic, deadline, mut found) => tokio::select! {
-                partitions = self.partitions(&topic, deadline) => drop(found.send(partitions.map(drop))),
+                partitions = self.partitions(&topic, deadline) => {
+                    let _ = found.send(partitions.map(drop));
+                }
                 // Stops if the caller no longer waits for the metadata.
                 () = found.closed() => {}
             },
@@ -147,11 +151,16 @@ impl SenderTask {
     /// Returns whether more batches can be ready.
     async fn send_ready(&mut self) -> bool {
         let now = Instant::now();
-        let ready = self.queues.iter_mut().filter_map(|(tp, queue)| queue.poll_ready(now).then(|| tp.clone()));
-        let mut partitions: Vec<TopicPartition> = ready.collect();
+        let mut partitions: Vec<TopicPartition> = Vec::new();
+        for (tp, queue) in &mut self.queues {
+            if queue.poll_ready(now) {
+                partitions.push(tp.clone());
+            }
+        }
         partitions.retain(|tp| self.queues[tp].leader.is_none_or(|leader| self.has_room(leader)));
-        let mut by_leader: BTreeMap<i32, Vec<(TopicPartition, Batch)>> = BTreeMap::new();
+
         let transaction = self.add_to_transaction(&partitions).await;
+        let mut by_leader: BTreeMap<i32, Vec<(TopicPartition, Batch)>> = BTreeMap::new();
         for tp in &partitions {
             let prepared = match &transaction {
                 Ok(()) => self.prepare(tp).await,
@@ -168,6 +177,7 @@ impl SenderTask {
                 }
             }
         }
+
         for (leader, batches) in by_leader {
             match self.cluster.node(leader).await {
                 Ok(connection) => self.spawn(leader, connection, batches),
@@ -175,6 +185,7 @@ impl SenderTask {
                 Err(error) => self.complete((batches, Err(error))),
             }
         }
+
         partitions.iter().any(|tp| self.queues[tp].leader.is_some())
     }
 
@@ -207,6 +218,7 @@ impl SenderTask {
         if self.queues.get(tp).is_none_or(|queue| queue.identity.is_some()) {
             return Ok(());
         }
+
         let identity = match self.identity {
             Some(identity) => identity,
             None => self.new_identity().await?,
@@ -250,6 +262,7 @@ impl SenderTask {
         let mut topics: Vec<TopicProduceData> = Vec::new();
         for ((topic, partition), batch) in batches {
             let queue = self.queues.entry((topic.clone(), *partition)).or_default();
+            // A batch with a producer id is a retry, and keeps the sequence number in its encoding.
             let sequence = if batch.identity.is_some() { 0 } else { queue.take_sequence(batch.count()) };
             let records = batch.encode(queue.identity, sequence);
             let data = PartitionProduceData { index: *partition, records: Records::Bytes(records) };
@@ -262,6 +275,7 @@ impl SenderTask {
                 }),
             }
         }
+
         let timeout_ms = millis(self.cluster.options().request_timeout);
         let transactional_id = self.transaction.as_ref().map(SharedTransaction::id);
         ProduceRequest { transactional_id, acks: self.options.acks, timeout_ms, topic_data: topics }
@@ -299,6 +313,7 @@ impl SenderTask {
             }
             Err(error) => queue.note_failure(batch, error),
         }
+
         self.retry_or_fail(&tp);
     }
 
@@ -307,10 +322,13 @@ impl SenderTask {
         let Some(queue) = self.queues.get_mut(tp) else { return };
         let Some((mut batch, error)) = queue.take_failure() else { return };
         self.cluster.forget(&tp.0);
+
         let now = Instant::now();
         let in_time = batch.opened + self.options.delivery_timeout > now && batch.sent <= self.options.retries;
         let is_out_of_order = error.code() == Some(ErrorCode::OutOfOrderSequenceNumber);
+        // If an earlier batch was still in flight, this one can have arrived first.
         let may_have_overtaken = is_out_of_order && batch.place > 0;
+
         if is_out_of_order && batch.follows_gap {
             batch.reopen(self.options.compression);
             queue.retry_later(batch, now);
@@ -323,10 +341,12 @@ impl SenderTask {
             if error.code().is_some_and(|code| INVALID_BATCH.contains(&code)) {
                 queue.note_gap();
             }
+
             // Wakes the task for the next batch.
             queue.not_before = Some(now);
             queue.reset_identity();
             self.identity = None;
+
             if let Some(transaction) = &self.transaction {
                 transaction.on_batch_failed(&error);
             }
@@ -351,6 +371,7 @@ async fn send(
         connection.send_without_response(&request, version_max).await?;
         return Ok(ProduceResponse::default());
     }
+
     let response = connection.call_up_to(&request, version_max).await?;
     connection.throttle(response.throttle_time_ms);
     Ok(response)

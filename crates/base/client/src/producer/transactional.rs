@@ -61,8 +61,10 @@ impl TransactionalProducer {
             let features = cluster.describe_features().await?.features;
             let version = features.iter().find(|feature| feature.name == TRANSACTION_VERSION);
             let version = version.map_or(0, |feature| feature.level);
-            Ok((Transaction::new(options.transactional_id.clone(), identity, version), cluster.duplicate().await?))
+            let transaction = Transaction::new(options.transactional_id.clone(), identity, version);
+            Ok((transaction, cluster.duplicate().await?))
         };
+
         let fatal = |error: ClientError| TransactionError::Fatal(TransactionRefusal::of(&error));
         let (transaction, twin) = start.await.map_err(fatal)?;
         let transaction = SharedTransaction(Arc::new(Mutex::new(transaction)));
@@ -108,10 +110,12 @@ impl TransactionalProducer {
         if offsets.is_empty() {
             return Ok(());
         }
+
         let transaction = &self.transaction;
         let cluster = &mut self.cluster;
         let producer = transaction.member();
         let fail = |error: ClientError| transaction.fail(of_response(&error), &error);
+
         if !producer.is_implicit {
             requests::add_group(cluster, &producer, &member.group_id).await.map_err(fail)?;
         }
@@ -154,6 +158,7 @@ impl TransactionalProducer {
             let ended = requests::end(&mut self.cluster, &member, outcome).await;
             identity = ended.map_err(|error| self.transaction.fail_to_end(&error))?;
         }
+
         self.transaction.locked().end(identity);
         let needs_epoch = self.transaction.locked().needs_epoch();
         if needs_epoch { self.renew(identity).await } else { Ok(()) }
@@ -220,10 +225,7 @@ impl SharedTransaction {
     }
 
     pub(super) fn produce_version_max(&self) -> i16 {
-        match self.locked().is_implicit() {
-            true => PRODUCE_VERSION_IMPLICIT,
-            false => PRODUCE_VERSION_EXPLICIT,
-        }
+        if self.locked().is_implicit() { PRODUCE_VERSION_IMPLICIT } else { PRODUCE_VERSION_EXPLICIT }
     }
 
     /// Adds partitions to the transaction before records are sent to them. A single attempt.
@@ -234,19 +236,19 @@ impl SharedTransaction {
     ) -> Result<(), ClientError> {
         let missing: Vec<TopicPartition> = self.locked().missing(partitions)?.into_iter().cloned().collect();
         let member = self.member();
+
         if !missing.is_empty() && !member.is_implicit {
             let added = requests::add_partitions(cluster, &member, &missing, Instant::now()).await;
-            added.inspect_err(|error| self.note(error))?;
+            if let Err(error) = added {
+                if !error.is_retriable() {
+                    self.fail(of_response(&error), &error);
+                }
+                return Err(error);
+            }
         }
+
         self.locked().add(&missing);
         Ok(())
-    }
-
-    /// Applies an error of the coordinator, unless it is retriable.
-    fn note(&self, error: &ClientError) {
-        if !error.is_retriable() {
-            self.fail(of_response(error), error);
-        }
     }
 
     /// Handles a failed record.
@@ -265,9 +267,9 @@ impl SharedTransaction {
     /// Like [`fail`](SharedTransaction::fail), for errors at the end of a transaction.
     /// After a retriable error the result is unknown.
     fn fail_to_end(&self, error: &ClientError) -> TransactionError {
-        match error.is_retriable() {
-            true => self.locked().error(TransactionRefusal::of(error)),
-            false => self.fail(of_response(error), error),
+        if error.is_retriable() {
+            return self.locked().error(TransactionRefusal::of(error));
         }
+        self.fail(of_response(error), error)
     }
 }

@@ -55,10 +55,12 @@ impl Login {
             let origin = if settings(mechanism_key).is_some() { "" } else { ", the default," };
             format!("the SASL mechanism {mechanism}{origin} is not supported: set {mechanism_key} to {MECHANISMS}")
         })?;
+
         let module = match settings(jaas_key) {
             Some(line) => Some(LoginModule::parse(line).map_err(|error| format!("{jaas_key} is invalid: {error}"))?),
             None => from_file.iter().find(|module| module.class == class).cloned(),
         };
+
         let (credentials, remedy) = if mechanism == "OAUTHBEARER" {
             let source = Box::new(TokenSource::new(settings, module.as_ref())?);
             let remedy = "Check the expiry, the issuer and the audience of the token".to_owned();
@@ -71,6 +73,7 @@ impl Login {
             })?;
             (credentials, format!("Check the username and the password in {jaas_key}"))
         };
+
         Ok(Login { mechanism: mechanism.to_owned(), mechanism_key: mechanism_key.to_owned(), credentials, remedy })
     }
 
@@ -85,6 +88,7 @@ impl Login {
                 ("OAUTHBEARER", Credentials::OAuthBearer(Box::new(TokenSource::Fixed(token)), Extensions::default()))
             }
         };
+
         let remedy = "Check the name and the password, or the token".to_owned();
         Login { mechanism: mechanism.to_owned(), mechanism_key: SASL_MECHANISM.name.to_owned(), credentials, remedy }
     }
@@ -142,7 +146,8 @@ fn with_password(mechanism: &str, module: &LoginModule) -> Option<Credentials> {
 fn extensions(module: Option<&LoginModule>, jaas_key: &str) -> Result<Extensions, String> {
     let mut extensions = Extensions::default();
     for (key, value) in module.into_iter().flat_map(LoginModule::options) {
-        if key.strip_prefix("extension_").is_some_and(|name| !extensions.add(name, value.expose())) {
+        let Some(name) = key.strip_prefix("extension_") else { continue };
+        if !extensions.add(name, value.expose()) {
             return Err(format!(
                 "{jaas_key} has the invalid extension {key}: use letters in names and ASCII in values"
             ));

@@ -63,6 +63,7 @@ impl TokenSource {
         if let Some(path) = text.strip_prefix("file:") {
             return Ok(TokenSource::File(path.strip_prefix("//").unwrap_or(path).into()));
         }
+
         let url = Url::parse(text).ok_or_else(|| format!("{URL} must begin with https://, http:// or file:"))?;
         let option = |key: &str| module.and_then(|module| module.text(key));
         // As in Kafka, the JAAS options configure TLS for the provider. The other `ssl.*` settings apply to brokers.
@@ -70,6 +71,7 @@ impl TokenSource {
             Endpoint::external(url, |key| option(key).map(str::to_owned)).map_err(|error| error.to_string())?;
         let timeout = millis(settings, SASL_LOGIN_CONNECT_TIMEOUT_MS)? + millis(settings, SASL_LOGIN_READ_TIMEOUT_MS)?;
         let endpoint = Endpoint { timeout, ..endpoint };
+
         let credentials = client_credentials(settings, &option)?;
         Ok(TokenSource::Provider(Box::new(Provider { endpoint, credentials, cached: Mutex::default() })))
     }
@@ -115,6 +117,7 @@ impl Provider {
         if let Some(fresh) = younger_than(REFRESH_PERCENT) {
             return Ok(fresh.token.clone());
         }
+
         match self.request().await {
             Ok(token) => Ok(cached.insert(Cached { token, received_ms: now_ms() }).token.clone()),
             Err(error) => younger_than(100).map(|valid| valid.token.clone()).ok_or(error),
@@ -125,6 +128,7 @@ impl Provider {
         let url = &self.endpoint.url;
         let ClientCredentials { authorization, form } = &self.credentials;
         let unavailable = |why: String| SecurityError::ProviderUnavailable { url: url.to_string(), why };
+
         let response = self.endpoint.post_form(authorization, form.clone()).await;
         let response = response.map_err(|error| match super::tls_failure(&error) {
             Some(why) => SecurityError::Settings(format!(
@@ -132,6 +136,7 @@ impl Provider {
             )),
             None => unavailable(error.to_string()),
         })?;
+
         let status = format!("the response has the status {}", response.status);
         let token = match response.status.as_u16() {
             200 | 201 => {

@@ -7,23 +7,16 @@ use super::{Assignments, PreviousAssignment, TopicPartition};
 
 /// Removes partitions that another member may still read. This assignment makes the owner revoke them and rejoin; the
 /// next one gives them to the new owner.
-pub(super) fn withhold(assignments: Assignments, previous: &BTreeMap<String, PreviousAssignment>) -> Assignments {
+pub(super) fn withhold(mut assignments: Assignments, previous: &BTreeMap<String, PreviousAssignment>) -> Assignments {
     let claims = Claims::of(previous);
     let is_free = |member: &str, tp: &TopicPartition| claims.others(tp, member) == 0 || claims.is_last(tp, member);
-    let kept = |member: &str, assignment: Vec<(String, Vec<i32>)>| {
-        let topics = assignment.into_iter().map(|(topic, mut partitions)| {
+    for (member, topics) in &mut assignments {
+        for (topic, partitions) in topics.iter_mut() {
             partitions.retain(|partition| is_free(member, &(topic.clone(), *partition)));
-            (topic, partitions)
-        });
-        topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
-    };
+        }
+        topics.retain(|(_, partitions)| !partitions.is_empty());
+    }
     assignments
-        .into_iter()
-        .map(|(member, assignment)| {
-            let assignment = kept(&member, assignment);
-            (member, assignment)
-        })
-        .collect()
 }
 
 #[cfg(test)]

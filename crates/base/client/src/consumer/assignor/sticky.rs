@@ -24,6 +24,7 @@ impl PreviousAssignment {
         for (topic, partition) in &self.partitions {
             topics.entry(topic).or_default().push(*partition);
         }
+
         let mut writer = Writer::new();
         writer.i32(i32::try_from(topics.len()).unwrap_or(i32::MAX));
         for (topic, partitions) in topics {
@@ -43,6 +44,7 @@ impl PreviousAssignment {
             let numbers: Vec<i32> = reader.array(false)?;
             partitions.extend(numbers.into_iter().map(|partition| (topic.clone(), partition)));
         }
+
         // Members that use the first version do not send a generation.
         let generation = reader.i32().unwrap_or(-1);
         Ok(PreviousAssignment { partitions, generation })
@@ -74,15 +76,16 @@ fn kept(
 ) -> BTreeMap<TopicPartition, String> {
     let is_there = |(topic, partition): &TopicPartition| topics.get(topic).is_some_and(|n| (0..*n).contains(partition));
     let claims = Claims::of(previous);
-    let owners = previous.iter().filter_map(|(member, previous)| Some((member, members.get(member)?, previous)));
-    let keeps = |member: &str, wanted: &[String], tp: &TopicPartition| {
-        is_there(tp) && wanted.contains(&tp.0) && claims.is_last(tp, member)
-    };
-    let partitions = owners.flat_map(|(member, wanted, previous)| {
-        let kept = previous.partitions.iter().filter(move |tp| keeps(member, wanted, tp));
-        kept.map(move |tp| (tp.clone(), member.clone()))
-    });
-    partitions.collect()
+    let mut owners = BTreeMap::new();
+    for (member, assignment) in previous {
+        let Some(subscribed) = members.get(member) else { continue };
+        for tp in &assignment.partitions {
+            if is_there(tp) && subscribed.contains(&tp.0) && claims.is_last(tp, member) {
+                owners.insert(tp.clone(), member.clone());
+            }
+        }
+    }
+    owners
 }
 
 /// The members that claim each partition, with the generation of the claim.
@@ -170,11 +173,12 @@ impl<'a> Table<'a> {
     fn level(&mut self) {
         let partitions: BTreeSet<TopicPartition> = self.owners.keys().cloned().collect();
         let mut has_moved = true;
-        while std::mem::take(&mut has_moved) {
+        while has_moved {
+            has_moved = false;
             for tp in &partitions {
                 let owned = self.owners.get(tp).map_or(0, |owner| self.count(owner));
-                if let Some(smallest_member) =
-                    self.smallest_member(&tp.0).filter(|smallest_member| self.count(smallest_member) + 2 <= owned)
+                if let Some(smallest_member) = self.smallest_member(&tp.0)
+                    && self.count(smallest_member) + 2 <= owned
                 {
                     self.own(tp.clone(), smallest_member);
                     has_moved = true;

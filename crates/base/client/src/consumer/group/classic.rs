@@ -90,6 +90,7 @@ impl ClassicMember {
         if !self.may_join && (is_eager_in_group || !leaving.is_empty()) {
             return Ok(self.revoke(leaving));
         }
+
         let request = self.join_request(view)?;
         self.must_rejoin = false;
         self.stage = Stage::Joining;
@@ -143,6 +144,7 @@ impl ClassicMember {
         if gone.is_empty() {
             return PollStep::Assign(new);
         }
+
         // Rejoin after these are revoked: the group then assigns them to other members.
         self.must_rejoin = true;
         self.revoke(gone)
@@ -171,6 +173,7 @@ impl ClassicMember {
             }
             code => return self.on_request_failed(ClientError::refused(code), now),
         }
+
         self.generation = joined.generation_id;
         self.heartbeat_due = now + options.heartbeat_interval;
         // A static leader that rejoins must not change the assignment (KIP-814).
@@ -183,6 +186,7 @@ impl ClassicMember {
         if let Err(error) = check(synced.error_code, None) {
             return self.on_request_failed(error, now);
         }
+
         self.heartbeat_due = now + options.heartbeat_interval;
         self.stage = Stage::Assigned(assigned_partitions(&synced.assignment)?.into_iter().collect());
         Ok(())
@@ -247,13 +251,17 @@ fn assign_partitions(
     let chosen = joined.protocol_name.as_deref();
     let known = Assignor::ALL.into_iter().find(|assignor| chosen == Some(assignor.name()));
     let assignor = known.ok_or_else(|| ClientError::refused(ErrorCode::InconsistentGroupProtocol))?;
+
     let mut members = BTreeMap::new();
     let mut previous = BTreeMap::new();
     for member in &joined.members {
         let (topics, subscription) = decode_subscription(assignor, &member.metadata)?;
-        previous.extend(subscription.map(|subscription| (member.member_id.clone(), subscription)));
+        if let Some(subscription) = subscription {
+            previous.insert(member.member_id.clone(), subscription);
+        }
         members.insert(member.member_id.clone(), topics);
     }
+
     let assignments = assignor.assign(topics, &members, &previous);
     Ok(assignments.into_iter().map(|(member_id, topics)| assignment(member_id, topics)).collect::<Result<_, _>>()?)
 }
@@ -267,6 +275,7 @@ impl Member for ClassicMember {
         if self.awaits_heartbeat {
             return Ok(PollStep::Wait(None));
         }
+
         match std::mem::replace(&mut self.stage, Stage::Outside) {
             Stage::Outside if now < self.retry_at => Ok(PollStep::Wait(Some(self.retry_at))),
             Stage::Outside => self.join(view),
@@ -290,6 +299,7 @@ impl Member for ClassicMember {
         if self.heartbeat_due <= now {
             return Ok(self.heartbeat(view));
         }
+
         match std::mem::replace(&mut self.stage, Stage::Outside) {
             Stage::Leading(joined) => {
                 let wanted = wanted(&joined)?;
@@ -320,9 +330,11 @@ impl Member for ClassicMember {
 
     fn on_request_failed(&mut self, error: ClientError, retry_at: Instant) -> Result<(), ClientError> {
         // A failed heartbeat changes nothing. A member whose join or sync failed is outside of the group.
-        if !std::mem::take(&mut self.awaits_heartbeat) {
+        let was_heartbeat = std::mem::take(&mut self.awaits_heartbeat);
+        if !was_heartbeat {
             self.stage = Stage::Outside;
         }
+
         match self.apply_error(error) {
             Err(error) if error.is_retriable() => {
                 self.retry_at = retry_at;
@@ -379,8 +391,10 @@ impl Member for ClassicMember {
     }
 
     fn identity(&self) -> Option<Identity> {
-        let identity = Identity { member_id: self.member_id.clone(), epoch: self.generation, is_by_epoch: false };
-        (self.generation >= 0).then_some(identity)
+        if self.generation < 0 {
+            return None;
+        }
+        Some(Identity { member_id: self.member_id.clone(), epoch: self.generation, is_by_epoch: false })
     }
 
     fn is_stable(&self) -> bool {
@@ -394,9 +408,10 @@ impl Member for ClassicMember {
     /// Returns the LeaveGroup request. A static member does not leave, so that it can return within its session
     /// timeout.
     fn leave_request(&self, options: &GroupOptions) -> Option<MemberRequest> {
-        let group_id = options.group_id.clone();
-        let member_id = self.member_id.clone();
-        (!member_id.is_empty() && options.instance_id.is_none()).then_some(MemberRequest::Leave { group_id, member_id })
+        if self.member_id.is_empty() || options.instance_id.is_some() {
+            return None;
+        }
+        Some(MemberRequest::Leave { group_id: options.group_id.clone(), member_id: self.member_id.clone() })
     }
 
     fn leave_group(&mut self) {

@@ -38,10 +38,13 @@ pub(super) async fn commit(
         topics,
         ..OffsetCommitRequest::default()
     };
+
     let version_max = if has_all_ids { i16::MAX } else { COMMIT_BY_NAME_MAX };
     let response = connection.call_up_to(&request, version_max).await?;
-    let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-    answers.try_for_each(|partition| check(partition.error_code, None))
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        check(partition.error_code, None)?;
+    }
+    Ok(())
 }
 
 /// Groups offsets by topic for a request.
@@ -55,6 +58,7 @@ pub(crate) fn commit_topics(offsets: &[(TopicPartition, i64)]) -> Vec<OffsetComm
             committed_metadata: Some(String::new()),
         });
     }
+
     let topic = |(name, partitions): (&str, Vec<_>)| OffsetCommitRequestTopic {
         name: name.to_owned(),
         partitions,

@@ -37,7 +37,8 @@ pub(crate) async fn fetch(
     group_id: &str,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
     let version = connection.version::<OffsetFetchRequest>(BY_NAME_MAX)?;
-    read(connection.call_up_to(&request(group_id, None, version), version).await?, &TopicNames::new())
+    let response = connection.call_up_to(&request(group_id, None, version), version).await?;
+    read(response, &TopicNames::new())
 }
 
 /// Returns the offsets at which a member continues.
@@ -52,14 +53,16 @@ pub(super) async fn fetch_as(
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let version =
-        connection.version::<OffsetFetchRequest>(if identity.is_by_epoch { i16::MAX } else { BY_NAME_MAX })?;
+    let version_max = if identity.is_by_epoch { i16::MAX } else { BY_NAME_MAX };
+    let version = connection.version::<OffsetFetchRequest>(version_max)?;
     let mut request = request(group_id, Some(partitions), version);
     request.require_stable = version >= STABLE_FROM;
     if identity.is_by_epoch {
         add_member(&mut request, &identity, names);
     }
-    read(connection.call_up_to(&request, version).await?, names)
+
+    let response = connection.call_up_to(&request, version).await?;
+    read(response, names)
 }
 
 /// The coordinator checks the epoch, so that a member does not get the offset of a partition that now belongs to
@@ -83,6 +86,7 @@ fn request(group_id: &str, partitions: Option<&[TopicPartition]>, version: i16) 
         }
         topics
     });
+
     if version < GROUPS_FROM {
         let topic = |(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes };
         return OffsetFetchRequest {
@@ -91,6 +95,7 @@ fn request(group_id: &str, partitions: Option<&[TopicPartition]>, version: i16) 
             ..OffsetFetchRequest::default()
         };
     }
+
     let topic = |(name, partition_indexes)| OffsetFetchRequestTopics {
         name,
         partition_indexes,
@@ -109,22 +114,29 @@ fn read(
     names: &TopicNames,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
     check(response.error_code, None)?;
+
     let mut offsets = BTreeMap::new();
+    // The versions before `GROUPS_FROM` fill `topics`, and the later ones fill `groups`.
     for topic in response.topics {
-        for it in topic.partitions {
-            check(it.error_code, None)?;
-            let committed = known(it.committed_offset, it.committed_leader_epoch, it.metadata.as_deref());
-            offsets.extend(committed.map(|offset| ((topic.name.clone(), it.partition_index), offset)));
+        for partition in topic.partitions {
+            check(partition.error_code, None)?;
+            let metadata = partition.metadata.as_deref();
+            if let Some(offset) = known(partition.committed_offset, partition.committed_leader_epoch, metadata) {
+                offsets.insert((topic.name.clone(), partition.partition_index), offset);
+            }
         }
     }
+
     for group in response.groups {
         check(group.error_code, None)?;
         for topic in group.topics {
             let name = name_of(topic.name, topic.topic_id, names);
-            for it in topic.partitions {
-                check(it.error_code, None)?;
-                let committed = known(it.committed_offset, it.committed_leader_epoch, it.metadata.as_deref());
-                offsets.extend(committed.map(|offset| ((name.clone(), it.partition_index), offset)));
+            for partition in topic.partitions {
+                check(partition.error_code, None)?;
+                let metadata = partition.metadata.as_deref();
+                if let Some(offset) = known(partition.committed_offset, partition.committed_leader_epoch, metadata) {
+                    offsets.insert((name.clone(), partition.partition_index), offset);
+                }
             }
         }
     }
@@ -138,8 +150,12 @@ fn name_of(name: String, id: Uuid, names: &TopicNames) -> String {
 
 /// Converts the fields of a partition. The value -1 stands for none.
 fn known(offset: i64, leader_epoch: i32, metadata: Option<&str>) -> Option<CommittedOffset> {
+    if offset < 0 {
+        return None;
+    }
+
     // confluent-kafka ends even an empty text with NUL.
     let has_metadata = metadata.is_some_and(|text| !text.trim_end_matches('\0').is_empty());
     let leader_epoch = (leader_epoch >= 0).then_some(leader_epoch);
-    (offset >= 0).then_some(CommittedOffset { offset, leader_epoch, has_metadata })
+    Some(CommittedOffset { offset, leader_epoch, has_metadata })
 }

@@ -109,6 +109,7 @@ impl ConsumerMember {
             self.name_lookup_due = now + NAME_LOOKUP_INTERVAL;
             return Some(PollStep::LookUpNames(unknown));
         }
+
         let known: BTreeSet<IdPartition> = target.iter().filter(is_known).flat_map(id_partitions).collect();
         let gone: BTreeSet<IdPartition> = self.owned.difference(&known).copied().collect();
         if !gone.is_empty() {
@@ -116,12 +117,16 @@ impl ConsumerMember {
             self.revoking = gone;
             return Some(PollStep::Revoke(partitions));
         }
-        let is_whole = unknown.is_empty();
+
         // Each change ends with an assignment, even an empty one.
         if known == self.owned && self.has_assignment && !self.has_revoked {
-            self.target = self.target.take().filter(|_| !is_whole);
+            // A target with unknown topics stays, so that a later step can assign them.
+            if unknown.is_empty() {
+                self.target = None;
+            }
             return None;
         }
+
         let new = known.difference(&self.owned).copied().collect();
         self.assigning = Some(known);
         Some(PollStep::Assign(named(&new, names)))
@@ -132,24 +137,23 @@ impl ConsumerMember {
         let options = view.options;
         let subscribed = Subscribed::of(view);
         let is_new = self.sent.is_none();
-        let report = |is_other: fn(&Subscribed, &Subscribed) -> bool| {
-            self.sent.as_ref().is_none_or(|sent| is_other(sent, &subscribed))
-        };
+        let has_new_topics = self.sent.as_ref().is_none_or(|sent| sent.topics != subscribed.topics);
+        let has_new_regex = self.sent.as_ref().is_none_or(|sent| sent.regex != subscribed.regex);
         let owned = (is_new || self.must_report).then(|| owned_partitions(&self.owned));
+
         let request = ConsumerGroupHeartbeatRequest {
             group_id: options.group_id.clone(),
             member_id: self.member_id.clone(),
             member_epoch: self.epoch,
             instance_id: options.instance_id.clone(),
             rebalance_timeout_ms: if is_new { millis(options.poll_interval_max) } else { -1 },
-            subscribed_topic_names: report(|old, new| old.topics != new.topics).then(|| subscribed.topics.clone()),
-            subscribed_topic_regex: report(|old, new| old.regex != new.regex)
-                .then(|| subscribed.regex.clone())
-                .flatten(),
-            server_assignor: self.remote_assignor.clone().filter(|_| is_new),
+            subscribed_topic_names: has_new_topics.then(|| subscribed.topics.clone()),
+            subscribed_topic_regex: if has_new_regex { subscribed.regex.clone() } else { None },
+            server_assignor: if is_new { self.remote_assignor.clone() } else { None },
             topic_partitions: owned,
             ..ConsumerGroupHeartbeatRequest::default()
         };
+
         self.has_outstanding = true;
         self.is_known = true;
         self.must_report = false;
@@ -158,7 +162,9 @@ impl ConsumerMember {
     }
 
     fn apply(&mut self, response: ConsumerGroupHeartbeatResponse, now: Instant) {
-        self.member_id = response.member_id.unwrap_or_else(|| self.member_id.clone());
+        if let Some(member_id) = response.member_id {
+            self.member_id = member_id;
+        }
         self.epoch = response.member_epoch;
         self.due = now + Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
         if let Some(assignment) = response.assignment {
@@ -170,10 +176,10 @@ impl ConsumerMember {
     fn refused(&mut self, error: ClientError) -> ClientError {
         self.is_known = self.epoch != JOINS;
         let is_unknown = matches!(error, ClientError::UnsupportedApi(_));
-        match is_unknown || error.code() == Some(ErrorCode::UnsupportedVersion) {
-            true => ClientError::NoConsumerProtocol,
-            false => error,
+        if is_unknown || error.code() == Some(ErrorCode::UnsupportedVersion) {
+            return ClientError::NoConsumerProtocol;
         }
+        error
     }
 
     /// Leaves the group. Other members may have its partitions now. The next heartbeat joins again.
@@ -218,6 +224,7 @@ impl Member for ConsumerMember {
         if self.has_outstanding {
             return Ok(PollStep::Wait(None));
         }
+
         // Send due heartbeats first: a step that cannot complete must not block a new assignment from the coordinator.
         let is_overdue = self.sent.is_none() || self.due <= now;
         if self.epoch > JOINS && is_overdue && self.retry_at <= now {
@@ -226,13 +233,17 @@ impl Member for ConsumerMember {
         if let Some(step) = self.reconcile(names, now) {
             return Ok(step);
         }
+
         let has_news = self.must_report || self.sent.as_ref() != Some(&Subscribed::of(view));
         if self.retry_at <= now && (has_news || self.due <= now) {
             return Ok(PollStep::Send(self.heartbeat(view)));
         }
-        let due = if has_news { self.retry_at } else { self.due.max(self.retry_at) };
-        let naming = self.target.is_some().then_some(self.name_lookup_due);
-        Ok(PollStep::Wait(Some(naming.map_or(due, |naming| due.min(naming)))))
+
+        let mut due = if has_news { self.retry_at } else { self.due.max(self.retry_at) };
+        if self.target.is_some() {
+            due = due.min(self.name_lookup_due);
+        }
+        Ok(PollStep::Wait(Some(due)))
     }
 
     fn background_step(&mut self, view: &View<'_>, now: Instant) -> Result<BackgroundStep, ClientError> {
@@ -253,6 +264,7 @@ impl Member for ConsumerMember {
         if let Err(error) = check(response.error_code, response.error_message.as_deref()) {
             return self.on_request_failed(error, now);
         }
+
         self.has_outstanding = false;
         self.apply(response, now);
         Ok(())
@@ -301,8 +313,10 @@ impl Member for ConsumerMember {
     }
 
     fn identity(&self) -> Option<Identity> {
-        let identity = Identity { member_id: self.member_id.clone(), epoch: self.epoch, is_by_epoch: true };
-        self.needs_heartbeats().then_some(identity)
+        if !self.needs_heartbeats() {
+            return None;
+        }
+        Some(Identity { member_id: self.member_id.clone(), epoch: self.epoch, is_by_epoch: true })
     }
 
     fn is_stable(&self) -> bool {
@@ -314,6 +328,10 @@ impl Member for ConsumerMember {
     }
 
     fn leave_request(&self, options: &GroupOptions) -> Option<MemberRequest> {
+        if !self.is_known {
+            return None;
+        }
+
         let member_epoch = if options.instance_id.is_some() { LEAVES_FOR_NOW } else { LEAVES };
         let request = ConsumerGroupHeartbeatRequest {
             group_id: options.group_id.clone(),
@@ -322,7 +340,7 @@ impl Member for ConsumerMember {
             instance_id: options.instance_id.clone(),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        self.is_known.then_some(MemberRequest::ConsumerHeartbeat(request))
+        Some(MemberRequest::ConsumerHeartbeat(request))
     }
 
     fn leave_group(&mut self) {

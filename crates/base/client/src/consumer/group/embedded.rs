@@ -66,9 +66,13 @@ pub(super) fn decode_subscription(
         Assignor::Range | Assignor::RoundRobin => None,
         Assignor::Sticky => subscription.user_data.as_ref().map(PreviousAssignment::decode).transpose()?,
         Assignor::CooperativeSticky => {
-            let by_data = || subscription.user_data.as_ref().and_then(|data| data.first_chunk().copied());
-            let of_old = || by_data().map_or(-1, i32::from_be_bytes);
-            let generation = if subscription.generation_id >= 0 { subscription.generation_id } else { of_old() };
+            let generation = if subscription.generation_id >= 0 {
+                subscription.generation_id
+            } else {
+                // An old member has its generation in `user_data`.
+                let bytes = subscription.user_data.as_ref().and_then(|data| data.first_chunk().copied());
+                bytes.map_or(-1, i32::from_be_bytes)
+            };
             let partitions =
                 subscription.owned_partitions.into_iter().flat_map(|it| topic_partitions(it.topic, it.partitions));
             Some(PreviousAssignment { partitions: partitions.collect(), generation })

@@ -134,8 +134,8 @@ impl Shared {
     fn end_poll(&self, now: Instant) {
         let mut state = self.state();
         state.polled.poll_ended(now);
-        let out = now.checked_add(self.options.poll_interval_max);
-        if out.is_some_and(|out| state.next_check.is_none_or(|next_check| out < next_check)) {
+        let Some(poll_deadline) = now.checked_add(self.options.poll_interval_max) else { return };
+        if state.next_check.is_none_or(|next_check| poll_deadline < next_check) {
             self.changed.notify_one();
         }
     }
@@ -154,6 +154,7 @@ impl Shared {
         if response.as_ref().is_err_and(is_gone) {
             state.coordinator = None;
         }
+
         state.polled.on_response(response, &self.options, Instant::now(), retry_at);
         self.response_received.notify_one();
     }
@@ -199,13 +200,15 @@ impl HeartbeatTask {
     /// Starts the task if it is not running.
     pub(super) fn start(&mut self, shared: &Arc<Shared>, cluster: &Cluster) {
         while self.task.try_join_next().is_some() {}
-        if self.task.is_empty() {
-            shared.abandon();
-            let (requests, queue) = mpsc::unbounded_channel();
-            self.requests = requests;
-            let task = HeartbeatLoop { shared: shared.clone(), queue, cluster: cluster.share_connections() };
-            self.task.spawn(task.run());
+        if !self.task.is_empty() {
+            return;
         }
+
+        shared.abandon();
+        let (requests, queue) = mpsc::unbounded_channel();
+        self.requests = requests;
+        let task = HeartbeatLoop { shared: shared.clone(), queue, cluster: cluster.share_connections() };
+        self.task.spawn(task.run());
     }
 
     /// Queues a request of the member for the coordinator.
@@ -280,6 +283,7 @@ impl HeartbeatLoop {
         if let Some(connection) = self.shared.coordinator() {
             return Ok(connection);
         }
+
         let connection = connect_to_coordinator(&mut self.cluster, &self.shared.options.group_id).await?;
         self.shared.set_coordinator(Some(connection.clone()));
         Ok(connection)
@@ -306,6 +310,7 @@ impl HeartbeatLoop {
             self.shared.options.group_id,
             self.shared.options.poll_interval_max.as_millis()
         );
+
         let Some(leave_request) = leave_request else { return };
         if let Err(error) = self.exchange(leave_request).await {
             tracing::debug!(%error, "cannot tell the coordinator that this member leaves");

@@ -86,7 +86,7 @@ pub(super) trait Member: fmt::Debug + Send + Sync {
         now: Instant,
     ) -> Result<(), ClientError>;
 
-    /// Handles a failed request, which may be retried at `again`. Returns errors that do not concern the membership.
+    /// Handles a failed request, which may be retried at `retry_at`. Returns errors that do not concern the membership.
     fn on_request_failed(&mut self, error: ClientError, retry_at: Instant) -> Result<(), ClientError>;
 
     /// Handles the error of a commit or an offset lookup. Returns errors that do not concern the membership.

@@ -46,19 +46,22 @@ impl PolledMember {
 
     /// Returns the next step that does not need the caller.
     pub(super) fn background_step(&mut self, view: &View<'_>, now: Instant) -> BackgroundStep {
-        let out = self.busy_since.and_then(|since| since.checked_add(view.options.poll_interval_max));
-        let out = out.filter(|_| self.member.needs_heartbeats());
-        if out.is_some_and(|out| out <= now) {
+        let poll_deadline = match self.busy_since {
+            Some(since) if self.member.needs_heartbeats() => since.checked_add(view.options.poll_interval_max),
+            _ => None,
+        };
+        if poll_deadline.is_some_and(|deadline| deadline <= now) {
             return BackgroundStep::Leave(self.leave(view.options));
         }
+
         let next =
             if self.error.is_some() { Ok(BackgroundStep::Wait(None)) } else { self.member.background_step(view, now) };
         match next {
-            Ok(BackgroundStep::Wait(until)) => BackgroundStep::Wait(until.into_iter().chain(out).min()),
+            Ok(BackgroundStep::Wait(until)) => BackgroundStep::Wait(until.into_iter().chain(poll_deadline).min()),
             Ok(next) => next,
             Err(error) => {
                 self.fail(error);
-                BackgroundStep::Wait(out)
+                BackgroundStep::Wait(poll_deadline)
             }
         }
     }
@@ -69,7 +72,7 @@ impl PolledMember {
         leave_request
     }
 
-    /// Passes a response or an error to the member. It may retry at `again`.
+    /// Passes a response or an error to the member. It may retry at `retry_at`.
     pub(super) fn on_response(
         &mut self,
         response: Result<MemberResponse, ClientError>,

@@ -50,10 +50,11 @@ impl Acknowledgements {
     pub(super) fn add(&mut self, record: &ConsumerRecord, kind: AcknowledgeType) {
         let offset = record.offset;
         self.by_first_offset.insert(offset, AcknowledgedRange { offsets: offset..=offset, kind: Some(kind) });
-        match kind {
-            AcknowledgeType::Renew => self.renewing.insert(offset, record.clone()),
-            _ => self.renewing.remove(&offset),
-        };
+        if kind == AcknowledgeType::Renew {
+            self.renewing.insert(offset, record.clone());
+        } else {
+            self.renewing.remove(&offset);
+        }
     }
 
     pub(super) fn add_gap(&mut self, offsets: RangeInclusive<i64>) {

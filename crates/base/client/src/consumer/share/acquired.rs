@@ -26,6 +26,7 @@ impl Acquired {
         ranges.retain(|range| (0..=range.last_offset).contains(&range.first_offset));
         ranges.sort_by_key(|range| range.first_offset);
         let from = ranges.first()?.first_offset;
+
         // The leader applies the isolation level of the group: it does not acquire aborted records.
         let fetched = Fetched::new(tp, from, false, PartitionData { records, ..PartitionData::default() });
         Some(Acquired { fetched, ranges: ranges.into() })
@@ -47,8 +48,10 @@ impl Acquired {
         let mut batch = Vec::new();
         let mut gaps = Vec::new();
         if !self.fetched.take_batch(&mut batch)? {
+            // No batch remains, so the other acquired offsets are gaps.
             return Ok(self.ranges.drain(..).map(|range| range.first_offset..=range.last_offset).collect());
         }
+
         for record in batch {
             if let Some(count) = self.advance_to(record.offset, &mut gaps) {
                 found.push(ConsumerRecord { delivery_count: Some(count), ..record });
@@ -63,9 +66,13 @@ impl Acquired {
         while let Some(passed) = self.ranges.pop_front_if(|range| range.last_offset < offset) {
             gaps.push(passed.first_offset..=passed.last_offset);
         }
+
         let range = self.ranges.front_mut().filter(|range| range.first_offset <= offset)?;
         let count = range.delivery_count;
-        gaps.extend((range.first_offset < offset).then(|| range.first_offset..=offset - 1));
+        if range.first_offset < offset {
+            gaps.push(range.first_offset..=offset - 1);
+        }
+
         if offset < range.last_offset {
             range.first_offset = offset + 1;
         } else {

@@ -56,11 +56,21 @@ impl Deliveries {
     ) -> Result<(), ClientError> {
         let partitions = self.sessions.entry(leader).or_default().on_response(response);
         self.collect_completions();
-        let partitions = partitions.inspect_err(|_| self.restart(leader))?;
-        let results =
-            partitions.into_iter().map(|(partition, data)| self.on_partition(Origin { leader, partition }, data));
+        let partitions = match partitions {
+            Ok(partitions) => partitions,
+            Err(error) => {
+                self.restart(leader);
+                return Err(error);
+            }
+        };
+
+        let mut errors = Vec::new();
+        for (partition, data) in partitions {
+            if let Err(error) = self.on_partition(Origin { leader, partition }, data) {
+                errors.push(error);
+            }
+        }
         // A retriable error must not hide a permanent one.
-        let errors: Vec<ClientError> = results.filter_map(Result::err).collect();
         errors.into_iter().min_by_key(is_temporary).map_or(Ok(()), Err)
     }
 
@@ -69,6 +79,7 @@ impl Deliveries {
         if data.error_code != 0 {
             return Err(ClientError::refused_for(topic, data.error_code.into()));
         }
+
         let tp = (topic.to_string(), origin.partition.1);
         if let Some(acquired) = Acquired::new(tp, data.records, data.acquired_records) {
             // Unread records of the partition are from a former leader, and their locks are gone.
@@ -94,6 +105,7 @@ impl Deliveries {
         if !self.renewed.is_empty() {
             return Ok(std::mem::take(&mut self.renewed));
         }
+
         let mut found = Vec::new();
         while found.len() < count_max
             && let Some((origin, mut acquired)) = self.acquired.pop_front()
@@ -104,6 +116,7 @@ impl Deliveries {
                 // Return the records first. The next delivery reports the error.
                 Err(_) => break,
             };
+
             let session = self.sessions.entry(origin.leader).or_default();
             for gap in gaps {
                 session.unsent(origin.partition).add_gap(gap);

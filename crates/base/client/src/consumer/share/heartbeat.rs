@@ -33,6 +33,7 @@ impl HeartbeatTask {
         let (polled, last_poll) = watch::channel(Instant::now());
         let (assigned, assignment) = watch::channel(BTreeSet::new());
         let (failed, errors) = mpsc::channel(1);
+
         let mut heartbeats =
             HeartbeatLoop { member, cluster, coordinator: None, poll_interval_max, last_poll, assigned, failed };
         let mut task = JoinSet::new();
@@ -56,7 +57,10 @@ impl HeartbeatTask {
     /// # Errors
     /// The coordinator has rejected a heartbeat with an error that is not retriable.
     pub(super) fn assignment(&mut self) -> Result<BTreeSet<IdPartition>, ClientError> {
-        self.errors.try_recv().map_or_else(|_| Ok(self.assignment.borrow_and_update().clone()), Err)
+        if let Ok(error) = self.errors.try_recv() {
+            return Err(error);
+        }
+        Ok(self.assignment.borrow_and_update().clone())
     }
 
     /// Waits for an assignment that differs from the last returned one.
@@ -92,6 +96,7 @@ impl HeartbeatLoop {
                 Err(error) => self.on_error(error).await,
             };
             self.publish_assignment();
+
             sleep(pause.min(self.time_to_poll())).await;
             if self.time_to_poll().is_zero() {
                 self.leave_until_next_poll().await;
@@ -132,6 +137,7 @@ impl HeartbeatLoop {
             self.member.group_id(),
             self.poll_interval_max.as_millis()
         );
+
         if let Err(error) = self.leave().await {
             tracing::debug!(%error, "cannot tell the coordinator that this member leaves");
         }

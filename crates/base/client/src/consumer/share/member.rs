@@ -66,9 +66,10 @@ impl ShareMember {
     /// Returns the next heartbeat.
     pub(super) fn heartbeat(&mut self) -> ShareGroupHeartbeatRequest {
         self.is_known = true;
-        match self.is_subscribed {
-            true => self.short_heartbeat(self.epoch),
-            false => ShareGroupHeartbeatRequest { member_epoch: self.epoch, ..self.full.clone() },
+        if self.is_subscribed {
+            self.short_heartbeat(self.epoch)
+        } else {
+            ShareGroupHeartbeatRequest { member_epoch: self.epoch, ..self.full.clone() }
         }
     }
 
@@ -84,10 +85,17 @@ impl ShareMember {
         &mut self,
         response: Result<ShareGroupHeartbeatResponse, ClientError>,
     ) -> Result<Duration, ClientError> {
-        let response = response.and_then(|it| check(it.error_code, it.error_message.as_deref()).map(|()| it));
+        let response = response.and_then(|response| {
+            check(response.error_code, response.error_message.as_deref())?;
+            Ok(response)
+        });
+
         // The response to a full heartbeat repeats an assignment that may have been lost.
         self.is_subscribed = response.is_ok();
-        response.map(|response| self.apply(response)).or_else(|error| self.on_error(error))
+        match response {
+            Ok(response) => Ok(self.apply(response)),
+            Err(error) => self.on_error(error),
+        }
     }
 
     fn apply(&mut self, response: ShareGroupHeartbeatResponse) -> Duration {
@@ -96,11 +104,13 @@ impl ShareMember {
             let topics = assignment.topic_partitions.iter();
             self.assignment = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
         }
+
         let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)).max(PAUSE_MIN);
         if !self.assignment.is_empty() {
             self.unassigned_for = Some(Duration::ZERO);
             return interval;
         }
+
         let pause = self.unassigned_pause.min(interval);
         self.unassigned_pause = pause * 2;
         self.wait_unassigned(pause);
@@ -108,14 +118,18 @@ impl ShareMember {
     }
 
     fn wait_unassigned(&mut self, pause: Duration) {
-        if self.unassigned_for.take_if(|waited| *waited >= UNASSIGNED_WARNING).is_some() {
-            tracing::warn!(
-                "The share group `{}` has assigned no partitions yet. Check that the topic exists, and search the brokers' logs for \
-                 `__share_group_state`",
-                self.group_id()
-            );
+        let Some(waited) = self.unassigned_for else { return };
+        if waited < UNASSIGNED_WARNING {
+            self.unassigned_for = Some(waited + pause);
+            return;
         }
-        self.unassigned_for = self.unassigned_for.map(|waited| waited + pause);
+
+        self.unassigned_for = None;
+        tracing::warn!(
+            "The share group `{}` has assigned no partitions yet. Check that the topic exists, and search the brokers' logs for \
+             `__share_group_state`",
+            self.group_id()
+        );
     }
 
     fn on_error(&mut self, error: ClientError) -> Result<Duration, ClientError> {
@@ -126,17 +140,23 @@ impl ShareMember {
             self.reset();
             return Ok(PAUSE_MIN);
         }
+
         self.is_known &= error.is_retriable() || self.epoch != JOINS;
-        match code == Some(ErrorCode::UnsupportedVersion) || matches!(error, ClientError::UnsupportedApi(_)) {
-            true => Err(ClientError::NoShareProtocol),
-            false => Err(error),
+        if code == Some(ErrorCode::UnsupportedVersion) || matches!(error, ClientError::UnsupportedApi(_)) {
+            return Err(ClientError::NoShareProtocol);
         }
+        Err(error)
     }
 
     /// Gives up all partitions. Returns the request to leave, if one is necessary. The next heartbeat joins again.
     pub(super) fn leave(&mut self) -> Option<ShareGroupHeartbeatRequest> {
         self.reset();
-        std::mem::take(&mut self.is_known).then(|| self.short_heartbeat(LEAVES))
+        if !self.is_known {
+            return None;
+        }
+
+        self.is_known = false;
+        Some(self.short_heartbeat(LEAVES))
     }
 
     fn reset(&mut self) {

@@ -43,17 +43,18 @@ impl SessionResponse {
             SessionResponse::Fetch(response) => {
                 check(response.error_code, response.error_message.as_deref())?;
                 for topic in response.responses {
-                    partitions
-                        .extend(topic.partitions.into_iter().map(|it| ((topic.topic_id, it.partition_index), it)));
+                    for data in topic.partitions {
+                        partitions.insert((topic.topic_id, data.partition_index), data);
+                    }
                 }
             }
             SessionResponse::Acknowledge(response) => {
                 check(response.error_code, response.error_message.as_deref())?;
                 for topic in response.responses {
-                    for it in topic.partitions {
-                        let data = partitions.entry((topic.topic_id, it.partition_index)).or_default();
-                        data.acknowledge_error_code = it.error_code;
-                        data.acknowledge_error_message = it.error_message;
+                    for partition in topic.partitions {
+                        let data = partitions.entry((topic.topic_id, partition.partition_index)).or_default();
+                        data.acknowledge_error_code = partition.error_code;
+                        data.acknowledge_error_message = partition.error_message;
                     }
                 }
             }
@@ -133,33 +134,47 @@ impl Session {
         if has_renewals(&self.unsent) || self.unsent.keys().any(|partition| !wanted.contains(partition)) {
             return Some(self.acknowledge(Outstanding::Acknowledge, self.epoch, template));
         }
-        (!wanted.is_empty()).then(|| self.fetch(wanted, template))
+        if wanted.is_empty() {
+            return None;
+        }
+        Some(self.fetch(wanted, template))
     }
 
     /// Returns the last request with the remaining acknowledgements, if the session is open and no request is
     /// outstanding.
     pub(super) fn close(&mut self, template: &ShareFetchRequest) -> Option<SessionRequest> {
-        (self.prepare() && self.epoch != OPENS).then(|| self.acknowledge(Outstanding::Close, CLOSES, template))
+        if !self.prepare() || self.epoch == OPENS {
+            return None;
+        }
+        Some(self.acknowledge(Outstanding::Close, CLOSES, template))
     }
 
     /// Fails the acknowledgements for a lost session. Returns whether a request can follow.
     fn prepare(&mut self) -> bool {
-        if !self.is_busy() && self.epoch == OPENS {
+        if self.is_busy() {
+            return false;
+        }
+
+        if self.epoch == OPENS {
             let unsent = std::mem::take(&mut self.unsent);
             self.complete(unsent, |_| Err(ClientError::refused(ErrorCode::ShareSessionNotFound)));
         }
-        !self.is_busy()
+        true
     }
 
     fn fetch(&mut self, wanted: &BTreeSet<IdPartition>, template: &ShareFetchRequest) -> SessionRequest {
         self.sent = std::mem::take(&mut self.unsent);
         self.outstanding = Some(Outstanding::Fetch);
+
+        // The request lists only the partitions that are new to the session, or have acknowledgements.
         let listed = wanted.iter().filter(|it| !self.partitions.contains(it) || self.sent.contains_key(it));
         let listed = listed.map(|partition| (partition.0, fetch_partition(partition.1, self.sent.get(partition))));
         let topics = by_topic(listed).map(|(topic_id, partitions)| FetchTopic { topic_id, partitions }).collect();
+
         let forgotten = by_topic(self.partitions.difference(wanted).copied());
         let forgotten_topics_data =
             forgotten.map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions }).collect();
+
         self.partitions.clone_from(wanted);
         let share_session_epoch = self.epoch;
         SessionRequest::Fetch(ShareFetchRequest {
@@ -173,6 +188,7 @@ impl Session {
     fn acknowledge(&mut self, kind: Outstanding, epoch: i32, template: &ShareFetchRequest) -> SessionRequest {
         self.sent = std::mem::take(&mut self.unsent);
         self.outstanding = Some(kind);
+
         let listed = self.sent.iter().map(|((topic_id, index), sent)| (*topic_id, acknowledge_partition(*index, sent)));
         SessionRequest::Acknowledge(ShareAcknowledgeRequest {
             group_id: template.group_id.clone(),
@@ -195,6 +211,7 @@ impl Session {
         let kind = self.outstanding.take();
         let partitions = response.and_then(SessionResponse::into_partitions);
         self.complete(sent, |partition| acknowledge_result(&partitions, partition));
+
         if partitions.is_err() || kind == Some(Outstanding::Close) {
             self.restart();
         } else {

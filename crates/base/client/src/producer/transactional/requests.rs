@@ -55,6 +55,7 @@ pub(super) async fn init(
         producer_epoch: identity.map_or(-1, |identity| identity.epoch),
         ..InitProducerIdRequest::default()
     };
+
     let coordinator = (CoordinatorType::Transaction, options.transactional_id.as_str());
     let deadline = cluster.retry_deadline();
     let (_, response) =
@@ -79,6 +80,7 @@ pub(super) async fn add_partitions(
         v3_and_below_topics: by_topic(numbers).into_iter().map(topic).collect(),
         ..AddPartitionsToTxnRequest::default()
     };
+
     let code = |response: &AddPartitionsToTxnResponse| {
         let topics = response.results_by_topic_v3_and_below.iter();
         let partitions = topics.flat_map(|topic| &topic.results_by_partition);
@@ -112,6 +114,7 @@ pub(super) async fn add_group(cluster: &mut Cluster, producer: &Member, group_id
         producer_epoch: producer.identity.epoch,
         group_id: group_id.to_owned(),
     };
+
     let coordinator = (CoordinatorType::Transaction, producer.id.as_str());
     let deadline = cluster.retry_deadline();
     let (_, response) =
@@ -136,6 +139,7 @@ pub(super) async fn commit_offsets(
         group_instance_id: member.instance_id.clone(),
         topics: commit_topics(offsets),
     };
+
     let version_max = if producer.is_implicit { COMMIT_VERSION_IMPLICIT } else { COMMIT_VERSION_EXPLICIT };
     let group = (CoordinatorType::Group, member.group_id.as_str());
     let code = |response: &TxnOffsetCommitResponse| {
@@ -171,12 +175,14 @@ pub(super) async fn end(cluster: &mut Cluster, member: &Member, outcome: Outcome
         producer_epoch: member.identity.epoch,
         committed: outcome == Outcome::Commit,
     };
+
     let version_max = if member.is_implicit { i16::MAX } else { END_VERSION_EXPLICIT };
     let coordinator = (CoordinatorType::Transaction, member.id.as_str());
     let deadline = cluster.retry_deadline();
     let (_, response) =
         cluster.call_coordinator(coordinator, &request, version_max, deadline, |response| response.error_code).await?;
     check_fenced(response.error_code)?;
+
     let id = response.producer_id;
     let epoch = response.producer_epoch;
     let next = Identity { id, epoch, is_transactional: true };
