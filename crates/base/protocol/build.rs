@@ -69,6 +69,7 @@ fn generate(schemas: &Path) -> String {
         .chain(OWN_FILES)
         .map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt")))))
         .collect();
+
     let modules: String = files.iter().map(|(_, messages)| messages::modules(messages)).collect();
     let enums = ENUMS.iter().map(|(file, kind, name, doc, suffix)| {
         let joins = |known: &str| OWN_FILES.contains(&known) && ["messages", "metadata-records"].contains(file);

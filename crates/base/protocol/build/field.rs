@@ -100,6 +100,7 @@ pub fn is_set(field: &Field, message: &Message) -> String {
             _ => format!("self.{name}.as_ref().is_none_or(|value| !value.is_empty())"),
         };
     }
+
     match &field.ty {
         Type::Bool if default == Some("true") => format!("!self.{name}"),
         Type::Bool => format!("self.{name}"),
@@ -143,6 +144,7 @@ pub fn write(field: &Field, flexible: &str) -> (String, bool) {
         (true, Type::Struct(_)) => ("opt_", format!("self.{name}.as_ref()")),
         (true, _) => ("opt_", format!("self.{name}.as_deref()")),
     };
+
     let call = match &field.ty {
         Type::Array(element) if matches!(**element, Type::Struct(_)) => {
             format!("w.{opt}structs({flexible}, v, {value})")

@@ -11,11 +11,13 @@ pub fn modules(messages: &[Message]) -> String {
         text += &format!("/// `{}` and the structs inside it.\npub mod {module} {{\nuse super::*;\n", message.name);
         for def in &message.structs {
             let is_other_message = |other: &Message| other.name == def.name && other.name != message.name;
-            text += &match def.fields.is_empty() && messages.iter().any(is_other_message) {
-                true => format!("pub use super::{};\n", def.name),
-                false => structs::generate(message, def),
-            };
+            if def.fields.is_empty() && messages.iter().any(is_other_message) {
+                text += &format!("pub use super::{};\n", def.name);
+            } else {
+                text += &structs::generate(message, def);
+            }
         }
+
         text += &traits(message);
         text += &format!("}}\npub use {module}::{};\n", message.name);
     }
@@ -33,6 +35,7 @@ fn traits(message: &Message) -> String {
         message.flexible_from,
         throttle_time_methods(message)
     );
+
     match message.kind {
         Kind::Request => {
             let response = response_name(message);
@@ -75,6 +78,7 @@ pub fn keyed_enum(name: &str, doc: &str, suffix: &str, messages: &[&Message]) ->
     let each = |line: &dyn Fn(&str, &Message) -> String| -> String {
         variants.iter().map(|(variant, message)| line(variant, message)).collect()
     };
+
     let text = format!(
         "/// {doc}\n#[derive(Clone, Debug, PartialEq)]\npub enum {name} {{\n{}}}\nimpl {name} {{\n{}{}}}\n{}",
         each(&|variant, message| format!("/// Key {}.\n{variant}({}),\n", message.key.unwrap_or(0), message.name)),

@@ -112,6 +112,7 @@ fn parse_block(block: &str) -> Message {
     let head: Vec<&str> = lines.next().map(|line| line.split_whitespace().collect()).unwrap_or_default();
     let attribute = |name: &str| head.iter().find_map(|word| word.strip_prefix(name));
     let versions = Range::parse(attribute("versions=").unwrap_or_else(|| panic!("no versions in {head:?}")));
+
     let mut message = Message {
         kind: parse_kind(head[0]),
         name: head[1].to_owned(),
@@ -120,6 +121,7 @@ fn parse_block(block: &str) -> Message {
         flexible_from: attribute("flexible=").map(Range::parse).filter(|from| !from.is_empty()).map(|from| from.min),
         structs: vec![StructDef { name: head[1].to_owned(), versions, fields: Vec::new() }],
     };
+
     // The open structs: the indentation of their fields, and their index.
     let mut open = vec![(2, 0)];
     for line in lines {
@@ -150,6 +152,7 @@ fn parse_line(message: &mut Message, open: &mut Vec<(usize, usize)>, line: &str)
         open_struct(message, open, indent, words[1], versions);
         return;
     }
+
     let place = open.last().map(|(_, place)| *place).unwrap_or_else(|| panic!("`{line}` is not in a struct"));
     let field = parse_field(&words);
     let versions = field.versions.intersect(message.structs[place].versions);

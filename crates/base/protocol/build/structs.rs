@@ -18,6 +18,7 @@ pub fn generate(message: &Message, def: &StructDef) -> String {
     if has_secrets(def) {
         text += &debug_without_secrets(def);
     }
+
     let read = decoder(message, def);
     let write = encoder(message, def);
     let errors = errors::visitor(message, def);
@@ -32,6 +33,7 @@ fn definition(message: &Message, def: &StructDef, special: bool) -> String {
         "/// `{}`{title}.\n#[derive({default}Clone, PartialEq{debug})]\npub struct {} {{\n",
         def.name, def.name
     );
+
     for field in &def.fields {
         let name = field::identifier(&field.name);
         let ty = field::rust_type(field);
@@ -53,9 +55,10 @@ fn debug_without_secrets(def: &StructDef) -> String {
     let signature = "fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result";
     let mut text = format!("impl std::fmt::Debug for {0} {{\n{signature} {{\nf.debug_struct(\"{0}\")\n", def.name);
     for field in &def.fields {
-        let shown = match is_secret(def, field) {
-            true => "crate::Secret::default()".to_owned(),
-            false => format!("self.{}", field::identifier(&field.name)),
+        let shown = if is_secret(def, field) {
+            "crate::Secret::default()".to_owned()
+        } else {
+            format!("self.{}", field::identifier(&field.name))
         };
         text += &format!(".field(\"{}\", &{shown})\n", field.name);
     }
@@ -105,10 +108,12 @@ fn decoder(message: &Message, def: &StructDef) -> String {
     let mut text = "fn read(r: &mut Reader, v: i16) -> Result<Self, DecodeError> {\n".to_owned();
     text += &flexible_let(message, flexible);
     text += "let mut m = Self::default();\n";
+
     for field in def.fields.iter().filter(|field| field.tag.is_none() && !present(field, def).is_empty()) {
         text += &guarded(field::condition(field.versions, def.versions), &read_statement(field, def, flexible));
     }
-    text += &guarded(flexible_guard(flexible), &tag_decoder(def, flexible));
+
+    text += &guarded(flexible_guard(flexible), &tag_decoder(def));
     text + "Ok(m)\n}\n"
 }
 
@@ -141,12 +146,12 @@ fn guarded(condition: Option<String>, statements: &str) -> String {
     }
 }
 
-fn tag_decoder(def: &StructDef, flexible: &str) -> String {
+fn tag_decoder(def: &StructDef) -> String {
     let fields = tagged(def);
     if fields.is_empty() {
         return "r.skip_tags()?;\n".to_owned();
     }
-    let _ = flexible;
+
     let mut text = "r.tags(|r, tag| {\nmatch tag {\n".to_owned();
     for field in fields {
         let guard =
@@ -161,10 +166,12 @@ fn encoder(message: &Message, def: &StructDef) -> String {
     let flexible = flexible(message, def);
     let mut text = "fn write(&self, w: &mut Writer, v: i16) -> Result<(), EncodeError> {\n".to_owned();
     text += &flexible_let(message, flexible);
+
     for field in &def.fields {
         let statement = if field.tag.is_some() { String::new() } else { write_statement(field, def, flexible) };
         text += &present_or_default(message, def, field, &statement);
     }
+
     text += &guarded(flexible_guard(flexible), &tag_encoder(message, def));
     text + "Ok(())\n}\n"
 }
@@ -209,17 +216,18 @@ fn tag_encoder(message: &Message, def: &StructDef) -> String {
     if fields.is_empty() {
         return "w.no_tags();\n".to_owned();
     }
+
     let mut text = "let mut tags = Tags::default();\n".to_owned();
     for field in fields {
         let condition =
             field::condition(field.versions, def.versions).map(|text| format!("{text} && ")).unwrap_or_default();
         let (call, fallible) = field::write(field, "true");
         let body = if fallible { call } else { format!("{{ {call}; Ok(()) }}") };
-        let check = match field::null_forbidden(field, def) {
-            Some(_) => panic!("{}: a tagged field must be nullable in all versions or in none", field.name),
-            None => format!("tags.put({}, |w| {body})?;\n", field.tag.unwrap_or_default()),
-        };
-        text += &format!("if {condition}{} {{\n{check}}}\n", field::is_set(field, message));
+        if field::null_forbidden(field, def).is_some() {
+            panic!("{}: a tagged field must be nullable in all versions or in none", field.name);
+        }
+        let put = format!("tags.put({}, |w| {body})?;\n", field.tag.unwrap_or_default());
+        text += &format!("if {condition}{} {{\n{put}}}\n", field::is_set(field, message));
     }
     text + "w.tags(tags);\n"
 }

@@ -10,6 +10,7 @@ pub fn api_keys(table: &str) -> String {
         let name = screaming(row[1]);
         writeln!(text, "    /// `{}`.\n    pub const {name}: ApiKey = ApiKey({});", row[1], row[0]).expect(GROWS);
     }
+
     text += "}\n\nstatic FACTS: &[Facts] = &[\n";
     for row in &rows {
         let (min, max) = if row[2] == "none" { ("0", "-1") } else { (row[2], row[3]) };
@@ -40,6 +41,7 @@ pub fn error_codes(table: &str) -> String {
         let default = if row[0] == "0" { "    #[default]\n" } else { "" };
         writeln!(text, "    /// {}.\n{default}    {} = {},", capitalised(row[3]), camel(row[1]), row[0]).expect(GROWS);
     }
+
     text += "}\n\nstatic FACTS: &[Facts] = &[\n";
     for row in &rows {
         writeln!(

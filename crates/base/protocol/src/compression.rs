@@ -134,11 +134,16 @@ pub(crate) fn compress_like(
     if compression == Compression::Snappy {
         return snappy::compress_like(model, data).map_err(failed);
     }
+
     let wanted_bytes = model.len().max(HARMLESS_BYTES);
     let usual = compress(compression, data)?;
+    if usual.len() <= wanted_bytes {
+        return Ok(usual);
+    }
+
     match compression {
-        _ if usual.len() <= wanted_bytes => Ok(usual),
         Compression::Zstd => zstandard::compress_tightly(data, wanted_bytes).map_err(failed),
+        // `compress` reduces this to the highest level of the codec.
         _ => compress(Compressor { compression, level: Some(i32::MAX) }, data),
     }
 }
@@ -178,7 +183,10 @@ pub fn check_for_java(compression: Compression, data: &[u8]) -> Result<(), Compr
         // Java uses the same Zstandard decoder, and reads all gzip data that this crate reads.
         Compression::None | Compression::Gzip | Compression::Zstd => None,
     };
-    reason.map_or(Ok(()), |reason| Err(CompressionError::NotForJava { compression, reason }))
+    match reason {
+        Some(reason) => Err(CompressionError::NotForJava { compression, reason }),
+        None => Ok(()),
+    }
 }
 
 /// Returns a streaming decoder. It keeps only a block or a window, which a hostile producer can make as large as
@@ -257,6 +265,7 @@ fn read_capped(mut decoder: impl Read, max_bytes: usize) -> Result<Vec<u8>, Fail
             output.reserve_exact(target - filled);
             output.resize(target, 0);
         }
+
         match decoder.read(&mut output[filled..]) {
             Ok(0) => break,
             Ok(read) => filled += read,
@@ -267,6 +276,7 @@ fn read_capped(mut decoder: impl Read, max_bytes: usize) -> Result<Vec<u8>, Fail
             return Err(Failure::TooLarge);
         }
     }
+
     output.truncate(filled);
     Ok(output)
 }

@@ -18,6 +18,7 @@ pub fn encode(record: &MetadataRecord, version: i16) -> Result<Bytes, EncodeErro
     let unsigned = |number: i16| {
         u32::try_from(number).map_err(|_| EncodeError::UnsupportedVersion { name: record.name(), version })
     };
+
     let mut writer = Writer::new();
     writer.uvarint(FRAME_VERSION);
     writer.uvarint(unsigned(record.key())?);
@@ -40,6 +41,7 @@ pub fn decode(value: &Bytes) -> Result<MetadataRecord, DecodeError> {
         let version = i16::try_from(frame_version).unwrap_or(i16::MAX);
         return Err(DecodeError::UnsupportedVersion { name: "the frame of metadata records", version });
     }
+
     let key = number(reader.uvarint()?)?;
     let version = number(reader.uvarint()?)?;
     let record = MetadataRecord::decode(key, &mut reader, version)?;

@@ -90,8 +90,10 @@ impl Reader {
     pub fn estimate<M: Message>(&self, version: i16, weights: Weights, bytes_max: usize) -> Option<usize> {
         let counting = Some(Counting { weights, name_bytes: 0 });
         let mut reader = Reader { buf: self.buf.clone(), budget: bytes_max, counting };
-        let is_too_large = matches!(M::decode(&mut reader, version), Err(DecodeError::BudgetExceeded));
-        (!is_too_large).then_some(bytes_max - reader.budget)
+        match M::decode(&mut reader, version) {
+            Err(DecodeError::BudgetExceeded) => None,
+            _ => Some(bytes_max - reader.budget),
+        }
     }
 
     /// Returns the number of remaining bytes.
@@ -209,17 +211,20 @@ impl Reader {
             return Err(DecodeError::InvalidLength(len as i64));
         }
         self.need(len)?;
+
         let text = String::from_utf8_lossy(&self.buf[..len]);
         // Three bytes replace each invalid one.
         let text_len = text.len();
         if text_len > STRING_LEN_MAX {
             return Err(DecodeError::InvalidString(text_len));
         }
+
         let text = if self.counting.is_some() { String::new() } else { text.into_owned() };
         self.charge(text_len * STRING_COPIES)?;
         if let Some(counting) = &mut self.counting {
             counting.name_bytes += text_len;
         }
+
         self.buf.advance(len);
         Ok(Some(text))
     }
@@ -299,6 +304,7 @@ impl Reader {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;
             self.need(size)?;
+
             let before = self.remaining();
             if !field(self, tag)? {
                 self.skip(size)?;
@@ -335,10 +341,14 @@ impl Reader {
         let Some(count) = self.len(flexible)? else { return Ok(None) };
         // Each element has at least one byte.
         self.need(count)?;
+
         let counting = self.counting;
-        self.charge(count.saturating_mul(counting.map_or(size_of::<T>(), Counting::element_bytes::<T>)))?;
+        let element_bytes = counting.map_or(size_of::<T>(), Counting::element_bytes::<T>);
+        self.charge(count.saturating_mul(element_bytes))?;
+
         let mut elements = Vec::with_capacity(if counting.is_some() { 0 } else { count });
         for _ in 0..count {
+            // Each element starts from the same state, so that the strings of one do not count for the next.
             self.counting = counting.map(Counting::inside_array);
             let element = read(self)?;
             if counting.is_none() {

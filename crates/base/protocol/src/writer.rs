@@ -93,6 +93,7 @@ impl Writer {
         if self.chunks.is_empty() {
             return self.buf.freeze();
         }
+
         self.cut();
         let mut whole = BytesMut::with_capacity(self.len_before);
         for chunk in &self.chunks {
@@ -172,6 +173,7 @@ impl Writer {
         if value.len() > STRING_LEN_MAX {
             return Err(EncodeError::TooLong(value.len()));
         }
+
         if flexible {
             self.uvarint(value.len() as u32 + 1);
         } else {
@@ -216,6 +218,7 @@ impl Writer {
             self.null(flexible);
             return Ok(());
         }
+
         self.put_len(flexible, value.len())?;
         match value {
             Records::Null => {}
@@ -240,7 +243,10 @@ impl Writer {
     /// [`EncodeError::TooLong`] if the count or an element is too long. The writer keeps the elements before it.
     pub fn array<T: Put>(&mut self, flexible: bool, values: &[T]) -> Result<(), EncodeError> {
         self.put_len(flexible, values.len())?;
-        values.iter().try_for_each(|value| value.put(self, flexible))
+        for value in values {
+            value.put(self, flexible)?;
+        }
+        Ok(())
     }
 
     /// Writes a nullable array of values.
@@ -255,7 +261,10 @@ impl Writer {
     /// Writes an array of structs.
     pub(crate) fn structs<T: Struct>(&mut self, flexible: bool, version: i16, values: &[T]) -> Result<(), EncodeError> {
         self.put_len(flexible, values.len())?;
-        values.iter().try_for_each(|value| value.write(self, version))
+        for value in values {
+            value.write(self, version)?;
+        }
+        Ok(())
     }
 
     /// Writes a nullable array of structs.
@@ -320,6 +329,7 @@ impl Writer {
             self.raw(bytes);
             return;
         }
+
         self.cut();
         self.len_before += bytes.len();
         self.chunks.push(Chunk::Shared(bytes.clone()));
@@ -361,6 +371,7 @@ impl Tags {
         let mut body = Writer::new();
         value(&mut body)?;
         let body = body.into_bytes();
+
         self.count += 1;
         self.fields.uvarint(tag);
         self.fields.uvarint(u32::try_from(body.len()).map_err(|_| EncodeError::TooLong(body.len()))?);

@@ -26,7 +26,8 @@ fn high_compression(data: &[u8], level: u32) -> io::Result<Vec<u8>> {
         .build(Vec::new())?;
     encoder.write_all(data)?;
     let (frame, ended) = encoder.finish();
-    ended.map(|()| frame)
+    ended?;
+    Ok(frame)
 }
 
 fn fast(data: &[u8]) -> io::Result<Vec<u8>> {

@@ -20,6 +20,7 @@ pub(super) fn compress(data: &[u8]) -> io::Result<Vec<u8>> {
     let mut output = MAGIC.to_vec();
     output.extend_from_slice(&VERSION.to_be_bytes());
     output.extend_from_slice(&VERSION.to_be_bytes());
+
     let mut encoder = snap::raw::Encoder::new();
     for block in data.chunks(BLOCK_LEN) {
         let compressed = encoder.compress_vec(block)?;
@@ -52,6 +53,7 @@ pub(super) fn decoder(data: &[u8], block_bytes_max: usize) -> impl Read + '_ {
 /// Java checks the version of every frame except the first.
 pub(super) fn unreadable_in_java(data: &[u8]) -> Option<&'static str> {
     let mut blocks = Blocks::new(data);
+    // The iterator learns the versions of the frames while it passes them.
     blocks.by_ref().for_each(drop);
     blocks.has_old_frame.then_some("a frame after the first has a version below 1")
 }
@@ -75,6 +77,7 @@ impl Read for Decoder<'_> {
                 Failure::TooLarge => io::ErrorKind::FileTooLarge.into(),
             })?;
         }
+
         let read = (&self.block[self.taken..]).read(buf)?;
         self.taken += read;
         Ok(read)
@@ -111,17 +114,14 @@ impl<'a> Blocks<'a> {
         if self.rest.is_empty() {
             return None;
         }
+
         let block = self
             .rest
             .split_first_chunk()
             .and_then(|(len, body)| body.split_at_checked(u32::from_be_bytes(*len) as usize));
-        Some(match block {
-            Some((block, after)) => {
-                self.rest = after;
-                Ok(block)
-            }
-            None => Err(cut_short()),
-        })
+        let Some((block, after)) = block else { return Some(Err(cut_short())) };
+        self.rest = after;
+        Some(Ok(block))
     }
 }
 
@@ -148,10 +148,12 @@ fn append_block(output: &mut Vec<u8>, block: &[u8], max_bytes: usize) -> Result<
     if claimed > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(io::Error::other("the claimed size of a block is too large").into());
     }
+
     let start = output.len();
     if claimed > max_bytes.saturating_sub(start) {
         return Err(Failure::TooLarge);
     }
+
     output.resize(start + claimed, 0);
     let written = snap::raw::Decoder::new().decompress(block, &mut output[start..]).map_err(io::Error::from)?;
     output.truncate(start + written);

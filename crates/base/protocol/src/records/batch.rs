@@ -20,11 +20,13 @@ pub fn verify(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     if batch.len() < size {
         return Err(BatchError::Short { needed: size, remaining: batch.len() });
     }
+
     let checksum = if header.is_legacy() { legacy::checksum } else { checksum };
     let computed = checksum(&batch[..size]);
     if computed != header.crc {
         return Err(BatchError::CorruptCrc { stored: header.crc, computed });
     }
+
     if batch.len() > size {
         return Err(BatchError::TrailingBytes(batch.len() - size));
     }

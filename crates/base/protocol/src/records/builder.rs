@@ -125,12 +125,14 @@ impl BatchBuilder {
     ) {
         assert!(offset > self.header.last_offset(), "offsets must ascend within a batch");
         let delta = i32::try_from(offset - self.header.base_offset).expect("the offset delta fits into 32 bits");
+
         if self.header.records_count == 0 {
             self.header.base_timestamp = timestamp;
         }
         self.header.records_count += 1;
         self.header.last_offset_delta = delta;
         self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
+
         let timestamp_delta = timestamp.wrapping_sub(self.header.base_timestamp);
         let body_len = body_len(timestamp_delta, delta, key, value, headers);
         put_varlong(&mut self.buf, body_len as i64);
@@ -167,6 +169,7 @@ impl BatchBuilder {
 
     /// Returns the maximum number of bytes that such a record adds to a batch before compression.
     pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
+        // The record's length, attributes, timestamp delta, offset delta and number of headers.
         const NUMBERS_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
         NUMBERS_BYTES_MAX + contents_len(key, value, headers)
     }
@@ -192,6 +195,7 @@ impl BatchBuilder {
         // An empty batch uses one offset, so that its header is valid.
         self.header.last_offset_delta = self.header.last_offset_delta.max(0);
         self.header.batch_length = (self.buf.len() - BATCH_OVERHEAD) as i32;
+
         self.buf[..HEADER_BYTES].copy_from_slice(&self.header.to_bytes());
         let crc = checksum(&self.buf);
         self.buf[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());

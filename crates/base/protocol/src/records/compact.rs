@@ -73,10 +73,11 @@ impl KeptRecords {
         if delete_horizon_ms.is_some() {
             header.attributes |= DELETE_HORIZON;
         }
+
         let compression = header.compression()?;
         if compression != Compression::None {
             let is_legacy = BatchHeader::parse(original)?.is_legacy();
-            let model = original.get(HEADER_BYTES..).filter(|_| !is_legacy);
+            let model = if is_legacy { None } else { original.get(HEADER_BYTES..) };
             records = compress_like(compression, model, &records)?;
         }
         Ok(assemble(header, &records))
@@ -137,6 +138,7 @@ fn assemble(header: BatchHeader, records: &[u8]) -> Bytes {
     let mut batch = Vec::with_capacity(size);
     batch.extend_from_slice(&header.to_bytes());
     batch.extend_from_slice(records);
+
     let crc = checksum(&batch);
     batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
     batch.into()
@@ -150,11 +152,13 @@ fn rebase(header: &BatchHeader, mut records: &[u8], base_timestamp: i64, out: &m
         let len = cursor.varint()?;
         let mut record = Cursor(cursor.sized(len)?);
         records = cursor.0;
+
         body.clear();
         body.push(record.byte()?);
         let timestamp = header.timestamp_at(record.varlong()?);
         put_varlong(&mut body, timestamp.wrapping_sub(base_timestamp));
         body.extend_from_slice(record.0);
+
         put_varint(out, body.len() as i32);
         out.extend_from_slice(&body);
     }

@@ -180,16 +180,19 @@ pub fn read_end_txn(batch: &[u8]) -> Result<Option<EndTxn>, BatchError> {
     if !header.is_control() || !header.has_producer_id() {
         return Ok(None);
     }
+
     let Some(record) = RecordRefs::new(header.records_count, &batch[HEADER_BYTES..]).next() else {
         return Ok(None);
     };
     let record = record?;
+
     let kind = record.key.and_then(|key| ControlType::of_key(key).ok()).flatten();
     let committed = match kind {
         Some(ControlType::Commit) => true,
         Some(ControlType::Abort) => false,
         _ => return Ok(None),
     };
+
     let Some(&[_, _, a, b, c, d]) = record.value.and_then(|value| value.first_chunk()) else {
         return Err(BatchError::InvalidRecord("the transaction marker is too short"));
     };

@@ -24,10 +24,12 @@ pub fn set_max_timestamp(batch: &mut [u8], timestamp_type: TimestampType, max_ti
         TimestampType::CreateTime => i16::from_be_bytes(before) & !LOG_APPEND_TIME,
         TimestampType::LogAppendTime => i16::from_be_bytes(before) | LOG_APPEND_TIME,
     };
+
     let timestamp = &mut batch[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8];
     if before == attributes.to_be_bytes() && timestamp == max_timestamp.to_be_bytes() {
         return;
     }
+
     timestamp.copy_from_slice(&max_timestamp.to_be_bytes());
     batch[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&attributes.to_be_bytes());
     let crc = checksum(batch);

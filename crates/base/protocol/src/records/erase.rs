@@ -100,8 +100,12 @@ impl ErasedRecords {
 
     /// Returns the first offset from this one on that can have an erased record.
     pub fn next_from(&self, offset: i64) -> Option<i64> {
-        let named = || sorted_from(&self.records, (offset, i64::MIN, i32::MIN)).next().map(|(offset, ..)| *offset);
-        Some(offset.max(0)).filter(|offset| *offset < self.keys_end).or_else(named)
+        // An entry with a key hash can match at each offset up to its own.
+        let first = offset.max(0);
+        if first < self.keys_end {
+            return Some(first);
+        }
+        sorted_from(&self.records, (offset, i64::MIN, i32::MIN)).next().map(|(offset, ..)| *offset)
     }
 
     /// Returns whether one of these offsets can have an erased record.
@@ -112,24 +116,34 @@ impl ErasedRecords {
     /// Returns whether a record is erased. `leader_epoch` is that of its batch, or `None` for a row of a table, which
     /// matches any epoch.
     pub fn contains(&self, offset: i64, leader_epoch: Option<i32>, timestamp: i64, key: Option<&[u8]>) -> bool {
-        let is_erased_key = |key| self.has_hash(key_hash(self.topic_id, key), offset, leader_epoch);
         let mut named = sorted_from(&self.records, (offset, timestamp, i32::MIN))
-            .take_while(|it| **it <= (offset, timestamp, i32::MAX));
-        named.any(|(.., epoch)| *epoch == NO_LEADER_EPOCH || leader_epoch.is_none_or(|own| own == *epoch))
-            || (offset < self.keys_end && key.is_some_and(is_erased_key))
+            .take_while(|entry| **entry <= (offset, timestamp, i32::MAX));
+        if named.any(|(.., epoch)| *epoch == NO_LEADER_EPOCH || leader_epoch.is_none_or(|own| own == *epoch)) {
+            return true;
+        }
+
+        offset < self.keys_end
+            && key.is_some_and(|key| self.has_hash(key_hash(self.topic_id, key), offset, leader_epoch))
     }
 
     fn has_hash(&self, hash: Uuid, offset: i64, leader_epoch: Option<i32>) -> bool {
         let mut later = sorted_from(&self.keys, (hash, offset, i32::MIN)).take_while(|(other, ..)| *other == hash);
+        // `None` is less than each `Some`, so a row of a table matches any epoch.
         later.any(|(.., last_epoch)| leader_epoch <= Some(*last_epoch))
     }
 
     /// Returns whether a record can have an erased key in a spelling that the selection has not seen.
     fn contains_unseen(&self, offset: i64, leader_epoch: Option<i32>, key: Option<&[u8]>) -> bool {
-        let Some(key) = key.filter(|_| offset < self.unseen_end) else { return false };
-        let is_erased = |hash| self.has_hash(hash, offset, leader_epoch);
-        let wildcard = || self.wildcard.and_then(|wildcard| wildcard(key));
-        is_erased(ALL_KEYS) || wildcard().is_some_and(|it| is_erased(key_hash(self.topic_id, &it)))
+        let Some(key) = key else { return false };
+        if offset >= self.unseen_end {
+            return false;
+        }
+        if self.has_hash(ALL_KEYS, offset, leader_epoch) {
+            return true;
+        }
+
+        let Some(wildcard) = self.wildcard.and_then(|wildcard| wildcard(key)) else { return false };
+        self.has_hash(key_hash(self.topic_id, &wildcard), offset, leader_epoch)
     }
 
     /// Returns one whole batch without its erased records, or `None` if it has none. Never changes a transaction
@@ -156,12 +170,20 @@ impl ErasedRecords {
         let header = BatchHeader::parse(batch)?;
         // A compressed message of an old format does not show where it starts.
         let start = if header.is_legacy() { 0 } else { header.base_offset };
-        if !self.overlaps(start..header.next_offset()) || verify(batch)?.is_control() || header.records_count == 0 {
+        if !self.overlaps(start..header.next_offset()) {
             return Ok(None);
         }
+
+        // A rebuilt batch gets a new checksum, which would hide earlier damage.
+        verify(batch)?;
+        if header.is_control() || header.records_count == 0 {
+            return Ok(None);
+        }
+
         let (header, payload) = open_batch(&header, batch, decompressed_bytes_max)?;
         let stored_epoch = Some(header.partition_leader_epoch);
         let true_epoch = true_epoch(&header);
+
         let mut kept = KeptRecords::default();
         for placed in records_with_ranges(header.records_count, &payload) {
             let (place, record) = placed?;
@@ -170,10 +192,12 @@ impl ErasedRecords {
             let matches = |epoch| {
                 self.contains(offset, epoch, timestamp, record.key) || self.contains_unseen(offset, epoch, record.key)
             };
-            if !(matches(stored_epoch) || (true_epoch != stored_epoch && matches(true_epoch))) {
+            let is_erased = matches(stored_epoch) || (true_epoch != stored_epoch && matches(true_epoch));
+            if !is_erased {
                 kept.add(place, timestamp);
             }
         }
+
         match kept.count() {
             count if count == header.records_count => Ok(None),
             0 => Ok(Some(erased_batch(&header))),

@@ -86,6 +86,7 @@ impl BatchHeader {
         if magic != MAGIC {
             return Err(BatchError::UnsupportedMagic(magic));
         }
+
         let header = BatchHeader::read(bytes.first_chunk().ok_or(short(HEADER_BYTES))?);
         if header.batch_length < (HEADER_BYTES - BATCH_OVERHEAD) as i32 {
             return Err(BatchError::InvalidLength(header.batch_length));
@@ -141,10 +142,12 @@ impl BatchHeader {
     /// only its last offset, so it starts at the log end offset.
     pub fn following(self, log_end_offset: i64) -> BatchHeader {
         let is_wrapper = self.is_legacy() && self.attributes & COMPRESSION_MASK != 0;
+        if !is_wrapper {
+            return self;
+        }
+
         match self.base_offset.checked_sub(log_end_offset).map(i32::try_from) {
-            Some(Ok(last_offset_delta @ 0..)) if is_wrapper => {
-                BatchHeader { base_offset: log_end_offset, last_offset_delta, ..self }
-            }
+            Some(Ok(last_offset_delta @ 0..)) => BatchHeader { base_offset: log_end_offset, last_offset_delta, ..self },
             _ => self,
         }
     }
@@ -215,6 +218,7 @@ impl BatchHeader {
         if self.is_legacy() {
             return Ok(());
         }
+
         let payload_bytes = self.size_in_bytes() - HEADER_BYTES;
         let count = i64::from(self.records_count);
         let within_offsets = self.last_offset_delta >= 0
@@ -225,6 +229,7 @@ impl BatchHeader {
         if within_offsets && within_bytes {
             return Ok(());
         }
+
         let records_count = self.records_count;
         let last_offset_delta = self.last_offset_delta;
         Err(BatchError::InvalidCount { records_count, last_offset_delta, payload_bytes })

@@ -65,6 +65,7 @@ impl Cursor<'_> {
             0 => (NO_TIMESTAMP, COMPRESSION_MASK),
             _ => (i64::from_be_bytes(self.array().ok()?), COMPRESSION_MASK | LOG_APPEND_TIME),
         };
+
         Some(BatchHeader {
             base_offset: i64::from_be_bytes(offset),
             batch_length: i32::from_be_bytes(length),
@@ -119,9 +120,11 @@ impl<'a> Message<'a> {
         if !is_legacy(header.magic) {
             return Err(BatchError::UnsupportedMagic(header.magic));
         }
+
         let size = header.size_in_bytes();
         let short = BatchError::Short { needed: size, remaining: bytes.len() };
         let (message, rest) = bytes.split_at_checked(size).ok_or(short)?;
+
         let mut cursor = Cursor(&message[HEADER_BYTES_MIN + timestamp_bytes(header.magic)..]);
         let key = nullable(&mut cursor)?;
         let value = nullable(&mut cursor)?;
@@ -157,6 +160,7 @@ fn with_lz4_header_checksum(frame: &[u8]) -> Cow<'_, [u8]> {
     if checksum_at >= frame.len() {
         return Cow::Borrowed(frame);
     }
+
     let checksum = twox_hash::XxHash32::oneshot(0, &frame[LZ4_MAGIC_BYTES..checksum_at]);
     let mut frame = frame.to_vec();
     frame[checksum_at] = (checksum >> 8) as u8;
@@ -173,6 +177,7 @@ pub(super) fn convert(message: &[u8], decompressed_bytes_max: usize) -> Result<B
         builder.push(&wrapper, 0)?;
         return Ok(builder.finish());
     }
+
     let decompressed = wrapper.decompress(compression, decompressed_bytes_max)?;
     let (first, last) = ends(&decompressed)?;
     let added = match (wrapper.header.magic, wrapper.header.base_offset) {
@@ -180,6 +185,7 @@ pub(super) fn convert(message: &[u8], decompressed_bytes_max: usize) -> Result<B
         (0, _) | (_, 0) => 0,
         (_, offset) => offset.checked_sub(last).filter(|added| *added >= 0).ok_or(OFFSETS)?,
     };
+
     let mut builder = Converted::new(&wrapper.header, first.checked_add(added).ok_or(OFFSETS)?)?;
     for message in Messages(&decompressed) {
         builder.push(&message?, added)?;
@@ -269,6 +275,7 @@ impl Converted {
         if offset < self.builder.next_offset() || !is_close {
             return Err(OFFSETS);
         }
+
         let timestamp = self.append_time.unwrap_or(message.header.max_timestamp);
         self.builder.push_at(offset, timestamp, message.key, message.value, &[]);
         Ok(())

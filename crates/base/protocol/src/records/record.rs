@@ -82,6 +82,7 @@ impl<'a> RecordRef<'a> {
         if self.headers_count < 0 {
             return Err(BatchError::InvalidRecord("its header count is negative"));
         }
+
         let mut headers = self.headers();
         for header in headers.by_ref() {
             header?;
@@ -149,8 +150,9 @@ impl<'a> Iterator for RecordRefs<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         if self.left <= 0 {
             let rest = std::mem::take(&mut self.cursor.0);
-            return (!rest.is_empty()).then_some(Err(TOO_FEW));
+            return if rest.is_empty() { None } else { Some(Err(TOO_FEW)) };
         }
+
         let item = RecordRef::read(&mut self.cursor);
         if item.is_ok() {
             self.left -= 1;
@@ -194,9 +196,11 @@ pub fn records(batch: &Bytes, decompressed_bytes_max: usize) -> Result<RecordIte
     if batch.len() < size {
         return Err(BatchError::Short { needed: size, remaining: batch.len() });
     }
+
     if header.is_legacy() {
         return records(&legacy::convert(&batch[..size], decompressed_bytes_max)?, decompressed_bytes_max);
     }
+
     let payload = batch.slice(HEADER_BYTES..size);
     let payload = match header.compression()? {
         Compression::None => payload,
@@ -224,14 +228,13 @@ pub fn open_batch<'a>(
         opened.attributes |= i16::from(compression.id());
         return Ok((opened, converted[HEADER_BYTES..].to_vec().into()));
     }
+
     let payload = &batch[HEADER_BYTES..];
-    Ok((
-        *header,
-        match compression {
-            Compression::None => payload.into(),
-            compression => decompress(compression, payload, decompressed_bytes_max)?.into(),
-        },
-    ))
+    let payload: Cow<'a, [u8]> = match compression {
+        Compression::None => payload.into(),
+        compression => decompress(compression, payload, decompressed_bytes_max)?.into(),
+    };
+    Ok((*header, payload))
 }
 
 /// Iterates over the records of a batch with their offsets and timestamps. An error ends the iteration.

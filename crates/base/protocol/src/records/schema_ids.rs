@@ -56,8 +56,10 @@ impl<'a> SchemaCheck<'a> {
     /// Takes the bytes that must start with the ids of the next record.
     #[inline(always)]
     pub(super) fn check(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
-        let is_new =
-            |field: &Option<Field>, bytes| field.as_ref().zip(bytes).is_some_and(|(it, bytes)| !it.remembers(bytes));
+        let is_new = |field: &Option<Field>, bytes: Option<&[u8]>| match (field, bytes) {
+            (Some(field), Some(bytes)) => !field.remembers(bytes),
+            _ => false,
+        };
         if is_new(&self.key, key) || is_new(&self.value, value) {
             self.look_up(key, value);
         }
@@ -66,11 +68,15 @@ impl<'a> SchemaCheck<'a> {
 
     #[cold]
     fn look_up(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
+        if self.faults.len() >= LISTED_MAX {
+            return;
+        }
+
         for (is_key, field, bytes) in [(true, &mut self.key, key), (false, &mut self.value, value)] {
-            if let Some((field, bytes)) = field.as_mut().zip(bytes).filter(|_| self.faults.len() < LISTED_MAX)
-                && let Err(id) = field.look_up(bytes)
-            {
-                return self.faults.push(SchemaFault { batch_index: self.batch_index, is_key, id: id.to_vec() });
+            let (Some(field), Some(bytes)) = (field, bytes) else { continue };
+            if let Err(id) = field.look_up(bytes) {
+                self.faults.push(SchemaFault { batch_index: self.batch_index, is_key, id: id.to_vec() });
+                return;
             }
         }
     }
@@ -86,13 +92,20 @@ impl Field<'_> {
     }
 
     fn look_up<'b>(&mut self, bytes: &'b [u8]) -> Result<(), &'b [u8]> {
-        match (number(bytes), bytes.first_chunk::<17>().filter(|guid| guid[0] == 1)) {
-            (Some(number), _) if (self.accepts)(&bytes[..5]) => self.numbers[number as usize % REMEMBERED] = number,
-            (Some(_), _) => return Err(&bytes[..5]),
-            (_, Some(guid)) if (self.accepts)(guid) => self.guid = Some(*guid),
-            (_, Some(guid)) => return Err(guid),
-            (None, None) => return Err(&[]),
+        if let Some(number) = number(bytes) {
+            let id = &bytes[..5];
+            if !(self.accepts)(id) {
+                return Err(id);
+            }
+            self.numbers[number as usize % REMEMBERED] = number;
+            return Ok(());
         }
+
+        let Some(guid) = bytes.first_chunk::<17>().filter(|guid| guid[0] == 1) else { return Err(&[]) };
+        if !(self.accepts)(guid) {
+            return Err(guid);
+        }
+        self.guid = Some(*guid);
         Ok(())
     }
 }

@@ -50,10 +50,12 @@ impl<'a, 'b, R: Read> RecordStream<'a, 'b, R> {
 
     fn read(&mut self) -> Result<RecordFields, BatchError> {
         let mut buffered = Cursor(self.input.buffer());
+        // The record can continue beyond the buffer. If it is invalid instead, the slow path reports that.
         let Ok(record) = RecordRef::read(&mut buffered) else { return self.read_across_buffers() };
         if let Some(schemas) = &mut self.schemas {
             schemas.check_record(&record);
         }
+
         let fields = RecordFields::of(&record);
         let len = self.input.buffer().len() - buffered.0.len();
         self.input.consume(len);
@@ -64,24 +66,30 @@ impl<'a, 'b, R: Read> RecordStream<'a, 'b, R> {
         let len = Limited { input: &mut self.input, left: usize::MAX }.varint()?;
         let left = usize::try_from(len).map_err(|_| NEGATIVE)?;
         let mut body = Limited { input: &mut self.input, left };
+
         // Record attributes are unused.
         body.byte()?;
         let timestamp_delta = body.varlong()?;
         let offset_delta = body.varint()?;
         let fields = [body.skip_nullable()?, body.skip_nullable()?];
         let [key_bytes, value_bytes] = fields.map(|field| Some(field?.len));
+
         let headers_count = body.varint()?;
         if headers_count < 0 {
             return Err(BatchError::InvalidRecord("its header count is negative"));
         }
+
         let mut ids = fields;
         for _ in 0..headers_count {
             let len = body.varint()?;
-            apply_header(&mut ids, &fields, body.skip(len)?.start(), body.skip_nullable()?);
+            let name = body.skip(len)?;
+            let value = body.skip_nullable()?;
+            apply_header(&mut ids, &fields, name.start(), value);
         }
         if let Some(schemas) = &mut self.schemas {
             schemas.check(ids[0].as_ref().map(Skipped::start), ids[1].as_ref().map(Skipped::start));
         }
+
         match body.left {
             0 => Ok(RecordFields { timestamp_delta, offset_delta, key_bytes, value_bytes, headers_count }),
             _ => Err(BatchError::InvalidRecord("it is shorter than its length field")),
@@ -146,6 +154,7 @@ impl<R: Read> Limited<'_, R> {
             *byte = self.byte()?;
             len -= 1;
         }
+
         self.left = self.left.checked_sub(len).ok_or(CUT)?;
         while len > 0 {
             let there = filled(self.input)?.len().min(len);

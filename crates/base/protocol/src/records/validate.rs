@@ -214,10 +214,13 @@ pub fn validate_with_schemas(
     }
     verify(batch)?;
     validate_header(&header)?;
-    let mut checks = RecordChecks::new(&header, rules, now_ms);
+
     // A batch that Java cannot read would block every Java consumer of the partition.
-    check_for_java(header.compression()?, &batch[HEADER_BYTES..]).map_err(BatchError::from)?;
-    match header.compression()? {
+    let compression = header.compression()?;
+    check_for_java(compression, &batch[HEADER_BYTES..]).map_err(BatchError::from)?;
+
+    let mut checks = RecordChecks::new(&header, rules, now_ms);
+    match compression {
         Compression::None => {
             let records = RecordRefs::new(header.records_count, &batch[HEADER_BYTES..]);
             checks.check_all(records.map(|record| {
@@ -228,9 +231,10 @@ pub fn validate_with_schemas(
                 Ok(RecordFields::of(&record))
             }))?;
         }
-        compression if rules.compacted || rules.open_compressed || schemas.is_some() => {
-            let decoder = decoder(compression, &batch[HEADER_BYTES..], rules.decompressed_bytes_max);
-            checks.check_all(RecordStream::new(header.records_count, decoder.map_err(BatchError::from)?, schemas))?;
+        _ if rules.compacted || rules.open_compressed || schemas.is_some() => {
+            let decoder =
+                decoder(compression, &batch[HEADER_BYTES..], rules.decompressed_bytes_max).map_err(BatchError::from)?;
+            checks.check_all(RecordStream::new(header.records_count, decoder, schemas))?;
         }
         _ => checks.check_header_only(),
     }
@@ -279,6 +283,7 @@ impl<'a> RecordChecks<'a> {
             if record.headers_count as usize > max_bytes / size_of::<super::Header>() {
                 return Err(BatchError::TooLarge { max_bytes });
             }
+
             let timestamp = self.header.timestamp_at(record.timestamp_delta);
             self.max_timestamp = self.max_timestamp.max(timestamp);
             if let Some(fault) = self.fault(&record, index, timestamp) {
@@ -296,6 +301,7 @@ impl<'a> RecordChecks<'a> {
             key_bytes: record.key_bytes.unwrap_or(0),
             value_bytes: record.value_bytes.unwrap_or(0),
         };
+
         if record.offset_delta != index {
             return Some(RecordFault::OffsetNotSequential(outline()));
         }
@@ -309,10 +315,16 @@ impl<'a> RecordChecks<'a> {
         if self.rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let earliest = self.now_ms.saturating_sub(self.rules.timestamp_before_max_ms);
             let latest = self.now_ms.saturating_add(self.rules.timestamp_after_max_ms);
-            let in_range = (earliest..=latest).contains(&timestamp);
-            return (!in_range).then_some(RecordFault::TimestampOutOfRange { timestamp, earliest, latest });
+            if (earliest..=latest).contains(&timestamp) {
+                return None;
+            }
+            return Some(RecordFault::TimestampOutOfRange { timestamp, earliest, latest });
         }
-        (self.header.timestamp_type() == TimestampType::LogAppendTime).then(|| RecordFault::LogAppendTime(record()))
+
+        if self.header.timestamp_type() == TimestampType::LogAppendTime {
+            return Some(RecordFault::LogAppendTime(record()));
+        }
+        None
     }
 
     fn check_header_only(&mut self) {
