@@ -26,10 +26,12 @@ fn main() {
     for file in files {
         println!("cargo::rerun-if-changed={}", schemas.join(file).display());
     }
+
     let [settings, own, docs, client] = files.map(|file| rows(&schemas.join(file)));
     let docs = docs.into_iter().map(doc).collect();
     let mut all: Vec<Vec<String>> = settings.into_iter().chain(own).collect();
     all.sort();
+
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR for build scripts"));
     fs::write(out.join("settings.rs"), generate(&all, docs)).expect("OUT_DIR can be written");
     fs::write(out.join("keys.rs"), keys(&all, &client)).expect("OUT_DIR can be written");
@@ -86,6 +88,7 @@ fn keys(all: &[Vec<String>], client: &[Vec<String>]) -> String {
         let rows = all.iter().filter(|row| row[0] == scope);
         code += &module(scope, variant, rows.map(|row| key(variant, &row[1], &row[2], has_default(row))));
     }
+
     // Each tool has its own defaults, and passes them when it reads a setting.
     let keys = client.iter().map(|row| key("Client", &row[0], &row[1], true));
     let lists = ["supported", "ignored"].map(|support| {
@@ -115,6 +118,7 @@ fn key(scope: &str, name: &str, kind: &str, has_default: bool) -> String {
         "string" | "class" | "password" => "String",
         _ => panic!("{name} has the unknown type {kind}"),
     };
+
     let value = if has_default || kind == "list" { value.to_owned() } else { format!("Option<{value}>") };
     let constant = name.to_uppercase().replace('.', "_");
     format!("/// `{name}`.\npub const {constant}: Key<Of{scope}, {value}> = Key::new({name:?});\n")

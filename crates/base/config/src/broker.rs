@@ -90,6 +90,7 @@ impl BrokerConfig {
     /// are notices; rules for clients that Yeoul does not enforce are errors.
     pub fn new(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
+
         let layers = layers_of(properties);
         let unenforced = [authorization::check(&layers), unenforced::check(&layers)].concat();
         match BrokerConfig::of_stopped_node(properties) {
@@ -104,12 +105,14 @@ impl BrokerConfig {
     /// broker does not support, such as Java classes for policies.
     pub fn of_stopped_node(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {
         zookeeper::check(properties)?;
+
         let layers = layers_of(properties);
         let (errors, mut notices) = file::check(properties, &layers.file);
         let errors = if errors.is_empty() { consistency::check_start(&layers) } else { errors };
         if !errors.is_empty() {
             return Err(errors);
         }
+
         let config = BrokerConfig::read(layers).map_err(|error| vec![error])?;
         notices.extend(config.network.notices());
         notices.extend(file::unused_prefixes(&config.layers));

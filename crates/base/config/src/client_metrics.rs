@@ -69,9 +69,11 @@ impl ClientMetricsConfig {
             return Err(Fault::Request(format!("Unknown client metrics configuration: {name}")));
         }
         for row in settings(Scope::ClientMetrics) {
-            let text = overrides.get(row.name);
-            text.map_or(Ok(()), |text| parse(row, text).map(drop)).map_err(Fault::Config)?;
+            if let Some(text) = overrides.get(row.name) {
+                parse(row, text).map_err(Fault::Config)?;
+            }
         }
+
         Ok(ClientMetricsConfig {
             metrics: own(overrides, METRICS).unwrap_or_default(),
             push_interval_ms: push_interval_ms(overrides)?,
@@ -108,6 +110,7 @@ fn pattern(word: &str) -> Result<(ClientAttribute, Pattern), Fault> {
     let illegal = || Fault::Config(format!("Illegal client matching pattern: {word}"));
     let (name, pattern) = word.split_once('=').ok_or_else(illegal)?;
     let attribute = ClientAttribute::from_name(name.trim()).ok_or_else(illegal)?;
+
     let pattern = pattern.trim();
     if pattern.is_empty() || pattern.contains('=') {
         return Err(illegal());

@@ -97,6 +97,7 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<ConfigRow> {
     let dynamic = layers.node.keys().chain(layers.cluster.keys()).map(String::as_str);
     let set: BTreeSet<&str> = layers.file.iter().map(|(key, _)| key).chain(dynamic).collect();
     let unknown = set.into_iter().filter(|key| setting(Scope::Broker, key).is_none());
+
     let mut rows: Vec<ConfigRow> =
         known.map(|row| broker_row(layers, row)).chain(unknown.map(|key| unknown_row(layers, key))).collect();
     rows.sort_by(|a, b| a.name.cmp(&b.name));
@@ -106,15 +107,16 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<ConfigRow> {
 /// The dynamic settings that are set for all nodes (the broker resource without a name), sorted by key.
 pub fn describe_cluster_defaults(broker: &BrokerConfig) -> Vec<ConfigRow> {
     let layers = Layers { cluster: broker.values().cluster.clone(), ..Layers::default() };
-    let described = layers.cluster.keys().map(|key| {
+    let mut rows = Vec::new();
+    for key in layers.cluster.keys() {
         let mut described = match setting(Scope::Broker, key) {
             Some(row) => broker_row(&layers, row),
             None => unknown_row(&layers, key),
         };
         described.synonyms.retain(|synonym| synonym.source == Source::DynamicDefaultBroker);
-        described
-    });
-    described.collect()
+        rows.push(described);
+    }
+    rows
 }
 
 /// The settings of a client metrics subscription, sorted by key.
@@ -164,6 +166,7 @@ fn group_row(layers: &Layers, overrides: &Overrides, row: &'static Setting) -> C
         Some(broker) => origins(layers, broker).collect(),
         None => own_default(row).into_iter().collect(),
     };
+
     let synonyms: Vec<Synonym> = own.into_iter().chain(inherited).collect();
     let value = synonyms.first().and_then(|first| first.value.clone());
     let value = if row.name == ASSIGNOR_OF_STREAMS { value.map(|names| first_of(&names)) } else { value };
@@ -210,7 +213,10 @@ fn fallbacks(name: &str) -> Option<&'static [&'static str]> {
         &["log.roll.jitter.ms", "log.roll.jitter.hours"],
         &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
     ];
-    CHAINS.into_iter().find_map(|chain| Some(&chain[chain.iter().position(|known| *known == name)?..]))
+    CHAINS.into_iter().find_map(|chain| {
+        let start = chain.iter().position(|known| *known == name)?;
+        Some(&chain[start..])
+    })
 }
 
 /// The values of all named settings, if the first one has an effective value.
@@ -226,7 +232,7 @@ fn origins(layers: &Layers, row: &'static Setting) -> impl Iterator<Item = Synon
     let own = set_under(layers, row.name).into_iter().chain([(row.default.value(), Source::Default)]);
     own.filter_map(|(text, source)| {
         let text = text.filter(|text| parse(row, text).is_ok())?;
-        let value = Some(text.trim().to_owned()).filter(|_| !row.is_sensitive());
+        let value = if row.is_sensitive() { None } else { Some(text.trim().to_owned()) };
         Some(Synonym { name: row.name.to_owned(), value, source })
     })
 }
@@ -243,7 +249,7 @@ fn set_under<'a>(layers: &'a Layers, name: &str) -> [(Option<&'a str>, Source); 
 fn described(row: &'static Setting, value: Option<String>, synonyms: Vec<Synonym>, read_only: bool) -> ConfigRow {
     ConfigRow {
         name: row.name.to_owned(),
-        value: value.filter(|_| !row.is_sensitive()),
+        value: if row.is_sensitive() { None } else { value },
         read_only,
         source: synonyms.first().map_or(Source::Default, |first| first.source),
         is_sensitive: row.is_sensitive(),
@@ -265,9 +271,11 @@ fn unknown_row(layers: &Layers, key: &str) -> ConfigRow {
     let base = key.strip_prefix("listener.name.").and_then(base_of);
     let is_sensitive = base.is_none_or(Setting::is_sensitive);
     let own = set_under(layers, key).into_iter().filter_map(|(text, source)| {
-        let value = text?.to_owned();
-        Some(Synonym { name: key.to_owned(), value: Some(value).filter(|_| !is_sensitive), source })
+        let text = text?;
+        let value = if is_sensitive { None } else { Some(text.to_owned()) };
+        Some(Synonym { name: key.to_owned(), value, source })
     });
+
     let synonyms: Vec<Synonym> = own.chain(base.into_iter().flat_map(|row| origins(layers, row))).collect();
     ConfigRow {
         name: key.to_owned(),

@@ -22,6 +22,7 @@ pub fn iso_duration_ms(text: &str) -> Option<i64> {
     if rest.is_empty() {
         return None;
     }
+
     let days = sum(days, &[('D', DAY_MS)])?;
     let time = sum(time, &[('H', HOUR_MS), ('M', MINUTE_MS), ('S', SECOND_MS)])?;
     days.checked_add(time)?.checked_mul(sign)
@@ -46,6 +47,7 @@ fn amount(number: &str, unit_ms: i64) -> Option<i64> {
     if !is_plain || (number.contains('.') && unit_ms != SECOND_MS) {
         return None;
     }
+
     let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
     let whole_ms = whole.parse::<i64>().ok()?.checked_mul(unit_ms)?;
     whole_ms.checked_add(if whole.starts_with('-') { -millis } else { millis })

@@ -34,34 +34,45 @@ const CLUSTER_WIDE_OF_LISTENERS: [&str; 3] =
 /// Checks the `proposed` dynamic settings of a level together with the other settings of `broker`.
 pub fn validate_dynamic(broker: &BrokerConfig, proposed: &Overrides, level: Level) -> Result<(), String> {
     check_dynamic(proposed, level)?;
+
     let now = broker.values();
     let mut layers = Layers::clone(now);
     match level {
         Level::Node => layers.node.clone_from(proposed),
         Level::Cluster => layers.cluster.clone_from(proposed),
     }
+
     check_listeners(now, proposed)?;
     check_log_dirs(now, proposed)?;
     if let Some(error) = crate::broker::check_consistency(&layers).into_iter().next() {
         return Err(format!("requirement failed: {}", error.message));
     }
     crate::group::check_defaults(&layers)?;
-    THREADS.into_iter().filter(|key| proposed.contains_key(key.name)).try_for_each(|key| {
-        let current = now.long(key);
-        let wanted = layers.long(key);
-        check_threads(key.name, current, wanted).map_err(|why| {
+
+    for key in THREADS {
+        if !proposed.contains_key(key.name) {
+            continue;
+        }
+        check_threads(key.name, now.long(key), layers.long(key)).map_err(|why| {
             format!(
                 "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration Invalid dynamic \
                  configuration"
             )
-        })
-    })
+        })?;
+    }
+    Ok(())
 }
 
 /// Removes settings that cannot be set at this level. An older version may have written them to the metadata log.
 pub(crate) fn in_effect(overrides: &Overrides, level: Level) -> Overrides {
-    let alone = |(name, value): (&String, &String)| Overrides::from([(name.clone(), value.clone())]);
-    overrides.iter().map(alone).filter(|one| check_dynamic(one, level).is_ok()).flatten().collect()
+    let mut valid = Overrides::new();
+    for (name, value) in overrides {
+        let alone = Overrides::from([(name.clone(), value.clone())]);
+        if check_dynamic(&alone, level).is_ok() {
+            valid.extend(alone);
+        }
+    }
+    valid
 }
 
 /// Checks the settings of a level without the other settings: whether each can be set at this level, and whether its
@@ -71,6 +82,7 @@ fn check_dynamic(proposed: &Overrides, level: Level) -> Result<(), String> {
         let names: Vec<&str> = proposed.keys().map(String::as_str).filter(|name| refused(name)).collect();
         if names.is_empty() { Ok(()) } else { Err(format!("{why}: [{}]", names.join(", "))) }
     };
+
     refuse("Cannot update these configs dynamically", &is_static)?;
     refuse(
         "These security configs can be dynamically updated only per-listener using the listener prefix",
@@ -113,8 +125,10 @@ fn of_listener(name: &str) -> Option<&str> {
 
 // Unknown settings are valid, because Kafka passes them to its plugins.
 fn check_value(name: &str, value: &str) -> Result<(), String> {
-    let known = row(of_listener(name).unwrap_or(name));
-    known.map_or(Ok(()), |row| parse(row, value).map(drop))
+    if let Some(known) = row(of_listener(name).unwrap_or(name)) {
+        parse(known, value)?;
+    }
+    Ok(())
 }
 
 fn check_listeners(now: &Layers, proposed: &Overrides) -> Result<(), String> {
@@ -133,6 +147,7 @@ fn check_log_dirs(now: &Layers, proposed: &Overrides) -> Result<(), String> {
         Some(text) => text.split(',').map(str::trim).filter(|dir| !dir.is_empty()).collect(),
         None => Vec::new(),
     };
+
     let known = match now.get(LOG_DIRS) {
         dirs if dirs.is_empty() => now.get(LOG_DIR),
         dirs => dirs,
@@ -163,6 +178,7 @@ fn check_threads(name: &str, current: i64, wanted: i64) -> Result<(), String> {
             _ => Ok(()),
         };
     }
+
     let why = match wanted {
         fewer if fewer < halved => "should be at least half",
         more if more > doubled => "should not be greater than double",

@@ -11,15 +11,20 @@ pub fn validate_group_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
     if let Some(name) = overrides.keys().find(|name| setting(Scope::Group, name).is_none()) {
         return Err(format!("Unknown group config name: {name}"));
     }
+
     let group = Group { layers: broker.values(), overrides };
-    let rows = || settings(Scope::Group).iter();
-    for (row, text) in rows().filter_map(|row| Some((row, overrides.get(row.name)?))) {
-        parse(row, text).map(drop)?;
+    for row in settings(Scope::Group) {
+        if let Some(text) = overrides.get(row.name) {
+            parse(row, text)?;
+        }
     }
-    for row in rows() {
+    for row in settings(Scope::Group) {
         group.check_bounds(row).map_err(OutOfBounds::for_client)?;
     }
-    ["consumer", "share", "streams"].into_iter().try_for_each(|kind| group.check_session(kind))
+    for kind in ["consumer", "share", "streams"] {
+        group.check_session(kind)?;
+    }
+    Ok(())
 }
 
 /// A rule that distributes partitions among the members of a consumer group.
@@ -89,7 +94,10 @@ impl MigrationPolicy {
 pub(crate) fn check_defaults(layers: &Layers) -> Result<(), String> {
     let none = Overrides::new();
     let group = Group { layers, overrides: &none };
-    settings(Scope::Group).iter().try_for_each(|row| group.check_bounds(row)).map_err(OutOfBounds::for_operator)
+    for row in settings(Scope::Group) {
+        group.check_bounds(row).map_err(OutOfBounds::for_operator)?;
+    }
+    Ok(())
 }
 
 struct Group<'a> {

@@ -107,6 +107,7 @@ impl ValueType for Vec<String> {
         if text.trim().is_empty() {
             return Some(words);
         }
+
         for word in text.split(',').map(str::trim) {
             if word.is_empty() {
                 return None;

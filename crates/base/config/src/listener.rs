@@ -135,6 +135,7 @@ pub fn parse_listeners(
 ) -> Result<Vec<Listener>, ConfigError> {
     let listed = entries.join(", ");
     let fail = |why: String| ConfigError::new(format!("Error creating broker listeners from '[{listed}]': {why}"));
+
     let mut listeners: Vec<Listener> = Vec::new();
     for entry in entries {
         let listener = parse_listener(entry, protocols)
@@ -144,7 +145,10 @@ pub fn parse_listeners(
         }
         listeners.push(listener);
     }
-    match shared_port(&listeners).filter(|_| distinct_ports) {
+    if !distinct_ports {
+        return Ok(listeners);
+    }
+    match shared_port(&listeners) {
         None => Ok(listeners),
         Some((rule, None)) => Err(fail(format!("{rule}, listeners: [{listed}]"))),
         Some((rule, Some(port))) => Err(fail(format!("{rule}, listeners: [{listed}], port: {port}"))),

@@ -78,10 +78,15 @@ impl LogLevels {
         if logger == ROOT_LOGGER {
             self.root = level.unwrap_or(self.root);
         }
+
         let Some(known) = LOGGERS.into_iter().find(|known| *known == logger) else { return };
         match level {
-            Some(level) => drop(self.own.insert(known, level)),
-            None => drop(self.own.remove(known)),
+            Some(level) => {
+                self.own.insert(known, level);
+            }
+            None => {
+                self.own.remove(known);
+            }
         }
     }
 

@@ -66,6 +66,7 @@ impl Properties {
     /// about a property from another source is returned unchanged.
     pub fn located(&self, message: &str) -> String {
         let Some(file) = &self.file else { return message.to_owned() };
+
         let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         let words = message.split(|c| !is_part(c)).map(|word| word.trim_matches('.'));
         match words.into_iter().find(|word| self.entries.contains_key(*word)) {
@@ -97,6 +98,7 @@ impl Properties {
             if start.is_empty() || start.starts_with(['#', '!']) {
                 continue;
             }
+
             let mut logical = start.to_owned();
             while continues(&logical) {
                 logical.pop();
@@ -105,6 +107,7 @@ impl Properties {
                     None => break,
                 }
             }
+
             let (key, value) = pair(&logical).ok_or(PropertiesError::MalformedUnicode { line: at + 1 })?;
             properties.lines.insert(key.clone(), at + 1);
             properties.entries.insert(key, value);
@@ -194,8 +197,10 @@ fn escape(chars: &mut Peekable<Chars<'_>>, units: &mut Vec<u16>) -> Option<()> {
         None => return Some(()),
         Some('u') => {
             let digits: String = chars.by_ref().take(4).collect();
-            let plain = digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-            units.push(u16::from_str_radix(&digits, 16).ok().filter(|_| plain)?);
+            if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                return None;
+            }
+            units.push(u16::from_str_radix(&digits, 16).ok()?);
             return Some(());
         }
         Some('t') => '\t',

@@ -49,10 +49,15 @@ impl Resolver<'_> {
         let mut parts = text.split("${");
         let mut replaced = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let reference = part.split_once('}').and_then(|(inside, rest)| Some((inside.split_once(':')?, rest)));
-            match reference.filter(|((provider, _), _)| self.is_provider(provider)) {
-                Some(((provider, place), rest)) => replaced.extend([&self.value(provider, place)?, rest]),
-                None => replaced.extend(["${", part]),
+            if let Some((inside, rest)) = part.split_once('}')
+                && let Some((provider, place)) = inside.split_once(':')
+                && self.is_provider(provider)
+            {
+                replaced.push_str(&self.value(provider, place)?);
+                replaced.push_str(rest);
+            } else {
+                replaced.push_str("${");
+                replaced.push_str(part);
             }
         }
         Ok(replaced)
@@ -76,7 +81,8 @@ impl Resolver<'_> {
             }
             Some("DirectoryConfigProvider") => Some(self.read(provider, &Path::new(path).join(key))?),
             Some("EnvVarConfigProvider") => {
-                (self.sources.variable)(key).filter(|_| self.allows_variable(provider, key))
+                let value = (self.sources.variable)(key);
+                if self.allows_variable(provider, key) { value } else { None }
             }
             _ => return Err(format!("`config.providers.{provider}.class` names no supported class. {SUPPORTED}")),
         };
@@ -94,6 +100,7 @@ impl Resolver<'_> {
         if !self.option(provider, "param.allowed.paths").is_none_or(allows) {
             return Err(format!("{} is not in `config.providers.{provider}.param.allowed.paths`", path.display()));
         }
+
         let content = (self.sources.file)(path).map_err(|error| format!("{}: {error}", path.display()))?;
         crate::file_text(content).map_err(|_| format!("{} is not UTF-8", path.display()))
     }

@@ -35,10 +35,14 @@ impl Primitive {
             let all = [Boolean, Int, Long, Double, Date, Timestamp, Timestamptz, String, Binary];
             return all.into_iter().find(|kind| kind.to_string() == name);
         };
+
         let (precision, scale) = digits.split_once(',')?;
         let precision = precision.trim().parse().ok()?;
         let scale = scale.trim().parse().ok()?;
-        ((1..=38).contains(&precision) && scale <= precision).then_some(Decimal(precision, scale))
+        if !(1..=38).contains(&precision) || scale > precision {
+            return None;
+        }
+        Some(Decimal(precision, scale))
     }
 
     /// Whether it is a date or a timestamp.
@@ -74,6 +78,7 @@ impl Declaration {
     /// # Errors
     /// A message for INVALID_CONFIG, with the invalid entry and the valid types.
     pub fn parse_list(text: &str) -> Result<Vec<Declaration>, String> {
+        // The comma in `decimal(18,2)` separates no entries.
         let mut is_in_brackets = false;
         let entries = text.split(|letter| {
             is_in_brackets = letter == '(' || (is_in_brackets && !matches!(letter, ')' | ':'));
@@ -84,14 +89,17 @@ impl Declaration {
     }
 
     fn parse(entry: &str) -> Option<Declaration> {
-        let (path, name) =
-            entry.rsplit_once(':').map(|(path, name)| (path.trim(), name.trim().to_ascii_lowercase()))?;
+        let (path, name) = entry.rsplit_once(':')?;
+        let name = name.trim().to_ascii_lowercase();
         let (name, unit_ns) = match split_argument(&name) {
             None | Some(("decimal", _)) => (name.as_str(), None),
             Some((name, unit)) => (name, Some(UNITS.iter().find(|(known, _)| *known == unit)?.1)),
         };
         let kind = Primitive::parse(name).filter(|kind| !matches!(kind, Primitive::Int | Primitive::Binary))?;
-        (unit_ns.is_none() || kind.is_time()).then(|| Declaration { path: path.to_owned(), kind, unit_ns })
+        if unit_ns.is_some() && !kind.is_time() {
+            return None;
+        }
+        Some(Declaration { path: path.trim().to_owned(), kind, unit_ns })
     }
 }
 

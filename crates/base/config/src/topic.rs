@@ -178,7 +178,10 @@ impl TopicConfig {
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), String> {
     let row = setting(Scope::Topic, name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
     parse(row, value)?;
-    if name == YEOUL_TABLE_COLUMNS.name { Declaration::parse_list(value).map(drop) } else { Ok(()) }
+    if name == YEOUL_TABLE_COLUMNS.name {
+        Declaration::parse_list(value)?;
+    }
+    Ok(())
 }
 
 /// Checks the settings of a topic: each with [`validate_topic_config`], then in combination with the others and the
@@ -187,6 +190,7 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
     for (name, value) in overrides.iter() {
         validate_topic_config(name, value)?;
     }
+
     let topic = Resolver { layers: broker.values(), overrides };
     let least = topic.get(MIN_COMPACTION_LAG_MS);
     let most = topic.get(MAX_COMPACTION_LAG_MS);
@@ -206,7 +210,11 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
             topic.get(YEOUL_TABLE_MAINTENANCE) == "external",
         )?;
     }
-    if topic.get(REMOTE_STORAGE_ENABLE) { tier::validate(&topic) } else { Ok(()) }
+
+    if topic.get(REMOTE_STORAGE_ENABLE) {
+        tier::validate(&topic)?;
+    }
+    Ok(())
 }
 
 /// Refuses the settings that only an append table can have.
@@ -311,7 +319,11 @@ impl Resolver<'_> {
         strategy: Key<OfTopic, String>,
     ) -> Option<SubjectStrategy> {
         let key = [own, synonym].into_iter().find(|key| self.overrides.contains_key(key.name))?;
-        self.get(key).then(|| match self.get(strategy).rsplit('.').next() {
+        if !self.get(key) {
+            return None;
+        }
+
+        Some(match self.get(strategy).rsplit('.').next() {
             Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecord,
             Some("RecordNameStrategy") => SubjectStrategy::Record,
             _ => SubjectStrategy::Topic,

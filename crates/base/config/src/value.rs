@@ -120,6 +120,7 @@ fn one_of(setting: &Setting, value: &Value, allowed: &[&str], same: fn(&str, &st
         Value::List(words) => words.as_slice(),
         _ => return Ok(()),
     };
+
     if given.is_empty() && setting.name == "process.roles" {
         let valid = allowed.join(", ");
         return Err(format!("Configuration 'process.roles' must not be empty. Valid values include: [{valid}]"));
@@ -139,6 +140,7 @@ fn throttled_replicas(setting: &Setting, value: &Value) -> Result<(), String> {
     if words.as_slice() == ["*"] || words.iter().all(is_pair) {
         return Ok(());
     }
+
     let why = format!(
         "{} must be the literal '*' or a list of replicas in the following format: \
          [partitionId]:[brokerId],[partitionId]:[brokerId],...",

@@ -29,7 +29,10 @@ pub struct Authorization {
 impl Authorization {
     /// Returns `None` if the node has no authorizer.
     pub(super) fn read(layers: &Layers) -> Option<Authorization> {
-        (!text(layers, AUTHORIZER_CLASS_NAME).is_empty()).then(|| Authorization {
+        if text(layers, AUTHORIZER_CLASS_NAME).is_empty() {
+            return None;
+        }
+        Some(Authorization {
             super_users: super_users(layers).filter_map(Principal::parse).collect(),
             allows_without_acls: layers.file.text(ALLOWS_WITHOUT_ACLS).and_then(bool::from_text) == Some(true),
         })
@@ -38,30 +41,36 @@ impl Authorization {
 
 /// Returns the errors that prevent the start of a node.
 pub(super) fn check(layers: &Layers) -> Vec<ConfigError> {
-    if text(layers, AUTHORIZER_CLASS_NAME).is_empty() {
+    let class = text(layers, AUTHORIZER_CLASS_NAME);
+    if class.is_empty() {
         return Vec::new();
     }
 
-    let class = Some(text(layers, AUTHORIZER_CLASS_NAME)).filter(|class| *class != STANDARD_AUTHORIZER);
-    let class = class.map(|class| {
-        ConfigError::new(format!("`{AUTHORIZER_CLASS_NAME}` is `{class}`, but Yeoul runs no Java classes")).with_hint(
-            format!("set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}` to check the ACLs in the metadata log"),
-        )
-    });
-    let users = super_users(layers).filter(|user| Principal::parse(user).is_none()).map(|user| {
-        ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which has no principal type"))
-            .with_hint(format!("write `User:{user}`, and separate principals with semicolons"))
-    });
-    let joined = super_users(layers).filter(|user| user.replace(' ', "").contains(",User:")).map(|user| {
-        ConfigError::new(format!("`{SUPER_USERS}` contains `{user}`, which is a single principal with commas"))
-            .with_hint("separate principals with semicolons")
-    });
-    class.into_iter().chain(users).chain(joined).collect()
+    let mut errors = Vec::new();
+    if class != STANDARD_AUTHORIZER {
+        let message = format!("`{AUTHORIZER_CLASS_NAME}` is `{class}`, but Yeoul runs no Java classes");
+        let hint = format!("set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}` to check the ACLs in the metadata log");
+        errors.push(ConfigError::new(message).with_hint(hint));
+    }
+    for user in super_users(layers).filter(|user| Principal::parse(user).is_none()) {
+        let message = format!("`{SUPER_USERS}` contains `{user}`, which has no principal type");
+        let hint = format!("write `User:{user}`, and separate principals with semicolons");
+        errors.push(ConfigError::new(message).with_hint(hint));
+    }
+    for user in super_users(layers).filter(|user| user.replace(' ', "").contains(",User:")) {
+        let message = format!("`{SUPER_USERS}` contains `{user}`, which is a single principal with commas");
+        errors.push(ConfigError::new(message).with_hint("separate principals with semicolons"));
+    }
+    errors
 }
 
 /// Warns about super users without an authorizer, because the file then suggests a protection that does not exist.
 pub(super) fn notice(layers: &Layers) -> Option<Notice> {
-    (text(layers, AUTHORIZER_CLASS_NAME).is_empty() && super_users(layers).next().is_some()).then(|| Notice {
+    let has_authorizer = !text(layers, AUTHORIZER_CLASS_NAME).is_empty();
+    if has_authorizer || super_users(layers).next().is_none() {
+        return None;
+    }
+    Some(Notice {
         key: SUPER_USERS.to_string(),
         message: format!("`{SUPER_USERS}` has no effect without an authorizer: every client has all permissions"),
         hint: Some(format!("set `{AUTHORIZER_CLASS_NAME}={STANDARD_AUTHORIZER}`")),

@@ -18,37 +18,46 @@ pub(crate) fn check(layers: &Layers) -> Vec<ConfigError> {
 fn retention(layers: &Layers) -> Option<ConfigError> {
     let in_other_unit = layers.get(LOG_RETENTION_MINUTES).unwrap_or(layers.get(LOG_RETENTION_HOURS));
     let first = layers.get(LOG_RETENTION_MS).unwrap_or(in_other_unit.into());
-    (first == 0).then(|| {
-        ConfigError::new("log.retention.ms must be unlimited (-1) or, greater than or equal to 1").with_hint(
+    if first != 0 {
+        return None;
+    }
+
+    let error = ConfigError::new("log.retention.ms must be unlimited (-1) or, greater than or equal to 1");
+    Some(
+        error.with_hint(
             "if `log.retention.ms` is not set, `log.retention.minutes` or `log.retention.hours` sets its value",
-        )
-    })
+        ),
+    )
 }
 
 fn queue(layers: &Layers) -> Option<ConfigError> {
     let queued = layers.get(QUEUED_MAX_REQUEST_BYTES);
-    (queued > 0 && queued < layers.long(SOCKET_REQUEST_MAX_BYTES))
-        .then(|| ConfigError::new("queued.max.request.bytes must be larger or equal to socket.request.max.bytes"))
+    if queued <= 0 || queued >= layers.long(SOCKET_REQUEST_MAX_BYTES) {
+        return None;
+    }
+    Some(ConfigError::new("queued.max.request.bytes must be larger or equal to socket.request.max.bytes"))
 }
 
 fn idle(layers: &Layers) -> Option<ConfigError> {
     let idle = layers.get(CONNECTIONS_MAX_IDLE_MS);
     let delay = layers.long(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
-    (idle > 0 && delay >= idle).then(|| {
-        ConfigError::new(format!(
-            "connection.failed.authentication.delay.ms={delay} should always be less than \
-             connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"
-        ))
-    })
+    if idle <= 0 || delay < idle {
+        return None;
+    }
+    Some(ConfigError::new(format!(
+        "connection.failed.authentication.delay.ms={delay} should always be less than \
+         connections.max.idle.ms={idle} to prevent failed authentication responses from timing out"
+    )))
 }
 
 fn per_ip(layers: &Layers) -> Option<ConfigError> {
-    let none = layers.get(MAX_CONNECTIONS_PER_IP) == 0;
-    (none && layers.text(MAX_CONNECTIONS_PER_IP_OVERRIDES).is_none_or(str::is_empty)).then(|| {
-        ConfigError::new(
-            "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.",
-        )
-    })
+    let has_overrides = layers.text(MAX_CONNECTIONS_PER_IP_OVERRIDES).is_some_and(|text| !text.is_empty());
+    if layers.get(MAX_CONNECTIONS_PER_IP) != 0 || has_overrides {
+        return None;
+    }
+    Some(ConfigError::new(
+        "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.",
+    ))
 }
 
 fn groups(layers: &Layers) -> Option<ConfigError> {
@@ -66,6 +75,7 @@ fn overrides(layers: &Layers) -> Option<ConfigError> {
     if per_ip_overrides(layers).is_some() {
         return None;
     }
+
     let text = layers.get(MAX_CONNECTIONS_PER_IP_OVERRIDES);
     let error = ConfigError::new(format!(
         "`max.connections.per.ip.overrides` is `{text}`, which is not a list of host:count pairs"

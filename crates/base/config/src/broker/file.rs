@@ -38,13 +38,11 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
             None if key.starts_with("yeoul.") => errors.push(unknown_own(key)),
             None if key.starts_with("config.providers.") || key.starts_with(super::tier::STORE_PREFIX) => {}
             None if let Some(row) = of_login(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
-            None if of_listener(key).is_some() => {
-                let checked = of_listener(key).map_or(Ok(()), |row| parse(row, value).map(drop));
-                errors.extend(checked.err().map(ConfigError::new));
-            }
+            None if let Some(row) = of_listener(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
             None => notices.push(unknown(key)),
         }
     }
+
     notices.extend(without_effect(&idle));
     (errors, notices)
 }
@@ -110,7 +108,7 @@ fn unknown_own(key: &str) -> ConfigError {
 fn of_listener(key: &str) -> Option<&'static Setting> {
     let (_, name) = key.strip_prefix("listener.name.")?.split_once('.')?;
     let acts = matches!(name, "max.connections" | "max.connection.creation.rate");
-    setting(Scope::Broker, name).filter(|row| acts || row.supported && name.starts_with("ssl."))
+    setting(Scope::Broker, name).filter(|row| acts || (row.supported && name.starts_with("ssl.")))
 }
 
 /// The SASL setting that a key sets for one listener or one of its mechanisms, as
@@ -128,8 +126,10 @@ pub(super) fn unused_prefixes(layers: &Layers) -> Vec<Notice> {
     let controllers = layers.get(CONTROLLER_LISTENER_NAMES);
     let names = mapped.filter_map(|entry| entry.split(':').next()).chain(controllers.iter().map(String::as_str));
     let known: BTreeSet<String> = names.map(|name| name.trim().to_lowercase()).collect();
+
     let keys = layers.file.iter().map(|(key, _)| key).filter(|key| of_listener(key).or(of_login(key)).is_some());
     let used: BTreeSet<&str> = keys.filter_map(|key| key.split('.').nth(2)).collect();
+
     let notice = |name| Notice {
         key: format!("listener.name.{name}"),
         message: format!(
@@ -146,6 +146,7 @@ fn unknown(key: &str) -> Notice {
     if key.starts_with("listener.name.") {
         return plain(format!("not supported yet, ignored: `{key}`"), None);
     }
+
     let of_topic = setting(Scope::Topic, key).and_then(|row| row.synonyms.first());
     let meant = of_topic.copied().or_else(|| nearest(Scope::Broker, key));
     plain(format!("unknown setting `{key}`"), meant.map(|name| format!("did you mean `{name}`?")))

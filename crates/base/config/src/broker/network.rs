@@ -35,10 +35,12 @@ impl Network {
         let protocols = protocols(layers, &names)?;
         let all = parse_listeners(&layers.get(LISTENERS), &protocols, true)?;
         check_controller_names(node, &names, &all)?;
+
         let (controllers, brokers): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|listener| names.contains(&listener.name));
         let (of_controllers, of_brokers) = advertised(layers, &protocols, &names)?;
         let inter_broker_listener = inter_broker_listener(layers, &protocols)?;
+
         let network = Network {
             advertised: if layers.get(ADVERTISED_LISTENERS).is_empty() { brokers.clone() } else { of_brokers },
             advertised_controllers: advertised_or_bound(&controllers, &of_controllers),
@@ -107,6 +109,7 @@ impl Network {
                 "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address.",
             ));
         }
+
         let names: Vec<&str> = self.advertised.iter().map(|listener| listener.name.as_str()).collect();
         if names.contains(&self.inter_broker_listener.as_str()) {
             return Ok(());
@@ -142,14 +145,14 @@ fn check_controller_names(node: &Node, names: &[String], listeners: &[Listener])
     let hint = "example for a single node: `listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093`";
     let fail = |message: &str| Err(ConfigError::new(message).with_hint(hint));
     if !node.roles.controller {
-        return if names.iter().any(listens) {
-            fail(
+        if names.iter().any(listens) {
+            return fail(
                 "controller.listener.names must not contain a value appearing in the 'listeners' configuration when running KRaft with just the broker role",
-            )
-        } else {
-            Ok(())
-        };
+            );
+        }
+        return Ok(());
     }
+
     if !names.iter().any(listens) {
         return fail(
             "controller.listener.names must contain at least one value appearing in the 'listeners' configuration when running the KRaft controller role",
@@ -203,6 +206,7 @@ fn inter_broker_listener(layers: &Layers, protocols: &ProtocolMap) -> Result<Str
     let Some(name) = layers.get(INTER_BROKER_LISTENER_NAME) else {
         return Ok(layers.get(SECURITY_INTER_BROKER_PROTOCOL));
     };
+
     let name = name.to_uppercase();
     if protocols.contains_key(&name) {
         return Ok(name);

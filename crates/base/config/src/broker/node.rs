@@ -82,22 +82,21 @@ impl Node {
     }
 
     fn check_voters(&self) -> Result<(), ConfigError> {
-        let ids: Vec<String> = self.voters.iter().map(|voter| voter.id.to_string()).collect();
         let id = self.id;
-        let ids = ids.join(", ");
-        let votes = self.voters.iter().any(|voter| voter.id == self.id);
-        let wrong = match (self.roles.controller, votes) {
-            _ if self.voters.is_empty() => return Ok(()),
-            (true, false) => {
-                let role = if self.roles.witness { "witness" } else { "controller" };
-                format!("If process.roles contains the '{role}' role, the node id {id} must be")
-            }
-            (false, true) => {
-                format!("If process.roles contains just the 'broker' role, the node id {id} must not be")
-            }
-            _ => return Ok(()),
+        let votes = self.voters.iter().any(|voter| voter.id == id);
+        if self.voters.is_empty() || votes == self.roles.controller {
+            return Ok(());
+        }
+
+        let rule = if self.roles.controller {
+            let role = if self.roles.witness { "witness" } else { "controller" };
+            format!("If process.roles contains the '{role}' role, the node id {id} must be")
+        } else {
+            format!("If process.roles contains just the 'broker' role, the node id {id} must not be")
         };
-        let message = format!("{wrong} included in the set of voters controller.quorum.voters=Set({ids})");
+        let ids: Vec<String> = self.voters.iter().map(|voter| voter.id.to_string()).collect();
+        let ids = ids.join(", ");
+        let message = format!("{rule} included in the set of voters controller.quorum.voters=Set({ids})");
         Err(ConfigError::new(message))
     }
 }
@@ -142,6 +141,7 @@ fn voter(entry: &str) -> Result<Voter, ConfigError> {
             "Failed to parse host name from entry {entry} for the configuration controller.quorum.voters. {VOTER_FORM}"
         ))
     })?;
+
     if host == "0.0.0.0" {
         return Err(ConfigError::new(format!("Host string ({host}) is not routeable")));
     }

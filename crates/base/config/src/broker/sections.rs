@@ -70,7 +70,10 @@ pub(super) fn per_ip_overrides(layers: &Layers) -> Option<Vec<(String, usize)>> 
         // An IPv6 address contains colons too.
         let (host, count) = entry.rsplit_once(':')?;
         let host = host.trim().trim_start_matches('[').trim_end_matches(']');
-        Some((host.to_owned(), count.trim().parse().ok()?)).filter(|(host, _)| !host.is_empty())
+        if host.is_empty() {
+            return None;
+        }
+        Some((host.to_owned(), count.trim().parse().ok()?))
     };
     entries.map(pair).collect()
 }

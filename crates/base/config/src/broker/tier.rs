@@ -47,10 +47,11 @@ impl Tier {
     pub const DEFAULT_FOLDER: &str = "yeoul.tier";
 
     pub(super) fn read(layers: &Layers) -> Tier {
+        let is_enabled = layers.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let url = layers.file.get(Tier::URL).map(str::trim).filter(|url| !url.is_empty());
         let option = |(key, value): (&str, &str)| Some((key.strip_prefix(STORE_PREFIX)?.into(), value.trim().into()));
         Tier {
-            url: url.filter(|_| layers.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE)).map(str::to_owned),
+            url: if is_enabled { url.map(str::to_owned) } else { None },
             options: layers.file.iter().filter(|(key, _)| *key != Tier::URL).filter_map(option).collect(),
             task_interval_ms: layers.long(REMOTE_LOG_MANAGER_TASK_INTERVAL_MS).unsigned_abs(),
             retry_backoff_ms: layers.long(REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS).unsigned_abs(),
@@ -85,26 +86,36 @@ impl BrokerConfig {
 /// A broker with tiered storage or the backup needs an address. Controllers and witnesses use no store.
 pub(super) fn check(config: &BrokerConfig) -> Option<ConfigError> {
     let roles = &config.node.roles;
-    let enable = REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
+    if !roles.broker || roles.witness {
+        return None;
+    }
+
     let lacks_store = config.tier.url.is_none() || config.has_default_store();
-    if config.get(YEOUL_BACKUP_ENABLE) && lacks_store && roles.broker && !roles.witness {
+    if config.get(YEOUL_BACKUP_ENABLE) && lacks_store {
         let message =
             format!("`{YEOUL_BACKUP_ENABLE}` is set, but this broker has no store outside its log directories");
         let hint = "set `remote.log.storage.system.enable=true`, and `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`";
         return Some(ConfigError::new(message).with_hint(hint));
     }
-    let hint = match config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
-        true => {
+
+    let enable = REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
+    if config.get(enable) && config.tier.url.is_none() {
+        let hint = if config.layers.is_set(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
             "Yeoul cannot load Java plugins, or read the records that they have stored. See docs/how-to/operate/tiering.md"
-        }
-        false => "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`",
-    };
-    (config.get(enable) && config.tier.url.is_none() && roles.broker && !roles.witness)
-        .then(|| ConfigError::new(format!("`{enable}` is set, but `{}` names no store", Tier::URL)).with_hint(hint))
+        } else {
+            "give all brokers the same store, such as `rsm.config.url=s3://BUCKET/PREFIX` or `file:///DIRECTORY`"
+        };
+        let message = format!("`{enable}` is set, but `{}` names no store", Tier::URL);
+        return Some(ConfigError::new(message).with_hint(hint));
+    }
+    None
 }
 
 pub(super) fn notice(layers: &Layers) -> Option<Notice> {
-    (layers.file.get(Tier::URL).is_some() && !layers.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE)).then(|| Notice {
+    if layers.file.get(Tier::URL).is_none() || layers.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
+        return None;
+    }
+    Some(Notice {
         key: Tier::URL.to_owned(),
         message: format!("`{}` is ignored, because tiered storage is disabled", Tier::URL),
         hint: Some(format!("set `{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}=true`")),

@@ -10,6 +10,7 @@ pub(super) fn check(properties: &Properties) -> Result<(), Vec<ConfigError>> {
     if properties.get("zookeeper.connect").is_none() || properties.text(PROCESS_ROLES).is_some() {
         return Ok(());
     }
+
     let id = properties.text(BROKER_ID).or_else(|| properties.text(NODE_ID));
     let id = id.filter(|id| id.parse().is_ok_and(|id: i32| id >= 0)).unwrap_or("1");
     let error =

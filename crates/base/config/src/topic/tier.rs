@@ -45,6 +45,7 @@ pub(super) fn validate(topic: &Resolver<'_>) -> Result<(), String> {
         let allowed = "cleanup.policy=delete or cleanup.policy being an empty list";
         return Err(format!("Remote log storage only supports topics with {allowed}."));
     }
+
     validate_retention(topic, LOCAL_RETENTION_BYTES, RETENTION_BYTES)?;
     validate_retention(topic, LOCAL_RETENTION_MS, RETENTION_MS)?;
     validate_lag(topic, REMOTE_COPY_LAG_BYTES, LOCAL_RETENTION_BYTES, RETENTION_BYTES)?;
@@ -54,12 +55,12 @@ pub(super) fn validate(topic: &Resolver<'_>) -> Result<(), String> {
 fn validate_lag(topic: &Resolver<'_>, key: Limit, local_key: Limit, total_key: Limit) -> Result<(), String> {
     let lag = topic.get(key);
     let local = topic.get(if topic.get(local_key) == AS_TOTAL { total_key } else { local_key });
-    match local >= 0 && lag > local {
-        true => Err(format!(
+    if local >= 0 && lag > local {
+        return Err(format!(
             "Invalid value {lag} for configuration {key}: Value must not exceed {local_key} (effective value: {local})"
-        )),
-        false => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 fn validate_retention(topic: &Resolver<'_>, local_key: Limit, total_key: Limit) -> Result<(), String> {
