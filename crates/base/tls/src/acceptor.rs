@@ -64,35 +64,35 @@ impl Acceptor {
     pub fn load(settings: &Settings) -> Result<Acceptor, ConfigError> {
         let identity = Identity::load(settings)?.ok_or_else(missing_key_store)?;
         let algorithms = settings.algorithms()?;
+
         let builder = ServerConfig::builder_with_provider(Arc::clone(&algorithms.provider));
         let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
-        let is_required = client_auth(settings)?;
-        let builder = match is_required {
-            Some(is_required) => {
-                let trust = Trust::load(settings, &algorithms.provider)?;
-                builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(
-                    trust,
-                    algorithms.provider,
-                    is_required,
-                )))
-            }
-            None => builder.with_no_client_auth(),
+        let client_auth = client_auth(settings)?;
+        let verifies_clients = client_auth != ClientAuth::None;
+        let builder = if verifies_clients {
+            let trust = Trust::load(settings, &algorithms.provider)?;
+            let verifier = ClientVerifier::new(trust, algorithms.provider, client_auth == ClientAuth::Required);
+            builder.with_client_cert_verifier(Arc::new(verifier))
+        } else {
+            builder.with_no_client_auth()
         };
+
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key)));
         config.ignore_client_order = true;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         // A resumed session skips the check of the client certificate. Each acceptor has its own ticket key
         // (CVE-2025-23419 of nginx).
-        config.send_tls13_tickets = usize::from(is_required.is_none());
-        if is_required.is_none() {
+        config.send_tls13_tickets = usize::from(!verifies_clients);
+        if !verifies_clients {
             config.ticketer = Ticketer::new().map_err(unusable)?;
         }
+
         Ok(Acceptor {
             config: Arc::new(config),
             mapping: mapping(settings)?,
             certificate: identity.summary,
             secret: identity.secret,
-            verifies_clients: is_required.is_some(),
+            verifies_clients,
         })
     }
 
@@ -102,7 +102,10 @@ impl Acceptor {
     /// If there is no key store, or the protocols, cipher suites, `ssl.client.auth` or the rules for principals are
     /// invalid.
     pub fn check(settings: &Settings) -> Result<(), ConfigError> {
-        settings.get(SSL_KEYSTORE_LOCATION).or_else(|| settings.get(SSL_KEYSTORE_KEY)).ok_or_else(missing_key_store)?;
+        if settings.get(SSL_KEYSTORE_LOCATION).is_none() && settings.get(SSL_KEYSTORE_KEY).is_none() {
+            return Err(missing_key_store());
+        }
+
         settings.algorithms()?;
         client_auth(settings)?;
         mapping(settings).map(drop)
@@ -143,14 +146,18 @@ impl Acceptor {
         // A silent connection gets neither a session nor a place among the handshakes.
         let mut start = [0; EMPTY_HELLO.len()];
         let Ok(len @ 1..) = stream.read(&mut start).await else { return Ok(None) };
+
         if start[..len] == EMPTY_HELLO {
-            return stream.write_all(&DECODE_ERROR).await.map(|()| None);
+            stream.write_all(&DECODE_ERROR).await?;
+            return Ok(None);
         }
         if start[0] != HANDSHAKE_RECORD {
             let message = "the client does not use TLS, but this listener does. Set `security.protocol` to SSL or SASL_SSL in the client";
             return Err(Failure::new(message).into());
         }
-        handshakes.run(async move { self.handshake(stream, &start[..len]).await }).await?.map(Some)
+
+        let accepted = handshakes.run(async move { self.handshake(stream, &start[..len]).await }).await??;
+        Ok(Some(accepted))
     }
 
     async fn handshake(&self, socket: Stream, received: &[u8]) -> io::Result<Accepted> {
@@ -160,6 +167,7 @@ impl Acceptor {
             let _ = tokio::time::timeout(LINGER, await_close(stream.into_socket())).await;
             return Err(error);
         }
+
         let leaf = stream.session.peer_certificates().and_then(<[_]>::first);
         let principal = leaf.map(|leaf| self.principal(leaf)).transpose()?;
         let is_resumed = stream.session.handshake_kind() == Some(HandshakeKind::Resumed);
@@ -169,6 +177,7 @@ impl Acceptor {
     fn principal(&self, leaf: &[u8]) -> Result<Principal, Failure> {
         let subject = Certificate::parse(leaf).and_then(|leaf| name::rfc2253(leaf.subject()));
         let subject = subject.ok_or_else(|| Failure::new("the client certificate has a malformed subject"))?;
+
         let unmatched = || {
             Failure::new(format!(
                 "no rule in `{SSL_PRINCIPAL_MAPPING_RULES}` matches the client certificate {subject:?}"
@@ -194,12 +203,19 @@ fn mapping(settings: &Settings) -> Result<Mapping, ConfigError> {
     Mapping::parse(settings.get(SSL_PRINCIPAL_MAPPING_RULES).unwrap_or("DEFAULT"))
 }
 
-/// Returns whether a client certificate is required. None if the listener does not ask for one.
-fn client_auth(settings: &Settings) -> Result<Option<bool>, ConfigError> {
+/// The values of `ssl.client.auth`: whether a listener asks for a client certificate, and whether it insists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClientAuth {
+    None,
+    Requested,
+    Required,
+}
+
+fn client_auth(settings: &Settings) -> Result<ClientAuth, ConfigError> {
     match settings.get(SSL_CLIENT_AUTH).unwrap_or("none").to_ascii_lowercase().as_str() {
-        "none" => Ok(None),
-        "requested" => Ok(Some(false)),
-        "required" => Ok(Some(true)),
+        "none" => Ok(ClientAuth::None),
+        "requested" => Ok(ClientAuth::Requested),
+        "required" => Ok(ClientAuth::Required),
         other => {
             Err(ConfigError::new(format!("`{SSL_CLIENT_AUTH}` is `{other}`"))
                 .with_hint("use required, requested or none"))

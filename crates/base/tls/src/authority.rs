@@ -68,6 +68,7 @@ impl Authority {
         let mut params = params(name, &[], validity)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
         let key = curve.new_key()?;
         let own =
             Issued { certificate: params.self_signed(&key).map_err(failed)?.pem(), key: key.serialize_pem().into() };
@@ -89,11 +90,13 @@ impl Authority {
             Purpose::Client => (&[][..], vec![ClientAuth]),
             Purpose::Node(hosts) => (hosts, vec![ServerAuth, ClientAuth]),
         };
+
         let mut params = params(name, hosts, validity)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
+
         let key = self.curve.new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?.pem();
         Ok(Issued { certificate, key: key.serialize_pem().into() })
@@ -111,6 +114,7 @@ fn params(name: &str, hosts: &[String], validity: Range<SystemTime>) -> Result<C
     if let Some(host) = hosts.iter().find(|host| ServerName::try_from(host.trim_start_matches("*.")).is_err()) {
         return Err(ConfigError::new(format!("`{host}` is neither a host name nor an IP address")));
     }
+
     let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let mut params = CertificateParams::new(hosts).map_err(failed)?;
     params.not_before = rcgen::date_time_ymd(1970, 1, 1) + since_1970(validity.start);

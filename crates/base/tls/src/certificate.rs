@@ -76,7 +76,7 @@ impl<'a> Certificate<'a> {
     /// Whether it may sign other certificates when it is in a trust store. Java has the same rule.
     pub(crate) fn may_issue(&self) -> bool {
         let permits = |usage| decode::<KeyUsage>(usage).is_some_and(|usage| usage.key_cert_sign());
-        self.is_v1() || self.is_authority() && self.extension(&KEY_USAGE).is_none_or(permits)
+        self.is_v1() || (self.is_authority() && self.extension(&KEY_USAGE).is_none_or(permits))
     }
 
     pub(crate) fn has_name_constraints(&self) -> bool {
@@ -121,9 +121,12 @@ impl<'a> Certificate<'a> {
     /// Whether `issuer` has the name of this certificate's issuer, and its key made the signature.
     pub(crate) fn is_signed_by(&self, issuer: &Certificate<'_>, known: &[&dyn SignatureVerificationAlgorithm]) -> bool {
         let Some(signature) = whole_bytes(&self.0.signature_value) else { return false };
+        if self.issuer().as_raw() != issuer.subject().as_raw() {
+            return false;
+        }
+
         let mut named = known.iter().filter(|known| is_named(&self.0.signature, known.signature_alg_id().as_ref()));
-        self.issuer().as_raw() == issuer.subject().as_raw()
-            && named.any(|named| issuer.verifies(*named, self.0.tbs_certificate.as_ref(), signature))
+        named.any(|named| issuer.verifies(*named, self.0.tbs_certificate.as_ref(), signature))
     }
 
     /// Whether the key of this certificate made a signature.

@@ -47,9 +47,11 @@ impl Connector {
         let trust = Trust::load(settings, &algorithms.provider)?;
         let verifier =
             Arc::new(ServerVerifier { trust, checks_host: !settings.is_empty(SSL_ENDPOINT_IDENTIFICATION_ALGORITHM) });
+
         let builder = ClientConfig::builder_with_provider(algorithms.provider);
         let builder = builder.with_protocol_versions(&algorithms.versions).map_err(unusable)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(verifier.clone());
+
         let identity = Identity::load(settings)?;
         let mut config = match &identity {
             Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone()))),
@@ -104,6 +106,7 @@ impl Connector {
             (Some(_), None) => return Err(ConfigError::new("the key store cannot be removed while the node runs")),
             (None, _) => {}
         }
+
         match (old.verify_itself(), new.verify_itself()) {
             (Ok(()), Err(failure)) => Err(ConfigError::new(format!("other nodes would reject this node: {failure}"))),
             _ => Ok(()),

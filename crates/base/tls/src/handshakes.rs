@@ -69,6 +69,7 @@ impl Handshakes {
         let waiter = Waiter::new(&self.waiting);
         let _place = self.places.acquire().await.map_err(io::Error::other)?;
         drop(waiter);
+
         let (mut done, result) = oneshot::channel();
         let waiting = Arc::clone(&self.waiting);
         self.runtime.spawn(async move {
@@ -82,6 +83,7 @@ impl Handshakes {
                 }
             }
         });
+
         let displaced = "the TLS handshake took too long while other handshakes were waiting";
         result.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, displaced))
     }

@@ -31,7 +31,8 @@ pub fn external(uses_tls: bool, lookup: impl Fn(&str) -> Option<String>) -> Resu
     let proxies = Proxies::read(&lookup, &|name| std::env::var(name).ok())?;
     // Reading the system's authorities takes longer than a request.
     let uses_tls = uses_tls || proxies.http.as_ref().is_some_and(|url| url.scheme() == "https");
-    let tls = uses_tls.then(|| Connector::new(&lookup)).transpose()?;
+    let tls = if uses_tls { Some(Connector::new(&lookup)?) } else { None };
+
     let mut builder = builder(tls.as_ref());
     for proxy in [proxies.http.map(Proxy::http), proxies.https.map(Proxy::https)].into_iter().flatten() {
         let proxy = proxy.map_err(|_| invalid_proxy("proxy.url"))?;
@@ -73,6 +74,7 @@ impl Proxies {
         if let Some(url) = configured_proxy(settings)? {
             return Ok(Proxies { http: Some(url.clone()), https: Some(url), excludes });
         }
+
         let variable = |name: &str| filled(environment, name).or_else(|| filled(environment, &name.to_lowercase()));
         let proxy = |name: &str| variable(name).map(|text| proxy_url(name, &text)).transpose();
         let excludes = format!("{LOOPBACK},{excludes},{}", variable("NO_PROXY").unwrap_or_default());
@@ -112,6 +114,7 @@ pub fn cause(error: reqwest::Error) -> io::Error {
     while let Some(next) = inner(root) {
         root = next;
     }
+
     if let Some(tls) = root.downcast_ref::<rustls::Error>() {
         return Failure::from(tls.clone()).into();
     }

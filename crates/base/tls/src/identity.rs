@@ -47,13 +47,13 @@ impl Summary {
             let message = format!("the new certificate has the name `{}` instead of `{}`", self.subject, old.subject);
             return Err(ConfigError::new(message).with_hint(allow(SSL_ALLOW_DN_CHANGES)));
         }
-        match old.hosts.iter().find(|host| !self.hosts.contains(host)) {
-            Some(host) if !settings.is_true(SSL_ALLOW_SAN_CHANGES) => {
-                let message = format!("the new certificate lacks the subject alternative name `{host}`");
-                Err(ConfigError::new(message).with_hint(allow(SSL_ALLOW_SAN_CHANGES)))
-            }
-            _ => Ok(()),
+        if let Some(host) = old.hosts.iter().find(|host| !self.hosts.contains(host))
+            && !settings.is_true(SSL_ALLOW_SAN_CHANGES)
+        {
+            let message = format!("the new certificate lacks the subject alternative name `{host}`");
+            return Err(ConfigError::new(message).with_hint(allow(SSL_ALLOW_SAN_CHANGES)));
         }
+        Ok(())
     }
 }
 
@@ -76,11 +76,11 @@ impl Identity {
     /// Loads the key store. None if the settings have none.
     pub(crate) fn load(settings: &Settings) -> Result<Option<Identity>, ConfigError> {
         let read = |setting| StoreReader { settings, setting, wants_keys: true }.read();
-        let (name, store) = match (
-            read(SSL_KEYSTORE_LOCATION)?,
-            read(SSL_KEYSTORE_KEY)?,
-            read(SSL_KEYSTORE_CERTIFICATE_CHAIN)?,
-        ) {
+        let file = read(SSL_KEYSTORE_LOCATION)?;
+        let key = read(SSL_KEYSTORE_KEY)?;
+        let chain = read(SSL_KEYSTORE_CERTIFICATE_CHAIN)?;
+
+        let (name, store) = match (file, key, chain) {
             (None, None, None) => return Ok(None),
             (Some(store), None, None) => (SSL_KEYSTORE_LOCATION, store),
             (None, Some(key), Some(chain)) => {
@@ -93,6 +93,7 @@ impl Identity {
                 return Err(error.with_hint("set either both PEM texts or the file"));
             }
         };
+
         let error = |(problem, hint)| ConfigError::new(format!("{} {problem}", settings.source(name))).with_hint(hint);
         Identity::of(&store).map(Some).map_err(error)
     }
@@ -103,12 +104,14 @@ impl Identity {
         if store.keys.is_empty() {
             return Err(("contains no private key", both));
         }
+
         let keys: Vec<_> =
             store.keys.iter().filter_map(|der| Some((any_supported_type(der).ok()?, der.secret_der()))).collect();
         if keys.is_empty() {
             let hint = "use ECDSA with P-256, P-384 or P-521, Ed25519, or RSA with at least 2048 bits: `keytool -genkeypair -keyalg EC`";
             return Err(("contains a key of an unsupported type or size, such as DSA", hint));
         }
+
         let identity = keys.into_iter().find_map(|(key, der)| Identity::with_chain(key, der, &store.certificates));
         identity.ok_or(("contains a key without a matching certificate", both))
     }
@@ -118,16 +121,21 @@ impl Identity {
     fn with_chain(key: Arc<dyn SigningKey>, key_der: &[u8], all: &[CertificateDer<'static>]) -> Option<Identity> {
         let public_key = key.public_key()?;
         let mut unused: Vec<_> = all.iter().filter_map(|der| Some((der, Certificate::parse(der)?))).collect();
-        let (der, leaf) = unused.remove(unused.iter().position(|(_, one)| one.public_key() == public_key.as_ref())?);
+        let leaf_index = unused.iter().position(|(_, certificate)| certificate.public_key() == public_key.as_ref())?;
+        let (der, leaf) = unused.remove(leaf_index);
         let summary =
             Summary { subject: name::rfc2253(leaf.subject())?, hosts: leaf.hosts(), validity: leaf.validity() };
+
         let mut chain = vec![der.clone()];
         let mut issuers = vec![leaf.issuer().as_raw()];
         while let Some(index) = unused.iter().position(|(_, one)| issuers.contains(&one.subject().as_raw())) {
             let (der, certificate) = unused.remove(index);
             issuers.push(certificate.issuer().as_raw());
-            chain.extend((!chain.contains(der)).then(|| der.clone()));
+            if !chain.contains(der) {
+                chain.push(der.clone());
+            }
         }
+
         let secret = Secret::from(digest::digest(&SHA256, key_der).as_ref().to_vec());
         Some(Identity { key: Arc::new(CertifiedKey::new(chain, key)), summary, secret })
     }

@@ -25,13 +25,16 @@ pub(crate) struct Entries<'a> {
 
 /// Returns None if the store is damaged.
 pub(crate) fn parse(store: &[u8]) -> Option<Entries<'_>> {
-    let mut reader = Reader(split_digest(store)?.0.strip_prefix(&MAGIC)?);
+    let (content, _digest) = split_digest(store)?;
+    let mut reader = Reader(content.strip_prefix(&MAGIC)?);
     let version = reader.number(4).filter(|version| matches!(version, 1 | 2))?;
+
     let mut entries = Entries::default();
     for _ in 0..reader.number(4)? {
         let tag = reader.number(4)?;
         let _alias = reader.sized(2)?;
         let _created = reader.bytes(8)?;
+
         let certificates = match tag {
             KEY_ENTRY => {
                 entries.keys.push(reader.sized(4)?);
@@ -40,13 +43,16 @@ pub(crate) fn parse(store: &[u8]) -> Option<Entries<'_>> {
             CERTIFICATE_ENTRY => 1,
             _ => return None,
         };
+
         for position in 0..certificates {
             if version == 2 {
                 let _type = reader.sized(2)?;
             }
             let certificate = reader.sized(4)?;
             entries.certificates.push(certificate);
-            entries.trusted.extend((position == 0).then_some(certificate));
+            if position == 0 {
+                entries.trusted.push(certificate);
+            }
         }
     }
     Some(entries)
@@ -62,6 +68,7 @@ pub(crate) fn decrypt(entry: &[u8], password: &str) -> Option<Vec<u8>> {
     let [_algorithm, data] = Vec::<AnyRef<'_>>::from_der(entry).ok()?[..] else { return None };
     let (salt, rest) = data.value().split_at_checked(SHA1_OUTPUT_LEN)?;
     let (encrypted, digest) = split_digest(rest)?;
+
     let mut key = Vec::with_capacity(encrypted.len());
     let mut pad = salt.to_vec();
     for block in encrypted.chunks(SHA1_OUTPUT_LEN) {

@@ -48,6 +48,7 @@ impl Rule {
         let rest = text.strip_prefix("RULE:").ok_or("a rule starts with `RULE:` or is `DEFAULT`")?;
         let (pattern, rest) = until_slash(rest).ok_or("the `/` after the pattern is missing")?;
         let (replacement, rest) = until_slash(rest).ok_or("the `/` after the replacement is missing")?;
+
         // Kafka ignores everything between the flag and the next comma.
         let (flags, rest) = rest.split_once(',').unwrap_or((rest, ""));
         let change_case = match flags.chars().next() {
@@ -55,6 +56,7 @@ impl Rule {
             Some('U') => str::to_uppercase,
             _ => str::to_owned,
         };
+
         let compile =
             |pattern: &str| Regex::new(pattern).map_err(|_| "the pattern is not a supported regular expression");
         let anywhere = compile(pattern)?;
@@ -78,7 +80,9 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     while let Some((at, character)) = characters.next() {
         match character {
             '/' => return Some((&text[..at], &text[at + 1..])),
-            '\\' => drop(characters.next()),
+            '\\' => {
+                characters.next();
+            }
             _ => {}
         }
     }
@@ -111,8 +115,10 @@ fn expand(replacement: &str, captures: &Captures, text: &str, result: &mut Strin
         {
             result.push_str(captures.get_group(group).map_or("", |span| &text[span]));
             rest = after.chars();
+        } else if character == '\\' {
+            result.extend(rest.next());
         } else {
-            result.extend(if character == '\\' { rest.next() } else { Some(character) });
+            result.push(character);
         }
     }
 }
@@ -124,6 +130,7 @@ fn reference<'a>(text: &'a str, captures: &Captures) -> Option<(usize, &'a str)>
         let (name, rest) = named.split_once('}')?;
         return Some((captures.group_info().to_index(captures.pattern()?, name)?, rest));
     }
+
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let mut numbers = (1..=digits).rev().filter_map(|len| Some((text[..len].parse().ok()?, &text[len..])));
     numbers.find(|(group, _)| *group < captures.group_len())

@@ -122,9 +122,10 @@ impl Settings {
 
     /// Describes a setting for an error message, with the path if it names a file.
     pub(crate) fn source(&self, key: StoreKey) -> String {
-        match self.get(key).filter(|_| [SSL_KEYSTORE_LOCATION.name, SSL_TRUSTSTORE_LOCATION.name].contains(&key.name)) {
-            Some(path) => format!("the file {path} of `{key}`"),
-            None => format!("`{key}`"),
+        let names_file = [SSL_KEYSTORE_LOCATION.name, SSL_TRUSTSTORE_LOCATION.name].contains(&key.name);
+        match self.get(key) {
+            Some(path) if names_file => format!("the file {path} of `{key}`"),
+            _ => format!("`{key}`"),
         }
     }
 
@@ -159,10 +160,12 @@ impl Settings {
         known.retain(|suite| versions.contains(&suite.version()));
         // AES-128 needs the least CPU.
         known.sort_by_key(|suite| !java_name(suite).contains("AES_128"));
+
         let wanted = self.list(SSL_CIPHER_SUITES);
         if wanted.is_empty() {
             return Ok(known);
         }
+
         let find = |name: &&str| known.iter().copied().find(|suite| java_name(suite) == *name);
         let enabled: Vec<_> = wanted.iter().filter_map(find).collect();
         if enabled.is_empty() {
@@ -197,6 +200,7 @@ fn read_store(path: &str) -> io::Result<Secret> {
     if fs::metadata(&key).is_err() {
         return read_file(path);
     }
+
     let key = read_file(&key)?;
     let chain = read_file(&format!("{path}/tls.crt"))?;
     Ok([key.expose(), b"\n", chain.expose()].concat().into())
@@ -208,6 +212,7 @@ fn read_file(path: &str) -> io::Result<Secret> {
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("it is not a regular file of at most 16 MiB"));
     }
+
     let mut content = Vec::with_capacity(metadata.len() as usize + 1);
     fs::File::open(path)?.take(metadata.len()).read_to_end(&mut content)?;
     Ok(content.into())

@@ -63,6 +63,7 @@ impl StoreReader<'_> {
                 format!("convert it with `{command}`, and use the new file"),
             ));
         }
+
         match content {
             _ if content.starts_with(&jks::MAGIC) => self.jks(content),
             // In a text, no byte above 127 follows the digit 0.
@@ -82,25 +83,29 @@ impl StoreReader<'_> {
         if self.settings.get(name).is_some_and(|password| !jks::verify(content, password)) {
             return Err(self.error("has another password, or is damaged", format!("set its password in `{name}`")));
         }
-        let password = self.settings.get(SSL_KEY_PASSWORD).or_else(|| self.settings.get(name)).unwrap_or_default();
-        let key = |entry: &&[u8]| {
-            let hint = format!("set the password of the key in `{SSL_KEY_PASSWORD}`");
-            let key =
-                jks::decrypt(entry, password).ok_or_else(|| self.error("has a key with another password", hint))?;
-            Ok(PrivateKeyDer::Pkcs8(key.into()))
-        };
+
+        let mut keys = Vec::new();
+        if self.wants_keys {
+            let password = self.settings.get(SSL_KEY_PASSWORD).or_else(|| self.settings.get(name)).unwrap_or_default();
+            for entry in &entries.keys {
+                let Some(key) = jks::decrypt(entry, password) else {
+                    let hint = format!("set the password of the key in `{SSL_KEY_PASSWORD}`");
+                    return Err(self.error("has a key with another password", hint));
+                };
+                keys.push(PrivateKeyDer::Pkcs8(key.into()));
+            }
+        }
+
         let certificates = if self.wants_keys { &entries.certificates } else { &entries.trusted };
-        Ok(Store {
-            keys: entries.keys.iter().filter(|_| self.wants_keys).map(key).collect::<Result<_, ConfigError>>()?,
-            certificates: certificates.iter().map(|der| der.to_vec().into()).collect(),
-        })
+        Ok(Store { keys, certificates: certificates.iter().map(|der| der.to_vec().into()).collect() })
     }
 
     fn pkcs12(&self, content: &[u8]) -> Result<Store, ConfigError> {
         self.check_encryption(content, "convert it to PEM with `openssl pkcs12 -in OLD.p12 -out NEW.pem`")?;
+
         let name = self.password_name();
-        let password =
-            self.settings.get(name).or_else(|| self.settings.get(SSL_KEY_PASSWORD).filter(|_| self.wants_keys));
+        let key_password = if self.wants_keys { self.settings.get(SSL_KEY_PASSWORD) } else { None };
+        let password = self.settings.get(name).or(key_password);
         let archive = Pkcs12Archive::from_pkcs12(content, password.unwrap_or_default()).map_err(|error| match error {
             Pkcs12Error::MacError(_) => self.error("has another password", format!("set its password in `{name}`")),
             Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => self.error(
@@ -112,6 +117,7 @@ impl StoreReader<'_> {
                 "write it again with `keytool -importkeystore`. Convert a single certificate with `openssl x509 -inform DER`",
             ),
         })?;
+
         // As in Java, a trust store does not trust the issuers in the chain of a key.
         let has_chains = !self.wants_keys && !archive.keys.is_empty();
         let certificates = archive.certs.iter().filter(|bag| !has_chains || bag.trusted || bag.local_key_id.is_some());
@@ -128,6 +134,7 @@ impl StoreReader<'_> {
                 self.error("is neither PEM nor PKCS#12 nor JKS", "PEM contains lines that start with `-----BEGIN`")
             );
         }
+
         let mut store = Store::default();
         for section in text.split(BEGIN).skip(1) {
             let (label, rest) = section.split_once("-----").unwrap_or_default();
@@ -149,6 +156,7 @@ impl StoreReader<'_> {
         if section.trim_start().starts_with("Proc-Type:") {
             return Err(self.error("has a key with OpenSSL's old encryption", CONVERT_KEY));
         }
+
         let base64 = section.split_once("-----END ").map(|(body, _)| body.split_whitespace().collect::<String>());
         let der = base64.and_then(|base64| BASE64.decode(base64.as_bytes()).ok());
         der.ok_or_else(|| self.error("has an incomplete or damaged PEM section", "copy it again, with its END line"))
@@ -158,6 +166,7 @@ impl StoreReader<'_> {
         let hint = format!("set its password in `{SSL_KEY_PASSWORD}`");
         let password = self.settings.get(SSL_KEY_PASSWORD).ok_or_else(|| self.error("has an encrypted key", &hint))?;
         self.check_encryption(encrypted, CONVERT_KEY)?;
+
         let decrypted = match EncryptedPrivateKeyInfoRef::try_from(encrypted) {
             Ok(info) if iterations(&info) > Some(ITERATIONS_MAX) => {
                 return Err(self.error(&format!("has a key with more than {ITERATIONS_MAX} iterations"), CONVERT_KEY));
@@ -165,6 +174,7 @@ impl StoreReader<'_> {
             Ok(info) => info.decrypt(password).ok().map(|document| document.as_bytes().to_vec()),
             Err(_) => decrypt_as_pkcs12(encrypted, password),
         };
+
         let problem = format!("has a key that `{SSL_KEY_PASSWORD}` does not decrypt");
         decrypted.ok_or_else(|| self.error(&problem, format!("check the password. If it is right, {CONVERT_KEY}")))
     }

@@ -69,6 +69,7 @@ impl TlsStream {
             let received = std::mem::take(&mut self.unprocessed);
             return Poll::Ready(self.process(cx, &received, plain));
         }
+
         RECEIVED.with_borrow_mut(|buffer| {
             let mut received = ReadBuf::new(&mut buffer[..plain.remaining().clamp(RECORD_BYTES, READ_BYTES_MAX)]);
             ready!(Pin::new(&mut self.socket).poll_read(cx, &mut received))?;
@@ -88,6 +89,7 @@ impl TlsStream {
                 let _ = self.poll_send(cx);
                 return Err(Failure::from(error).into());
             }
+
             self.take_plaintext(plain);
             if received.is_empty() || plain.remaining() == 0 {
                 self.unprocessed = received.to_vec();
@@ -129,8 +131,16 @@ impl AsyncRead for TlsStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, plain: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let stream = self.get_mut();
         let before = plain.filled().len();
-        let has_nothing = |plain: &ReadBuf<'_>| plain.filled().len() == before && plain.remaining() > 0;
-        while stream.take_plaintext(plain) && has_nothing(plain) && ready!(stream.poll_receive(cx, plain))? {}
+        loop {
+            let is_open = stream.take_plaintext(plain);
+            let is_served = plain.filled().len() > before || plain.remaining() == 0;
+            if !is_open || is_served {
+                break;
+            }
+            if !ready!(stream.poll_receive(cx, plain))? {
+                break;
+            }
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -147,10 +157,13 @@ impl AsyncWrite for TlsStream {
     ) -> Poll<io::Result<usize>> {
         let stream = self.get_mut();
         ready!(stream.poll_send(cx))?;
+
         // rustls visits all slices for each record, so it gets only those that fit.
         let starts = slices.iter().scan(0, |start, slice| Some(std::mem::replace(start, *start + slice.len())));
         let fitting = starts.take_while(|start| *start < WRITE_BYTES_MAX).count();
         let written = stream.session.writer().write_vectored(&slices[..fitting])?;
+
+        // Bytes that the socket does not accept now stay in the session, until the next write or flush.
         let _pending = stream.poll_send(cx)?;
         Poll::Ready(Ok(written))
     }

@@ -66,16 +66,23 @@ impl Trust {
             }
             self.verify_issuer(&leaf)?;
         }
+
         let at = |seconds: &u64| UnixTime::since_unix_epoch(std::time::Duration::from_secs(*seconds));
         let not_before = at(leaf.validity().start());
         let not_after = at(leaf.validity().end());
-        Err(Error::from(match now {
-            time if time < not_before => CertificateError::NotValidYetContext { time, not_before },
-            time if time > not_after => CertificateError::ExpiredContext { time, not_after },
-            _ if !leaf.permits(role) => CertificateError::InvalidPurpose,
-            _ if leaf.has_unknown_critical_extension() => CertificateError::UnhandledCriticalExtension,
-            _ => return Ok(()),
-        }))
+        if now < not_before {
+            return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
+        }
+        if now > not_after {
+            return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
+        }
+        if !leaf.permits(role) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        if leaf.has_unknown_critical_extension() {
+            return Err(CertificateError::UnhandledCriticalExtension.into());
+        }
+        Ok(())
     }
 
     /// Verifies that a trusted authority without name constraints signed the certificate directly.
@@ -85,6 +92,7 @@ impl Trust {
         if issuers.any(|issuer| leaf.is_signed_by(&issuer, self.algorithms.all)) {
             return Ok(());
         }
+
         let kind = if leaf.is_v1() { "X.509 version 1" } else { "CA:TRUE" };
         let failure = Failure::new(format!(
             "the peer's certificate is not trusted. It has {kind}, so `{SSL_TRUSTSTORE_LOCATION}` must contain it or its direct issuer, \
@@ -118,15 +126,18 @@ impl Trust {
         if ParsedCertificate::try_from(der).and_then(|leaf| verify_server_name(&leaf, host)).is_ok() {
             return Ok(());
         }
+
         let is_constrained =
             |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|one| one.has_name_constraints());
-        let counts = !leaf.has_dns_names() && !self.has_name_constraints && !chain.iter().any(is_constrained);
-        let common_name = name::common_name(leaf.subject()).filter(|_| counts);
+        let accepts_common_name =
+            !leaf.has_dns_names() && !self.has_name_constraints && !chain.iter().any(is_constrained);
+        let common_name = if accepts_common_name { name::common_name(leaf.subject()) } else { None };
         if let (ServerName::DnsName(host), Some(pattern)) = (host, &common_name)
             && matches_host(pattern, host.as_ref())
         {
             return Ok(());
         }
+
         let presented = leaf.hosts().into_iter().chain(common_name).collect();
         Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into())
     }
@@ -136,9 +147,13 @@ impl Trust {
         if !leaf.is_v1() {
             return crypto::verify_tls12_signature(message, der, signed, &self.algorithms);
         }
+
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let is_valid = of_scheme.flat_map(|(_, all)| *all).any(|one| leaf.verifies(*one, message, signed.signature()));
-        is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+        if !is_valid {
+            return Err(CertificateError::BadSignature.into());
+        }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13(&self, message: &[u8], der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signature {
@@ -166,6 +181,7 @@ fn trusted_certificates(settings: &Settings) -> Result<Vec<CertificateDer<'stati
             .with_hint("remove one"));
         }
     };
+
     if !certificates.iter().any(|der| Certificate::parse(der).is_some()) {
         let error = ConfigError::new(format!("{source} contains no certificate"));
         return Err(error.with_hint("add the certificate of the authority that signs the certificates of the peers"));
@@ -271,7 +287,8 @@ impl ClientCertVerifier for ClientVerifier {
             Some(chains) => chains.verify_client_cert(leaf, intermediates, now).map(drop),
             None => Err(CertificateError::UnknownIssuer.into()),
         };
-        self.trust.verify(leaf, Role::Client, now, verify_chain).map(|()| ClientCertVerified::assertion())
+        self.trust.verify(leaf, Role::Client, now, verify_chain)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
