@@ -54,7 +54,8 @@ fn after_scheme<'a>(value: &'a str, wanted: &str) -> Option<&'a str> {
 }
 
 fn split_pair(mut user: Vec<u8>) -> Option<(String, Vec<u8>)> {
-    let password = user.split_off(user.iter().position(|byte| *byte == b':')? + 1);
+    let colon = user.iter().position(|byte| *byte == b':')?;
+    let password = user.split_off(colon + 1);
     user.pop();
     Some((String::from_utf8(user).ok()?, password))
 }

@@ -106,7 +106,9 @@ fn expanded(mut text: &str, java_options: &str) -> Option<String> {
     while let Some((before, reference)) = text.split_once("${")
         && let Some((name, after)) = reference.split_once('}')
     {
-        result.extend([before, if name == "/" { name } else { system_property(java_options, name)? }]);
+        let value = if name == "/" { name } else { system_property(java_options, name)? };
+        result.push_str(before);
+        result.push_str(value);
         text = after;
     }
     Some(result + text)
@@ -131,7 +133,12 @@ impl Scanner<'_> {
 
     fn take_if(&mut self, wanted: impl FnOnce(&char) -> bool) -> Option<char> {
         let taken = self.chars.next_if(wanted)?;
-        (self.line, self.column) = if taken == '\n' { (self.line + 1, 1) } else { (self.line, self.column + 1) };
+        if taken == '\n' {
+            self.line += 1;
+            self.column = 1;
+        } else {
+            self.column += 1;
+        }
         Some(taken)
     }
 
@@ -147,6 +154,7 @@ impl Scanner<'_> {
         if !self.is_at(start) {
             return false;
         }
+
         for _ in start.chars() {
             _ = self.take();
         }
@@ -176,9 +184,12 @@ impl Scanner<'_> {
 
     /// Reads a word, or a text in single or double quotes.
     fn word(&mut self, expected: &'static str) -> Result<String, JaasError> {
-        if let Some(quote) = ['"', '\''].into_iter().find(|quote| self.accept(*quote)) {
-            return self.quoted(quote);
+        for quote in ['"', '\''] {
+            if self.accept(quote) {
+                return self.quoted(quote);
+            }
         }
+
         let is_letter = |next: &char| next.is_alphanumeric() || "._-$*".contains(*next);
         let word: String = std::iter::from_fn(|| self.take_if(is_letter)).collect();
         if word.is_empty() { Err(self.error(expected)) } else { Ok(word) }
@@ -203,7 +214,9 @@ impl Scanner<'_> {
             let control = "abfnrtv".find(first).and_then(|index| "\x07\x08\x0c\n\r\t\x0b".chars().nth(index));
             return control.or(Some(first));
         };
-        for _ in 0..if code <= 3 { 2 } else { 1 } {
+        // An octal escape ends at `\377`.
+        let more_digits = if code <= 3 { 2 } else { 1 };
+        for _ in 0..more_digits {
             let Some(digit) = self.take_if(|next| next.is_digit(8)) else { break };
             code = code * 8 + digit.to_digit(8)?;
         }
@@ -222,6 +235,7 @@ impl Scanner<'_> {
         if !FLAGS.contains(&self.word(flag)?.to_lowercase().as_str()) {
             return Err(self.error(flag));
         }
+
         let mut options = Vec::new();
         while !self.accept(';') {
             let key = self.word("an option or the final `;`")?;

@@ -21,8 +21,10 @@ impl AccessToken {
     /// `None` if it is empty or contains other characters than visible ASCII.
     pub fn parse(text: &[u8]) -> Option<AccessToken> {
         let value = text.trim_ascii();
-        let is_valid = !value.is_empty() && value.iter().all(u8::is_ascii_graphic);
-        is_valid.then(|| AccessToken { value: value.into(), expires_ms: expiry_ms(value) })
+        if value.is_empty() || !value.iter().all(u8::is_ascii_graphic) {
+            return None;
+        }
+        Some(AccessToken { value: value.into(), expires_ms: expiry_ms(value) })
     }
 
     /// Reads the JSON response of a token endpoint.
@@ -48,11 +50,13 @@ impl Extensions {
     #[must_use]
     pub fn add(&mut self, name: &str, value: &[u8]) -> bool {
         let is_name = !name.is_empty() && name != "auth" && name.bytes().all(|byte| byte.is_ascii_alphabetic());
-        let is_valid = is_name && value.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
-        if is_valid {
-            self.0 = [self.0.expose(), name.as_bytes(), b"=", value, SEPARATOR.as_bytes()].concat().into();
+        let is_value = value.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+        if !is_name || !is_value {
+            return false;
         }
-        is_valid
+
+        self.0 = [self.0.expose(), name.as_bytes(), b"=", value, SEPARATOR.as_bytes()].concat().into();
+        true
     }
 }
 

@@ -44,13 +44,19 @@ impl ScramPassword {
 
     fn salted(&self, derivation: Derivation) -> Secret {
         let mut cached = self.salted.lock().unwrap_or_else(PoisonError::into_inner);
-        cached.take_if(|(known, _)| *known != derivation);
-        let derive = || {
-            let salted =
-                self.mechanism.salted_password(self.password.expose(), &derivation.salt, derivation.iterations);
-            (derivation, salted.into())
-        };
-        cached.get_or_insert_with(derive).1.clone()
+        if let Some((known, salted)) = &*cached
+            && *known == derivation
+        {
+            return salted.clone();
+        }
+
+        let salted = Secret::from(self.mechanism.salted_password(
+            self.password.expose(),
+            &derivation.salt,
+            derivation.iterations,
+        ));
+        *cached = Some((derivation, salted.clone()));
+        salted
     }
 }
 
@@ -79,13 +85,16 @@ impl<'a> First<'a> {
         if !ITERATIONS.contains(&derivation.iterations) {
             return Err(ExchangeError::Iterations(derivation.iterations));
         }
+
         let mechanism = self.password.mechanism;
         let salted = self.password.salted(derivation);
         let without_proof = format!("c=biws,r={nonce}");
         let signed = format!("{},{challenge},{without_proof}", self.bare);
+
         let client_key = Secret::from(mechanism.keyed(salted.expose(), b"Client Key"));
         let signature = mechanism.keyed(&mechanism.hash(client_key.expose()), signed.as_bytes());
         let proof: Vec<u8> = client_key.expose().iter().zip(signature).map(|(key, mask)| key ^ mask).collect();
+
         let server_signature = mechanism.keyed(&mechanism.server_key(salted.expose()), signed.as_bytes()).into();
         Ok((Final { server_signature }, format!("{without_proof},p={}", BASE64.encode(&proof)).into()))
     }
@@ -96,7 +105,8 @@ impl<'a> First<'a> {
         let mut next = |prefix| attributes.next()?.strip_prefix(prefix);
         let nonce = next("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = BASE64.decode(next("s=")?.as_bytes()).ok()?;
-        Some((nonce, Derivation { salt, iterations: next("i=")?.parse().ok()? }))
+        let iterations = next("i=")?.parse().ok()?;
+        Some((nonce, Derivation { salt, iterations }))
     }
 }
 
@@ -111,8 +121,11 @@ impl Final {
     pub(super) fn verify(&self, message: &[u8]) -> Result<(), ExchangeError> {
         let first = message.split(|byte| *byte == b',').next().unwrap_or_default();
         let signature = first.strip_prefix(b"v=").and_then(|text| BASE64.decode(text).ok());
-        let is_right = self.server_signature.matches(&signature.ok_or(ExchangeError::InvalidMessage)?);
-        is_right.then_some(()).ok_or(ExchangeError::ServerSignature)
+        let signature = signature.ok_or(ExchangeError::InvalidMessage)?;
+        if !self.server_signature.matches(&signature) {
+            return Err(ExchangeError::ServerSignature);
+        }
+        Ok(())
     }
 }
 

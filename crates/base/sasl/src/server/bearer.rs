@@ -19,7 +19,10 @@ impl Message<'_> {
         let authorization_id = if authorization.is_empty() { "" } else { authorization.strip_prefix("a=")? };
         let mut pairs = pairs.strip_prefix(SEPARATOR)?.strip_suffix("\x01\x01")?.split(SEPARATOR);
         let (scheme, token) = pairs.find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("bearer").then_some(Message { authorization_id, token: token.trim() })
+        if !scheme.eq_ignore_ascii_case("bearer") {
+            return None;
+        }
+        Some(Message { authorization_id, token: token.trim() })
     }
 
     /// Rejects a client that asks to act as another user than the token's subject.
@@ -28,6 +31,7 @@ impl Message<'_> {
         if self.authorization_id.is_empty() || self.authorization_id == subject {
             return Ok(());
         }
+
         let message = format!(
             "Authentication failed: Client requested an authorization id ({}) that is different from the token's principal name ({})",
             shortened(self.authorization_id),

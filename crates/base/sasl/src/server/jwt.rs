@@ -56,8 +56,10 @@ impl KeySet {
         let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
         let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
         let header: Header = decoded(header).ok_or_else(malformed)?;
+
         let known = ALGORITHMS.into_iter().find(|(name, ..)| *name == header.alg && header.crit.is_none());
         let (_, algorithm, kind) = known.ok_or("the token's algorithm or a critical header is not supported")?;
+
         let candidates: Vec<&Key> = self.0.iter().filter(|key| key.fits(&header, kind)).take(CANDIDATES_MAX).collect();
         let verifies = |key: &&Key| {
             jsonwebtoken::crypto::verify(signature, signed.as_bytes(), &key.key, algorithm).unwrap_or_default()
@@ -65,6 +67,7 @@ impl KeySet {
         if candidates.iter().any(verifies) {
             return decoded(claims).map(Claims).ok_or_else(malformed);
         }
+
         // Without a key id, a wrong signature can also mean that the provider has a new key.
         let is_key_known = !candidates.is_empty() && header.kid.is_some();
         Err(if is_key_known { "the token's signature is wrong".into() } else { JwtError::UnknownKey })
@@ -74,15 +77,23 @@ impl KeySet {
 impl Key {
     fn parse(jwk: &Value) -> Option<Key> {
         let text = |name| jwk.get(name)?.as_str();
-        let (kind, key) = match text("kty").filter(|_| text("use").is_none_or(|purpose| purpose == "sig"))? {
+        if text("use").is_some_and(|purpose| purpose != "sig") {
+            return None;
+        }
+
+        let (kind, key) = match text("kty")? {
             "RSA" => ("RSA", DecodingKey::from_rsa_raw_components(&integer(text("n")?)?, &integer(text("e")?)?)),
             "EC" => (text("crv")?, DecodingKey::from_ec_components(text("x")?, text("y")?).ok()?),
             "OKP" => (text("crv")?, DecodingKey::from_ed_components(text("x")?).ok()?),
             _ => return None,
         };
+        if !ALGORITHMS.iter().any(|(.., known)| *known == kind) {
+            return None;
+        }
+
         let id = text("kid").map(str::to_owned);
         let algorithm = text("alg").map(str::to_owned);
-        ALGORITHMS.iter().any(|(.., known)| *known == kind).then(|| Key { id, algorithm, kind: kind.to_owned(), key })
+        Some(Key { id, algorithm, kind: kind.to_owned(), key })
     }
 
     fn fits(&self, header: &Header, kind: &str) -> bool {
@@ -160,6 +171,7 @@ impl JwtRules {
         let claims = keys.open(token)?;
         let subject = claims.text(&self.subject_claim).map(str::trim).filter(|subject| !subject.is_empty());
         let subject = subject.ok_or("the token lacks the claim that sasl.oauthbearer.sub.claim.name names")?;
+
         let checked = self.check_origin(&claims).and_then(|()| self.check_times(&claims, now_ms));
         let expires_ms = checked.map_err(|cause| JwtError::Invalid(Failure::new(cause).of_user(subject)))?;
         Ok(Login { principal: Principal::user(subject), is_from_token: false, expires_ms: Some(expires_ms) })
@@ -180,6 +192,7 @@ impl JwtRules {
     fn check_times(&self, claims: &Claims, now_ms: i64) -> Result<i64, &'static str> {
         let expires_ms = claims.time_ms("exp").ok_or("the token has no numeric claim exp")?;
         claims.time_ms("iat").ok_or("the token has no numeric claim iat")?;
+
         if expires_ms <= now_ms.saturating_sub(self.clock_skew_ms) {
             return Err("the token has expired");
         }

@@ -12,6 +12,7 @@ pub(super) fn verify(message: &[u8], passwords: &BTreeMap<String, Secret>) -> Re
     let [authorization_id, name, password] = parts[..] else {
         return Err(Failure::public(format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())));
     };
+
     let user = String::from_utf8_lossy(name);
     let invalid = |cause| Failure::new(cause).with_message("Authentication failed: Invalid username or password");
     let failure = match passwords.get(&*user) {

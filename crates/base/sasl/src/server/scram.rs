@@ -69,12 +69,14 @@ impl ClientFirst<'_> {
             "" => None,
             named => Some(unescaped(named.strip_prefix("a=")?)?),
         };
+
         let mut attributes = bare.split(',');
         let name = unescaped(attributes.next()?.strip_prefix("n=")?)?;
         let is_printable = |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
         let nonce = attributes.next()?.strip_prefix("r=").filter(is_printable)?;
         let is_true = |value: &str| value.eq_ignore_ascii_case("true");
         let is_token = attributes.any(|extension| extension.strip_prefix("tokenauth=").is_some_and(is_true));
+
         Some(ClientFirst {
             header: text.strip_suffix(bare)?,
             bare,
@@ -107,15 +109,16 @@ impl Account {
             let keys = credentials.scram(mechanism, &self.name);
             keys.map(|keys| (Login::of_user(&self.name), keys)).ok_or("the user has no credential for this mechanism")
         };
+
         match found {
             Ok((login, keys)) if login.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms) => {
                 (Err("the delegation token has expired"), keys)
             }
             Ok((login, keys)) => (Ok(login), keys),
-            Err(cause) => (
-                Err(cause),
-                ScramKeys::decoy(derived_salt(credentials.salt_key(), mechanism, &self.name, self.is_token)),
-            ),
+            Err(cause) => {
+                let salt = derived_salt(credentials.salt_key(), mechanism, &self.name, self.is_token);
+                (Err(cause), ScramKeys::decoy(salt))
+            }
         }
     }
 }
@@ -126,7 +129,11 @@ fn unescaped(name: &str) -> Option<String> {
     let mut plain = parts.next()?.to_owned();
     for part in parts {
         let (code, rest) = part.split_at_checked(2)?;
-        plain.push([("2C", ','), ("3D", '=')].into_iter().find(|(known, _)| *known == code)?.1);
+        match code {
+            "2C" => plain.push(','),
+            "3D" => plain.push('='),
+            _ => return None,
+        }
         plain.push_str(rest);
     }
     Some(plain).filter(|plain| !plain.is_empty())
@@ -160,11 +167,13 @@ impl Challenge {
         if first.authorization_id.as_ref().is_some_and(|id| *id != first.account.name) {
             return Err(Failure::public(OTHER_AUTHORIZATION_ID).of_user(&first.account.name));
         }
+
         let (_, keys) = first.account.look_up(mechanism, credentials, now_ms);
         let mut random = [0; 16];
         credentials.fill_random(&mut random);
         let nonce = format!("{}{}", first.nonce, HEXLOWER.encode(&random));
         let reply = format!("r={nonce},s={},i={}", BASE64.encode(&keys.salt), keys.iterations);
+
         let header = BASE64.encode(first.header.as_bytes());
         let transcript = format!("{},{reply}", first.bare);
         let client_nonce = first.nonce.to_owned();
@@ -182,9 +191,13 @@ impl Challenge {
         now_ms: i64,
     ) -> Result<(Login, String), Failure> {
         let (login, keys) = self.account.look_up(self.mechanism, credentials, now_ms);
+        // The proof is checked even for an unknown account, against its decoy keys.
         let signature = self.check_proof(message, &keys);
-        let verified = login.and_then(|login| Ok((login, format!("v={}", BASE64.encode(&signature?)))));
-        verified.map_err(|cause| Failure::new(cause).of_user(&self.account.name))
+
+        let failure = |cause: &'static str| Failure::new(cause).of_user(&self.account.name);
+        let login = login.map_err(failure)?;
+        let signature = signature.map_err(failure)?;
+        Ok((login, format!("v={}", BASE64.encode(&signature))))
     }
 
     /// Returns the server's signature.
@@ -198,6 +211,7 @@ impl Challenge {
         if last.header != self.header && last.header != PLAIN_HEADER {
             return Err("the final SCRAM message has another channel binding");
         }
+
         let ScramKeys { stored_key, server_key, .. } = keys;
         let mechanism = self.mechanism;
         let signed = format!("{},{}", self.transcript, last.without_proof);

@@ -115,11 +115,13 @@ impl Session {
     /// Whether the frame is an ordinary request of a client that has logged in. Pass all other frames to
     /// [`receive`](Session::receive).
     pub fn permits(&self, frame: &[u8], uptime_ms: impl FnOnce() -> i64) -> bool {
-        let is_running = |ends_ms| {
-            let uptime_ms = uptime_ms();
-            uptime_ms < ends_ms && !self.starts_renewal(frame, uptime_ms)
-        };
-        matches!(self.state, State::Requests) && self.ends_ms.is_none_or(is_running)
+        if !matches!(self.state, State::Requests) {
+            return false;
+        }
+        let Some(ends_ms) = self.ends_ms else { return true };
+
+        let uptime_ms = uptime_ms();
+        uptime_ms < ends_ms && !self.starts_renewal(frame, uptime_ms)
     }
 
     fn starts_renewal(&self, frame: &[u8], uptime_ms: i64) -> bool {
@@ -147,10 +149,13 @@ impl Session {
             State::Handshake { api_versions_left } => self.negotiate(frame, rules, api_versions_left),
             state => self.authenticate(state, frame, &Context { rules, credentials, now }),
         };
-        step.unwrap_or_else(|step| {
-            self.state = State::Nothing;
-            step
-        })
+        match step {
+            Ok(step) => step,
+            Err(last) => {
+                self.state = State::Nothing;
+                last
+            }
+        }
     }
 
     fn negotiate(&mut self, frame: &Bytes, rules: &Rules, api_versions_left: u8) -> Result<Step, Step> {
@@ -182,12 +187,14 @@ impl Session {
             let failure = (!name.is_empty()).then(|| Failure::new(cause));
             return Err(Step::Reject(Some(reply(ErrorCode::UnsupportedSaslMechanism)?), failure));
         };
+
         self.has_raw_tokens = header.request_api_version == 0;
         let first = self.mechanism.get_or_insert(chosen).name();
         if first == name {
             self.state = State::FirstToken { may_fetch_keys: true };
             return Ok(Step::Continue(reply(ErrorCode::None)?));
         }
+
         let message = format!(
             "SASL mechanism '{name}' requested by client is not supported for re-authentication of mechanism '{first}'"
         );
@@ -198,6 +205,7 @@ impl Session {
     fn authenticate(&mut self, state: State, frame: &Bytes, context: &Context<'_>) -> Result<Step, Step> {
         let (framing, token) = if self.has_raw_tokens { (Framing(None), frame.clone()) } else { unwrap_token(frame)? };
         let Context { rules, credentials, now } = *context;
+
         let verified = match (state, self.mechanism) {
             (State::FirstToken { .. }, Some(Mechanism::Plain)) => {
                 plain::verify(&token, &rules.passwords).map(|login| (login, String::new()))
@@ -215,6 +223,7 @@ impl Session {
             (State::Acknowledgement(message), _) => return Err(Step::Reject(framing.error(message), None)),
             _ => return Err(Step::Invalid("the client sent a request after a failed login".into())),
         };
+
         let (login, reply) = verified.map_err(|failure| self.reject(&framing, failure))?;
         self.accept(login, &reply, &framing, context)
     }
@@ -228,6 +237,7 @@ impl Session {
     ) -> Result<Step, Step> {
         let invalid = || self.reject(framing, Failure::new("invalid OAUTHBEARER message"));
         let message = bearer::Message::parse(token).ok_or_else(invalid)?;
+
         let keys = context.credentials.signing_keys();
         let failure = match context.rules.jwt.verify(message.token, &keys, context.now.wall_ms) {
             Ok(login) => {
@@ -243,16 +253,19 @@ impl Session {
             }
             Err(JwtError::Invalid(failure)) => failure,
         };
+
         self.state = State::Acknowledgement(bearer::INVALID_TOKEN.to_owned());
         Ok(Step::Warn(framing.token(bearer::INVALID_TOKEN, 0)?, failure))
     }
 
     fn accept(&mut self, login: Login, reply: &str, framing: &Framing, context: &Context<'_>) -> Result<Step, Step> {
         self.check_same_identity(&login).map_err(|failure| self.reject(framing, failure))?;
+
         let of_credential = login.expires_ms.map(|expires_ms| expires_ms.saturating_sub(context.now.wall_ms).max(0));
         let of_listener = self.mechanism.and_then(|mechanism| context.rules.session_ms_max.get(&mechanism)).copied();
         let lifetime_ms = of_credential.into_iter().chain(of_listener).min();
         let reply = framing.token(reply, lifetime_ms.unwrap_or(0))?;
+
         self.ends_ms = lifetime_ms.map(|lifetime_ms| context.now.uptime_ms.saturating_add(lifetime_ms));
         self.login.get_or_insert(login);
         self.state = State::Requests;
@@ -262,9 +275,11 @@ impl Session {
     /// A delegation token has fewer rights than its owner's password, so it cannot renew a session that began with the
     /// password.
     fn check_same_identity(&self, login: &Login) -> Result<(), Failure> {
-        let is_other =
-            |first: &&Login| first.principal != login.principal || first.is_from_token != login.is_from_token;
-        let Some(first) = self.login.as_ref().filter(is_other) else { return Ok(()) };
+        let Some(first) = &self.login else { return Ok(()) };
+        if first.principal == login.principal && first.is_from_token == login.is_from_token {
+            return Ok(());
+        }
+
         let [from, to] = [first, login].map(|login| format!("{}.{}", login.principal.kind(), login.principal.name()));
         let message = format!("Cannot change principals during re-authentication from {from}: {to}");
         Err(Failure::public(message).of_user(login.principal.name()))
