@@ -65,12 +65,14 @@ impl Coordinator {
         let message = self.table().message("coordinator-key", kind).ok_or_else(unknown)?;
         let key = decode(&mut reader, message, (kind, 0), "key", Opaque::AsBase64)?;
         let Some(value) = value else { return Ok(CoordinatorRecord { kind, key, value: None }) };
+
         let message = self.table().message("coordinator-value", kind).ok_or_else(unknown)?;
         let (version, mut reader) = numbered(value, "value")?;
         if !message.versions.contains(version) {
             let reason = format!("Found an unknown record version {version} for {kind} type");
             return Err(Unreadable::Malformed(reason));
         }
+
         let opaque = match members {
             Members::AsConsumers if is_of_consumers(message, version, &reader) => Opaque::AsConsumers,
             _ => Opaque::AsBase64,

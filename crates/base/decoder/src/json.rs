@@ -48,19 +48,22 @@ impl Decoder<'_> {
             let is_inline = field.versions.contains(self.version) && tag(field).is_none();
             values.push(if is_inline { Some(self.value(reader, field)?) } else { None });
         }
+
         if self.flexible {
             for _ in 0..reader.uvarint()? {
                 let number = reader.uvarint()?;
                 let size = reader.uvarint()? as usize;
                 let content = reader.take(size)?;
-                let index = fields
-                    .iter()
-                    .position(|field| tag(field).is_some_and(|(tag, _)| tag == number && tag < OWN_TAG_MIN));
-                if let Some((field, value)) = index.and_then(|index| fields.get(index).zip(values.get_mut(index))) {
-                    *value = Some(self.value(&mut Reader::new(content), field)?).filter(|it| !field.is_default(it));
-                }
+                let has_this_tag =
+                    |field: &Field| tag(field).is_some_and(|(tag, _)| tag == number && tag < OWN_TAG_MIN);
+                let Some(index) = fields.iter().position(has_this_tag) else { continue };
+
+                let field = &fields[index];
+                let value = self.value(&mut Reader::new(content), field)?;
+                values[index] = if field.is_default(&value) { None } else { Some(value) };
             }
         }
+
         let pairs = fields.iter().zip(values).filter_map(|(field, value)| Some((field, value?)));
         let pairs = pairs.map(|(field, value)| format!("\"{}\":{value}", camel(field.name)));
         Ok(format!("{{{}}}", pairs.collect::<Vec<_>>().join(",")))
@@ -74,11 +77,9 @@ impl Decoder<'_> {
     }
 
     fn array(&self, reader: &mut Reader, field: &Field, element: &str) -> Result<String, DecodeError> {
-        let len = match self.flexible {
-            true => i64::from(reader.uvarint()?) - 1,
-            false => i64::from(reader.i32()?),
-        };
+        let len = if self.flexible { i64::from(reader.uvarint()?) - 1 } else { i64::from(reader.i32()?) };
         let Ok(len) = usize::try_from(len) else { return self.null(field) };
+
         // Check the length before allocating: each element has at least one byte.
         reader.peek(len)?;
         let elements = (0..len).map(|_| self.single(reader, field, element)).collect::<Result<Vec<_>, _>>()?;
@@ -105,7 +106,7 @@ impl Decoder<'_> {
                 Some(bytes) => self.bytes(field, &bytes),
             },
             _ => {
-                if self.is_null_struct(reader, field)? {
+                if self.read_null_marker(reader, field)? {
                     return Ok("null".to_owned());
                 }
                 self.object(reader, self.message.struct_of(field).unwrap_or_default())?
@@ -113,21 +114,24 @@ impl Decoder<'_> {
         })
     }
 
-    /// Reads the null marker before a nullable struct: a byte, or a varint for a tagged field.
-    fn is_null_struct(&self, reader: &mut Reader, field: &Field) -> Result<bool, DecodeError> {
+    /// Reads the null marker before a nullable struct: a byte, or a varint for a tagged field. Returns true for null.
+    fn read_null_marker(&self, reader: &mut Reader, field: &Field) -> Result<bool, DecodeError> {
         let is_in = |versions: Versions| versions.contains(self.version);
+        if !is_in(field.nullable) || field.kind.starts_with('[') {
+            return Ok(false);
+        }
+
         Ok(match field.tag {
-            _ if !is_in(field.nullable) || field.kind.starts_with('[') => false,
             Some((_, versions)) if is_in(versions) => reader.uvarint()? == 0,
             _ => reader.i8()? < 0,
         })
     }
 
     fn null(&self, field: &Field) -> Result<String, DecodeError> {
-        match field.nullable.contains(self.version) {
-            true => Ok("null".to_owned()),
-            false => Err(DecodeError::UnexpectedNull),
+        if !field.nullable.contains(self.version) {
+            return Err(DecodeError::UnexpectedNull);
         }
+        Ok("null".to_owned())
     }
 
     fn bytes(&self, field: &Field, bytes: &Bytes) -> String {

@@ -22,10 +22,12 @@ pub fn metadata_record(value: &Bytes) -> Result<String, String> {
     if frame_version != FRAME_VERSION {
         return Err(format!("unknown frame version {frame_version}"));
     }
+
     let kind = i16::try_from(kind).map_err(|error| error.to_string())?;
     let version = i16::try_from(version).map_err(|error| error.to_string())?;
     let message = Table::Metadata.message("metadata", kind);
     let message = message.ok_or_else(|| format!("unknown record type {kind}"))?;
+
     let name = constant(message.name);
     let data = content(&mut reader, message, version, Opaque::AsBase64)?;
     match reader.remaining() {

@@ -44,6 +44,7 @@ fn read(value: &Bytes) -> Result<RemoteLogRecord, String> {
     if frame_version != 1 {
         return Err(format!("unknown frame version {frame_version}"));
     }
+
     let record = RemoteLogRecord::decode(kind, &mut reader, version).map_err(|error| error.to_string())?;
     match reader.remaining() {
         0 => Ok(record),

@@ -147,9 +147,13 @@ impl Message {
         if !field.fields.is_empty() {
             return Some(&field.fields);
         }
+
         let name = field.kind.trim_start_matches('[').trim_end_matches(']');
-        let shared = || Table::Metadata.messages().iter().find(|it| it.name == name).map(|it| it.fields.as_slice());
-        self.structs.iter().find(|it| it.name == name).map(|it| it.fields.as_slice()).or_else(shared)
+        if let Some(shared) = self.structs.iter().find(|shared| shared.name == name) {
+            return Some(&shared.fields);
+        }
+        let record = Table::Metadata.messages().iter().find(|record| record.name == name)?;
+        Some(&record.fields)
     }
 }
 
@@ -179,6 +183,7 @@ fn parse_field(line: &'static str) -> Field {
     let first = words.next().unwrap_or_default();
     let second = words.next().unwrap_or_default();
     let versions = Versions::parse(words.next().unwrap_or_default());
+
     let attribute = |name: &str| line.split(' ').find_map(|word| word.strip_prefix(name));
     let tag = attribute("tag=").and_then(|tag| tag.split_once('@'));
     let (name, kind) = if first == "struct" { (second, first) } else { (first, second) };
