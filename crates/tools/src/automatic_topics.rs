@@ -19,7 +19,8 @@ const PROPAGATION: Duration = Duration::from_secs(1);
 
 /// Lets the broker create the topic if it does not exist. Fails with the reason if the broker does not create it.
 pub async fn create_if_missing(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
-    if is_missing(lookup(cluster, topic, false).await?) { create(cluster, topic).await } else { Ok(()) }
+    let code = lookup(cluster, topic, false).await?;
+    if is_missing(code) { create(cluster, topic).await } else { Ok(()) }
 }
 
 /// Reports in the background whether the broker creates the topic of a consumer.
@@ -37,6 +38,7 @@ pub async fn report_if_missing(servers: &[String], options: &ClientOptions, topi
 /// Fails with a similar name if the cluster says that the topic does not exist.
 pub async fn reject_if_missing(servers: &[String], options: &ClientOptions, topic: &str) -> Result<(), Failure> {
     let Some(mut cluster) = cluster_without(servers, options, topic).await else { return Ok(()) };
+
     sleep(PROPAGATION).await;
     let topics = cluster.metadata(None, false).await?.topics;
     let names = Vec::from_iter(topics.iter().filter_map(|it| it.name.as_deref()));
@@ -51,7 +53,8 @@ async fn cluster_without(servers: &[String], options: &ClientOptions, topic: &st
     let options = ClientOptions { connect_for: Duration::ZERO, ..options.clone() };
     let search = async {
         let mut cluster = Cluster::connect(&servers.join(","), options).await.ok()?;
-        is_missing(lookup(&mut cluster, topic, false).await.ok()?).then_some(cluster)
+        let code = lookup(&mut cluster, topic, false).await.ok()?;
+        if is_missing(code) { Some(cluster) } else { None }
     };
     timeout(LOOKUP_TIMEOUT, search).await.ok()?
 }
@@ -73,14 +76,15 @@ async fn create(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
             "the topic `{topic}` does not exist, and this user is not authorized to create it"
         )));
     }
+
     if is_missing(code) {
         let new = NewTopic { name: topic.to_owned(), ..NewTopic::default() };
-        match cluster.validate_topic(&new).await {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
-                return Err(Failure::Failed(rejected(topic, &error)));
-            }
-            _ => {}
+        if let Err(error) = cluster.validate_topic(&new).await
+            && error.code() != Some(ErrorCode::TopicAlreadyExists)
+        {
+            return Err(Failure::Failed(rejected(topic, &error)));
         }
+
         let limit = CREATE_TIMEOUT.min(cluster.options().retry_for);
         if !matches!(timeout(limit, cluster.partitions(topic, true)).await, Ok(Ok(_))) {
             return Err(Failure::Failed(format!(
@@ -89,6 +93,7 @@ async fn create(cluster: &mut Cluster, topic: &str) -> Result<(), Failure> {
             )));
         }
     }
+
     say(format_args!("The topic `{topic}` did not exist. The broker created it."));
     Ok(())
 }

@@ -154,6 +154,7 @@ impl Settings {
         for (key, value) in parse_pairs(pairs)? {
             properties.set(key, value);
         }
+
         let settings = Settings { properties: resolve_references(&properties).map_err(Failure::Failed)? };
         settings.warn_of_unsupported();
         Ok(settings)
@@ -330,6 +331,7 @@ pub(crate) fn producer_options(settings: &Settings) -> Result<ProducerOptions, F
     if settings.text(TRANSACTIONAL_ID).is_some() && !idempotent {
         return Err(Failure::failed("Cannot set a transactional.id without also enabling idempotence."));
     }
+
     Ok(ProducerOptions {
         acks,
         idempotent,
@@ -356,12 +358,12 @@ pub(crate) fn transaction_options(settings: &Settings) -> Result<Option<Transact
 
 /// Rejects a `transactional.id` with Kafka's message, for commands that do not start transactions.
 pub(crate) fn check_no_transactions(settings: &Settings, topic: &str) -> Result<(), Failure> {
-    match transaction_options(settings)? {
-        Some(_) => Err(Failure::Failed(format!(
+    if transaction_options(settings)?.is_some() {
+        return Err(Failure::Failed(format!(
             "Cannot add partition of {topic} to transaction before completing a call to initTransactions"
-        ))),
-        None => Ok(()),
+        )));
     }
+    Ok(())
 }
 
 /// Returns the current time in milliseconds since 1970.

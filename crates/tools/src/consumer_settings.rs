@@ -31,6 +31,7 @@ const NOT_IN_SHARE_GROUPS: [&str; 10] = [
 /// Returns the options of a consumer.
 pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOptions, Failure> {
     let default = ConsumerOptions::default();
+    // Only to reject the settings of the other protocol.
     group_protocol(settings)?;
     let levels = ["read_committed", "read_uncommitted"];
     let level = settings.one_of(ISOLATION_LEVEL, &levels)?;
@@ -51,6 +52,7 @@ pub fn consumer_options(settings: &Settings, reset: Start) -> Result<ConsumerOpt
 pub fn reset_policy(settings: &Settings) -> Result<Option<Start>, Failure> {
     let key = AUTO_OFFSET_RESET;
     let Some(text) = settings.text(key) else { return Ok(None) };
+
     let since = |text: &str| u64::try_from(parse_duration(text).ok()?).ok().map(Duration::from_millis);
     let start = match text {
         "earliest" => Some(Start::Earliest),
@@ -58,12 +60,13 @@ pub fn reset_policy(settings: &Settings) -> Result<Option<Start>, Failure> {
         "none" => Some(Start::Fail),
         _ => text.strip_prefix("by_duration:").and_then(since).map(Start::Since),
     };
-    let invalid_policy = || {
+
+    if start.is_none() {
         let words =
             "The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
-        invalid(key, text, &format!("Invalid value `{text}` for configuration {key}. {words}"))
-    };
-    start.map(Some).ok_or_else(invalid_policy)
+        return Err(invalid(key, text, &format!("Invalid value `{text}` for configuration {key}. {words}")));
+    }
+    Ok(start)
 }
 
 /// Returns the assignors, which can be named like in Kafka or by the class names of Kafka.
@@ -90,6 +93,7 @@ fn group_protocol(settings: &Settings) -> Result<GroupProtocol, Failure> {
     if let Some(unsupported) = settings.set_among(unsupported).first() {
         return Err(Failure::failed(format!("{unsupported} cannot be set when group.protocol={name}")));
     }
+
     if name == "CLASSIC" {
         return Ok(GroupProtocol::Classic);
     }
@@ -117,6 +121,7 @@ pub fn group_options(settings: &Settings, id: String) -> Result<GroupOptions, Fa
     if id.is_empty() {
         return Err(Failure::failed("The group ID must not be empty"));
     }
+
     let default = GroupOptions::new(id);
     let interval = settings.millis(AUTO_COMMIT_INTERVAL_MS, Duration::from_secs(5))?;
     Ok(GroupOptions {
@@ -137,6 +142,7 @@ pub fn share_options(settings: &Settings, id: String) -> Result<(ConsumerOptions
     if !rejected.is_empty() {
         return Err(Failure::failed(format!("{} cannot be set when using a share group.", rejected.join(", "))));
     }
+
     let GroupOptions { group_id, poll_interval_max, .. } = group_options(settings, id)?;
     let mode = settings.one_of(SHARE_ACQUIRE_MODE, &["batch_optimized", "record_limit"])?;
     let acquire_mode = match mode {

@@ -42,9 +42,11 @@ pub fn version_mapping(release: Option<&str>, output: Output) -> Result<String, 
     let newest = MetadataVersion::LATEST.name().unwrap_or_default();
     let label = release.unwrap_or(newest);
     let version = parse_release(label)?;
+
     let own = (METADATA_VERSION, version.0, Some(label));
     let others = levels_of(version).map(|(name, level)| (name, level, None));
     let levels = std::iter::once(own).chain(others);
+
     let line = |(name, level, label): (&str, i16, Option<&str>)| {
         let label = label.map_or_else(String::new, |label| format!(" ({label})"));
         format!("{name}={level}{label}\n")
@@ -74,6 +76,7 @@ pub fn dependencies(features: &[String], output: Output) -> Result<String, Failu
         let (name, level) = parse_level(feature)?;
         check_known(&name, level)?;
         let needed = needed_metadata_version(&name, level).map(|version| version.0);
+
         let label = label(&name, level);
         text += &match needed {
             None => format!("{label} has no dependencies.\n"),
@@ -97,16 +100,18 @@ fn check_known(name: &str, level: i16) -> Result<(), Failure> {
 
 /// Formats a feature and its level. The level of `metadata.version` has its release name in addition.
 fn label(name: &str, level: i16) -> String {
-    match MetadataVersion(level).name().filter(|_| name == METADATA_VERSION) {
-        Some(release) => format!("{name}={level} ({release})"),
-        None => format!("{name}={level}"),
+    match MetadataVersion(level).name() {
+        Some(release) if name == METADATA_VERSION => format!("{name}={level} ({release})"),
+        _ => format!("{name}={level}"),
     }
 }
 
 /// Formats a level: for `metadata.version` the release name, for other features the number.
 pub fn level_name(feature: &str, level: i16) -> String {
-    let name = MetadataVersion(level).name().filter(|_| feature == METADATA_VERSION);
-    name.map_or_else(|| level.to_string(), str::to_owned)
+    match MetadataVersion(level).name() {
+        Some(release) if feature == METADATA_VERSION => release.to_owned(),
+        _ => level.to_string(),
+    }
 }
 
 #[cfg(test)]

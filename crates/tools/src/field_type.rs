@@ -148,6 +148,7 @@ impl FieldType {
             Some(bytes) => Ok(Bytes::copy_from_slice(bytes)),
             None => Err(mismatch(expected)),
         };
+
         match self {
             FieldType::Bytes | FieldType::Text | FieldType::Encoded(_) | FieldType::Buffer => Ok(text.clone()),
             FieldType::Short => {

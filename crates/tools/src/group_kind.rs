@@ -55,6 +55,7 @@ impl GroupKind {
         if named.is_empty() {
             return Ok(self.groups(cluster, None).await?.into_iter().map(|group| group.group_id).collect());
         }
+
         let mut known = BTreeSet::new();
         Ok(named.iter().filter(|id| known.insert(*id)).cloned().collect())
     }
@@ -152,7 +153,10 @@ pub fn failure(error: ClientError) -> Failure {
 /// Prints lines on standard output.
 pub fn print(lines: impl IntoIterator<Item = impl std::fmt::Display>) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    Ok(lines.into_iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    for line in lines {
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

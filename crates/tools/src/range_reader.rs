@@ -52,6 +52,7 @@ impl RangeReader {
         if self.ranges.is_empty() {
             return Ok(None);
         }
+
         let before = self.consumer.offsets();
         let deadline = Instant::now() + self.timeout;
         while Instant::now() < deadline {

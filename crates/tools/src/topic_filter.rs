@@ -66,6 +66,7 @@ pub fn topics(name: Option<&str>, pattern: Option<&str>) -> Result<Topics, Strin
     let Some(pattern) = pattern else {
         return Ok(Topics::Named(name.map(str::to_owned).into_iter().collect()));
     };
+
     let filter = TopicFilter::exactly(pattern, false)?;
     let pattern = filter.pattern.clone();
     // If the broker evaluated the pattern, the result would include internal topics that match.

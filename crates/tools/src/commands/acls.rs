@@ -21,11 +21,15 @@ use crate::terminal::table::{Output, Table};
 /// Runs the command. Like Kafka's tool, it prints errors of the cluster on standard output.
 pub fn run(args: &AclsArgs) -> Result<(), Failure> {
     args.check()?;
-    let done = match (args.add, args.remove) {
-        (true, _) => block_on(add(args, args.additions()?)),
-        (_, true) => block_on(remove(args, confirmed(args)?)),
-        _ => block_on(list(args)),
+
+    let done = if args.add {
+        block_on(add(args, args.additions()?))
+    } else if args.remove {
+        block_on(remove(args, confirmed(args)?))
+    } else {
+        block_on(list(args))
     };
+
     match done {
         Err(Failure::Failed(reason)) if args.form.output == Output::Text => {
             writeln!(io::stdout(), "Error while executing ACL command: {reason}")?;
@@ -50,15 +54,15 @@ async fn add(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
         for entry in entries.intersection(&known) {
             args.form.remark(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."))?;
         }
+
         let missing = entries - &known;
         if !missing.is_empty() {
             args.form.remark(format_args!("Adding ACLs for resource `{pattern}`: \n {}\n", lines(&missing)))?;
-            cluster
-                .create_acls(missing.iter().map(|entry| pattern.creation(entry)).collect())
-                .await
-                .map_err(failure)?;
+            let creations = missing.iter().map(|entry| pattern.creation(entry)).collect();
+            cluster.create_acls(creations).await.map_err(failure)?;
         }
     }
+
     warn_of_mistakes(&acls);
     Ok(())
 }
@@ -82,13 +86,10 @@ fn confirmed(args: &AclsArgs) -> Result<Acls, Failure> {
 }
 
 fn question(pattern: &Pattern, entries: &BTreeSet<Entry>) -> String {
-    match entries.is_empty() {
-        true => format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`? (y/n)"),
-        false => format!(
-            "Are you sure you want to remove ACLs: \n {}\n from resource filter `{pattern}`? (y/n)",
-            lines(entries)
-        ),
+    if entries.is_empty() {
+        return format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`? (y/n)");
     }
+    format!("Are you sure you want to remove ACLs: \n {}\n from resource filter `{pattern}`? (y/n)", lines(entries))
 }
 
 fn confirms(args: &AclsArgs, question: &str) -> Result<bool, Failure> {
@@ -105,8 +106,13 @@ fn confirms(args: &AclsArgs, question: &str) -> Result<bool, Failure> {
 async fn remove(args: &AclsArgs, acls: Acls) -> Result<(), Failure> {
     let mut cluster = args.nodes.connect().await?;
     for (pattern, entries) in &acls {
-        let filters = entries.iter().map(Some).chain(entries.is_empty().then_some(None));
-        if cluster.delete_acls(filters.map(|entry| pattern.deletion(entry)).collect()).await.map_err(failure)? == 0 {
+        let filters = if entries.is_empty() {
+            vec![pattern.deletion(None)]
+        } else {
+            entries.iter().map(|entry| pattern.deletion(Some(entry))).collect()
+        };
+        let deleted = cluster.delete_acls(filters).await.map_err(failure)?;
+        if deleted == 0 {
             say(format_args!(
                 "No ACL of `{pattern}` matches. To see the ACLs that apply, use --list --resource-pattern-type match."
             ));
@@ -119,9 +125,13 @@ async fn list(args: &AclsArgs) -> Result<(), Failure> {
     let mut cluster = args.nodes.connect().await?;
     let patterns = args.patterns();
     let mut acls = Acls::new();
-    for pattern in patterns.iter().map(Some).chain(patterns.is_empty().then_some(None)) {
-        acls.extend(describe(&mut cluster, pattern).await?);
+    if patterns.is_empty() {
+        acls.extend(describe(&mut cluster, None).await?);
     }
+    for pattern in &patterns {
+        acls.extend(describe(&mut cluster, Some(pattern)).await?);
+    }
+
     let principals: BTreeSet<&str> = args.principal.iter().map(|principal| principal.trim()).collect();
     let of_principal =
         |principal| format!("ACLs for principal `{principal}`\n{}", text(&restricted(&acls, &[principal].into())));

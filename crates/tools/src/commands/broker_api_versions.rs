@@ -31,6 +31,7 @@ pub fn run(args: &BrokerApiVersionsArgs) -> Result<(), Failure> {
     if args.brokers.bootstrap_server.is_empty() {
         return Err(Failure::Usage("Missing required argument \"[bootstrap-server]\"".to_owned()));
     }
+
     let Brokers { bootstrap_server, command_config } = args.brokers.clone();
     print_versions(&Nodes { bootstrap_server, command_config, ..Nodes::default() }, args.form.output)
 }
@@ -48,6 +49,7 @@ pub fn print_versions(nodes: &Nodes, output: Output) -> Result<(), Failure> {
             let address = config::HostPort(&node.host, u16::try_from(node.port).unwrap_or(0)).to_string();
             cluster.know_node(node.broker_id, &address);
             let versions = cluster.api_versions(node.broker_id).await;
+
             let listener = if nodes.bootstrap_server.is_empty() { Listener::Controller } else { Listener::Broker };
             let rack = node.rack.as_deref().unwrap_or("null");
             let fenced = node.is_fenced;
@@ -67,6 +69,7 @@ pub fn print_versions(nodes: &Nodes, output: Output) -> Result<(), Failure> {
                 })),
             }
         }
+
         if output == Output::Json {
             writeln!(out, "{}", Value::from(rows))?;
         }
@@ -100,8 +103,11 @@ fn line(served: &ApiVersion) -> String {
         "Unknown" => format!("\tUNKNOWN({api_key}): {min}"),
         name => format!("\t{name}({api_key}): {min}"),
     };
+
     // Writing to a `String` cannot fail.
-    let _ = if max > min { write!(line, " to {max}") } else { Ok(()) };
+    if max > min {
+        let _ = write!(line, " to {max}");
+    }
     let _ = match usable(served) {
         Ok(version) => write!(line, " [usable: {version}]"),
         Err(Some(reason)) => write!(line, " [unusable: {reason}]"),

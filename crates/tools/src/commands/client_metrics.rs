@@ -81,6 +81,7 @@ impl ClientMetricsArgs {
         if self.brokers.bootstrap_server.is_empty() {
             return usage("--bootstrap-server must be specified.");
         }
+
         if let Some(other) = self.conflict_with_list() {
             return usage(&format!("Option \"[list]\" can't be used with option \"[{other}]\""));
         }
@@ -99,6 +100,10 @@ impl ClientMetricsArgs {
 
     /// Returns the first flag that cannot be combined with `--list`.
     fn conflict_with_list(&self) -> Option<&'static str> {
+        if !self.list {
+            return None;
+        }
+
         let others = [
             ("name", self.name.is_some()),
             ("generate-name", self.generate_name),
@@ -106,8 +111,7 @@ impl ClientMetricsArgs {
             ("match", self.selector.is_some()),
             ("metrics", self.metrics.is_some()),
         ];
-        let given = others.into_iter().find(|(_, is_given)| *is_given).map(|(other, _)| other);
-        given.filter(|_| self.list)
+        others.into_iter().find(|(_, is_given)| *is_given).map(|(other, _)| other)
     }
 
     /// Returns the given settings. `None` restores the default.
@@ -135,12 +139,15 @@ async fn act(args: &ClientMetricsArgs, out: &mut impl Write) -> Result<(), Failu
         cluster.alter_configs(&resource, &keys.collect::<Vec<_>>()).await?;
         return Ok(writeln!(out, "Deleted client metrics config for {}.", resource.name)?);
     }
+
     let mut names = cluster.config_resources(ConfigResourceType::ClientMetrics).await?;
     names.sort_unstable();
-    match (args.list, args.form.output) {
-        (true, Output::Json) => Ok(write!(out, "{}", table(&names).show(Output::Json))?),
-        (true, Output::Text) => Ok(writeln!(out, "{}", names.join("\n"))?),
-        (false, _) => describe(&mut cluster, args, names, out).await,
+    if !args.list {
+        return describe(&mut cluster, args, names, out).await;
+    }
+    match args.form.output {
+        Output::Json => Ok(write!(out, "{}", table(&names).show(Output::Json))?),
+        Output::Text => Ok(writeln!(out, "{}", names.join("\n"))?),
     }
 }
 
@@ -157,13 +164,19 @@ async fn describe(
             return Ok(writeln!(out, "The client metric resource {wanted} {words}")?);
         }
     }
+
     let mut described = Vec::new();
     for name in names {
         let settings = settings(cluster, &resource(&name)).await?;
         described.push((name, settings));
     }
+
     match args.form.output {
-        Output::Text => described.iter().try_for_each(|(name, settings)| write_text(out, name, settings))?,
+        Output::Text => {
+            for (name, settings) in &described {
+                write_text(out, name, settings)?;
+            }
+        }
         Output::Json => writeln!(out, "{}", described.iter().map(json).collect::<Value>())?,
     }
     Ok(())
@@ -189,7 +202,10 @@ async fn settings(cluster: &mut Cluster, resource: &ConfigResource) -> Result<Ve
 
 fn write_text(out: &mut impl Write, name: &str, settings: &[Setting]) -> io::Result<()> {
     writeln!(out, "Client metrics configs for {name} are:")?;
-    settings.iter().try_for_each(|(key, value)| writeln!(out, "  {key}={value}"))
+    for (key, value) in settings {
+        writeln!(out, "  {key}={value}")?;
+    }
+    Ok(())
 }
 
 fn json((name, settings): &(String, Vec<Setting>)) -> Value {

@@ -73,6 +73,7 @@ pub fn run(args: &ClusterArgs) -> Result<(), Failure> {
         let words = "one of the arguments --bootstrap-server --bootstrap-controller is required";
         return Err(Failure::Usage(words.to_owned()));
     }
+
     let by_controllers = args.nodes.bootstrap_server.is_empty();
     let mut out = io::stdout().lock();
     match args.action {
@@ -135,6 +136,7 @@ fn endpoints(nodes: &[DescribeClusterBroker], are_controllers: bool) -> String {
         let state = if are_controllers { String::new() } else { format!("{state:<10} ") };
         format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state}{kind:<15}\n")
     };
+
     let title = row("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE");
     let line = |node: &DescribeClusterBroker| {
         let rack = node.rack.as_deref().unwrap_or("null");

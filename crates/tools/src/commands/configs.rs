@@ -30,6 +30,7 @@ use crate::terminal::tier_notice;
 pub fn run(args: &ConfigsArgs) -> Result<(), Failure> {
     let action = args.action()?;
     client_entities::check_addresses(&action)?;
+
     let mut out = io::stdout().lock();
     match block_on(act(args, &action, &mut out)) {
         Err(Failure::Failed(reason)) => {
@@ -56,6 +57,7 @@ async fn act(args: &ConfigsArgs, action: &Action, out: &mut impl Write) -> Resul
             if *kind == EntityType::BrokerLoggers {
                 check_loggers(&mut cluster, &resource, changes).await?;
             }
+
             let values = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
             let is_first_tiered = tier_notice::is_first(&mut cluster, values.clone()).await;
             let altered = cluster.alter_configs(&resource, changes).await;
@@ -85,10 +87,10 @@ async fn check_loggers(
     let is_unknown = |name: &&String| !known.iter().any(|logger| logger.name == **name);
     let mut unknown: Vec<&str> = changes.iter().map(|(name, _)| name).filter(is_unknown).map(String::as_str).collect();
     sort_as_java_map(&mut unknown, DEFAULT_CAPACITY, |name| name_hash(name));
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Usage(format!("Invalid broker logger(s): {}", unknown.join(",")))),
+    if !unknown.is_empty() {
+        return Err(Failure::Usage(format!("Invalid broker logger(s): {}", unknown.join(","))));
     }
+    Ok(())
 }
 
 async fn describe(
@@ -107,6 +109,7 @@ async fn describe(
         None if kind == EntityType::Brokers => named(existing).chain([Name::Default]).collect(),
         None => named(existing).collect(),
     };
+
     let mut entities = Vec::new();
     for name in &names {
         let mut configs = cluster.describe_configs(&resource(kind, name)).await?;
@@ -119,6 +122,7 @@ async fn describe(
             Output::Json => entities.push(describe::json(kind, name, &configs)),
         }
     }
+
     match args.form.output {
         Output::Text => Ok(()),
         Output::Json => Ok(writeln!(out, "{}", Value::from(entities))?),

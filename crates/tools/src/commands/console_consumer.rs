@@ -58,8 +58,10 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     if plan.suggests_new_protocol && is_called_as_script() {
         say(format_args!("{PROTOCOL_HINT}"));
     }
+
     let mut printer = Printer { plan, written: 0, polled: Vec::new(), was_printed: Vec::new() };
     let end = printer.print(&mut interrupt).await;
+
     say(format_args!("Processed a total of {} messages", printer.written));
     if printer.plan.print_shutdown_event {
         writeln!(io::stdout(), "shutdown_complete")?;
@@ -99,10 +101,12 @@ impl Printer {
             consumer = consumer(&self.plan) => consumer?,
             code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
         };
+
         let end = tokio::select! {
             end = self.print_records(&mut consumer, &mut decoding) => end,
             code = interrupt.exit_code() => End::Failed(Failure::Interrupted(code)),
         };
+
         self.finish(&mut consumer);
         close(consumer).await;
         match end {
@@ -139,6 +143,7 @@ impl Printer {
     async fn write(&mut self, decoding: &mut Decoding) -> Result<(), Failure> {
         let left = self.plan.max_messages.map_or(u64::MAX, |max| max - self.written);
         let selected = self.polled.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+
         let mut lines = Vec::new();
         let mut formatted = Vec::new();
         decoding.next_poll();
@@ -147,6 +152,7 @@ impl Printer {
             let result = decoding.decode(record).await.and_then(|texts| self.format(record, texts, &mut lines));
             formatted.extend(result.as_ref().ok());
             if result.is_err() || lines.len() >= WRITE_BYTES || index + 1 == selected {
+                // A record counts as finished only after the write, so the group delivers unwritten records again.
                 flush(&mut lines)?;
                 self.written += formatted.len() as u64;
                 self.was_printed.append(&mut formatted);
@@ -173,13 +179,15 @@ impl Printer {
             Writer::Internal(internal) => internal.write(record, lines),
             Writer::Nothing => Ok(()),
         });
+
         match written {
             Err(reason) if self.plan.skip_errors => {
                 let action = if matches!(self.plan.source, Source::Share(..)) { "rejecting" } else { "skipping" };
                 tracing::error!("Error processing message, {action} this message: {reason}");
                 Ok(false)
             }
-            written => written.map(|()| true).map_err(Failure::Failed),
+            Err(reason) => Err(Failure::Failed(reason)),
+            Ok(()) => Ok(true),
         }
     }
 }
@@ -218,6 +226,7 @@ async fn consumer(plan: &Plan) -> Result<(Reader, Decoding), Failure> {
         _ => connect_in_background(&plan.servers, plan.client.clone()).await?,
     };
     let decoding = Decoding::new(&plan.decoding, &cluster)?;
+
     match plan.source.topic() {
         Some(topic) if !plan.consumer.creates_topics => reject_if_missing(&plan.servers, &plan.client, topic).await?,
         Some(topic) if !is_called_as_script() => report_if_missing(&plan.servers, &plan.client, topic).await,
@@ -236,6 +245,7 @@ async fn next(consumer: &mut Reader, limit: Option<Duration>) -> Result<Option<V
             }
         }
     };
+
     match limit {
         Some(limit) => timeout(limit, some_records).await.ok().transpose(),
         None => some_records.await.map(Some),

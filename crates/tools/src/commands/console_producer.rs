@@ -45,6 +45,7 @@ pub fn run(args: ConsoleProducerArgs) -> Result<(), Failure> {
 async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(arguments::shutdown_timeout(&plan))?;
+
     let cluster = tokio::select! {
         cluster = connect(&plan.servers, plan.client.clone()) => cluster?,
         code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
@@ -53,6 +54,7 @@ async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
         schemas = Schemas::new(&plan, &cluster) => schemas?,
         code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
     };
+
     // Kafka's tool does not report new topics, and always hashes the key.
     let lookup = (!is_called_as_script()).then(|| cluster.share_connections());
     let counts = Counts::default();
@@ -60,6 +62,7 @@ async fn produce(plan: Plan, brokers: &Brokers) -> Result<(), Failure> {
     let describe = format!("yeoul topics --describe --topic {}{}", shell_word(&plan.topic), brokers.flags());
     let stall = stall::watch(&counts, linger, &describe, Interrupt::listen()?);
     let mut sender = Sender::new(Producer::new(cluster, plan.producer.clone()), lookup, plan, schemas, &counts);
+
     let send = async {
         let end = sender.send_input(&mut interrupt).await;
         sender.finish().await.and(end)
@@ -139,9 +142,11 @@ impl<'a> Sender<'a> {
 
     async fn send_lines(&mut self, lines: &[Bytes], interrupt: &mut Interrupt) -> Result<(), Failure> {
         for line in lines {
-            match self.counts.lines.replace(self.counts.lines.get() + 1) {
-                0 => self.send_first(line, interrupt).await?,
-                _ => self.send_line(line).await?,
+            self.counts.lines.update(|lines| lines + 1);
+            if self.counts.lines.get() == 1 {
+                self.send_first(line, interrupt).await?;
+            } else {
+                self.send_line(line).await?;
             }
             if self.is_fatal {
                 break;
@@ -173,6 +178,7 @@ impl<'a> Sender<'a> {
         if let Some(error) = self.plan.error.take() {
             return Err(error);
         }
+
         let number = self.counts.lines.get();
         let parts = self.plan.format.parse(line, number).map_err(Failure::Failed)?;
         let mut parts = parts.typed(self.plan.key_type, self.plan.value_type, number).map_err(Failure::Failed)?;
@@ -205,7 +211,9 @@ impl<'a> Sender<'a> {
             headers: parts.headers,
             timestamp: now_ms().max(self.target.as_ref().map_or(0, |it| it.timestamp_ms_min)),
         };
-        self.receipts.push_back((size, self.producer.send(record).await));
+        let receipt = self.producer.send(record).await;
+        self.receipts.push_back((size, receipt));
+
         if self.plan.sync {
             self.producer.flush().await;
         }
@@ -235,6 +243,7 @@ impl<'a> Sender<'a> {
     fn handle(&mut self, size: Option<RecordSize>, error: Option<Arc<ClientError>>) {
         let (Some(size), Some(error)) = (size, error) else { return };
         let error_text = error.to_string();
+
         // All records of a batch have the same error, so it is logged once.
         // `finish` reports the number of failed records.
         if self.last_error.as_ref() != Some(&error_text) {
@@ -247,6 +256,7 @@ impl<'a> Sender<'a> {
             );
             self.last_error = Some(error_text);
         }
+
         self.failed += 1;
         self.is_fatal |= self.plan.sync || !is_about_the_record(&error);
     }
@@ -261,13 +271,13 @@ impl<'a> Sender<'a> {
             };
             self.handle_first(result);
         }
+
         self.producer.close().await;
-        match self.failed {
-            0 => Ok(()),
-            failed => {
-                Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.counts.lines.get())))
-            }
+        let failed = self.failed;
+        if failed > 0 {
+            return Err(Failure::Failed(format!("{failed} of {} records were not delivered", self.counts.lines.get())));
         }
+        Ok(())
     }
 }
 

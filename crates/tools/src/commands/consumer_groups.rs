@@ -50,10 +50,12 @@ pub fn run(args: &ConsumerGroupsArgs) -> Result<(), Failure> {
     if args.skip.skip {
         return block_on(skip::run(&skip::Skip::parse(args)?, &args.general, &mut out));
     }
+
     let done = args.action(now_ms()).and_then(|action| match action {
         Action::ValidateRegex(regex) => Ok(writeln!(out, "{}", regex::verdict(&regex))?),
         action => block_on(act(args, action, &mut out)),
     });
+
     match done {
         Err(Failure::Failed(reason)) if !is_called_as_script() => {
             Err(Failure::Failed(exceptions::without_class(&reason)))
@@ -90,8 +92,10 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
             let reset = args.source.look_up(&mut cluster, reset).await?;
             let groups = groups(&mut cluster, args).await?;
             let mut report = Report::new(args.general.form);
-            let plan = plan(&mut cluster, &groups, &reset, &mut report).await?;
-            write!(out, "{}", plan.show(output, reset.export.then_some(args.group.len() != 1), Plan::lines))?;
+            let plan = reset_groups(&mut cluster, &groups, &reset, &mut report).await?;
+            // The lines start with the group, unless the command line names a single one.
+            let export = reset.export.then_some(args.group.len() != 1);
+            write!(out, "{}", plan.show(output, export, Plan::lines))?;
             report.finish()
         }
         Action::DeleteOffsets(topics) => {
@@ -116,7 +120,10 @@ async fn list(cluster: &mut Cluster, listing: &Listing, output: Output, out: &mu
     if output == Output::Json {
         return Ok(writeln!(out, "{}", listing::json(&groups))?);
     }
-    Ok(listing.lines(&groups).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    for line in listing.lines(&groups) {
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
 }
 
 /// The options of `--describe`.
@@ -147,6 +154,7 @@ async fn describe(
             Err(error) => return Err(undescribed(cluster, id, &error).await),
         }
     }
+
     let mut work = Work::of("reading offsets of groups", groups.len());
     if options.output == Output::Json {
         let mut all = Vec::new();
@@ -155,6 +163,7 @@ async fn describe(
         }
         return Ok(writeln!(out, "{}", serde_json::Value::from(all))?);
     }
+
     for group in &groups {
         let lines = work.step(table(cluster, group, options)).await?;
         match describe::state_message(group) {
@@ -165,8 +174,11 @@ async fn describe(
         if !lines.is_empty() {
             writeln!(out, "\n{}", lines.join("\n"))?;
         }
+
         // Standard output stays equal to that of Kafka's tool.
-        if let Some(rebalance) = group.last_rebalance.as_ref().filter(|_| options.view == View::State) {
+        if options.view == View::State
+            && let Some(rebalance) = &group.last_rebalance
+        {
             out.flush()?;
             say(format_args!("\n{}", describe::rebalance_message(rebalance)));
         }
@@ -259,11 +271,13 @@ async fn print_rates(
                 rates: before.get(key).and_then(|before| watch::rates(before, progress, seconds)),
             })
             .collect();
+
         match output {
             Output::Json => writeln!(out, "{}", watch::json(&rows))?,
             Output::Text => writeln!(out, "\n{}", watch::table(&rows).join("\n"))?,
         }
         out.flush()?;
+
         before = now;
         since = at;
     }
@@ -286,14 +300,16 @@ async fn all_progress(
 /// Returns the progress of a group. The view determines whether the ages of the next records are included.
 async fn rows(cluster: &mut Cluster, group: &DescribedGroup, view: View) -> Result<Vec<Progress>, Failure> {
     let mut rows = progress(cluster, group).await?;
-    if view == View::LagTimes {
-        let next =
-            |row: &Progress| Some((row.partition.clone(), row.committed?.offset)).filter(|_| row.lag() > Some(0));
-        let times = times(cluster, rows.iter().filter_map(next).collect()).await?;
-        let now_ms = now_ms();
-        for row in &mut rows {
-            row.age_ms = times.get(&row.partition).map(|time| now_ms.saturating_sub(*time).max(0));
-        }
+    if view != View::LagTimes {
+        return Ok(rows);
+    }
+
+    let lagging = rows.iter().filter(|row| row.lag() > Some(0));
+    let next = lagging.filter_map(|row| Some((row.partition.clone(), row.committed?.offset)));
+    let times = times(cluster, next.collect()).await?;
+    let now_ms = now_ms();
+    for row in &mut rows {
+        row.age_ms = times.get(&row.partition).map(|time| now_ms.saturating_sub(*time).max(0));
     }
     Ok(rows)
 }
@@ -304,6 +320,7 @@ async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BT
     let count = next.len();
     let starts = next.into_iter().map(|((topic, partition), offset)| (topic, partition, Start::At(offset)));
     let mut consumer = Consumer::assign(cluster.duplicate().await?, ConsumerOptions::default(), starts.collect());
+
     let mut times = BTreeMap::new();
     while times.len() < count {
         let before = consumer.offsets();
@@ -316,6 +333,7 @@ async fn times(cluster: &Cluster, next: Vec<(TopicPartition, i64)>) -> Result<BT
             times.entry((record.topic.to_string(), record.partition)).or_insert(record.timestamp);
         }
     }
+
     times.retain(|_, time| *time >= 0);
     Ok(times)
 }
@@ -351,11 +369,15 @@ async fn delete(
         let error = work.step(cluster.delete_group(&id)).await.err();
         results.push((id, error.map(|error| reason(&error, output))));
     }
+
     if output == Output::Json {
         return deletion_results::print_json(&deletion_results::group_table(&results), out);
     }
     sort_as_java_map(&mut results, DEFAULT_CAPACITY, |(id, _)| name_hash(id));
-    Ok(deletion_results::group_lines("consumer", &results).iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    for line in deletion_results::group_lines("consumer", &results) {
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
 }
 
 /// Returns the error message for a table or for JSON.
@@ -364,7 +386,7 @@ pub fn reason(error: &ClientError, output: Output) -> String {
 }
 
 /// Determines the new offsets of the groups, and commits them with `--execute`.
-async fn plan(
+async fn reset_groups(
     cluster: &mut Cluster,
     ids: &BTreeSet<String>,
     reset: &Reset,
@@ -383,6 +405,7 @@ async fn plan(
             plan.add(id, Vec::new());
             continue;
         }
+
         let offsets = offsets_of_group(cluster, id, reset, ids.len() == 1, report).await?;
         if reset.execute {
             cluster.alter_group_offsets(id, &offsets).await?;
@@ -408,6 +431,7 @@ async fn offsets_of_group(
             partitions.map_err(|error| Failure::Failed(exceptions::sentence(&error)))?
         }
     };
+
     let wanted = new_offsets::wanted(&reset.goal, group, is_only, partitions, report)?;
     if !crate::scripts::is_called_as_script() {
         new_offsets::warn_of_metadata(cluster, group, wanted.iter().map(|(partition, _)| partition).collect()).await?;
@@ -431,6 +455,7 @@ pub async fn delete_offsets(
             Err(error) => results.push((choice.topic, None, Some(reason(&error, output)))),
         }
     }
+
     let deleted = cluster.delete_group_offsets(group, &partitions).await;
     for partition in partitions {
         let error = match &deleted {
@@ -441,6 +466,7 @@ pub async fn delete_offsets(
     }
     results.sort_unstable();
     results.dedup();
+
     if output == Output::Json {
         return deletion_results::print_json(&deletion_results::offset_table(&results), out);
     }

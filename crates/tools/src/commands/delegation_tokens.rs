@@ -96,10 +96,12 @@ pub fn run(args: &DelegationTokensArgs) -> Result<(), Failure> {
     args.check()?;
     block_on(async {
         let mut cluster = args.brokers.connect().await?;
-        match args {
-            DelegationTokensArgs { create: true, .. } => args.create(&mut cluster).await,
-            DelegationTokensArgs { describe: true, .. } => args.describe(&mut cluster).await,
-            _ => args.change_expiry(&mut cluster).await,
+        if args.create {
+            args.create(&mut cluster).await
+        } else if args.describe {
+            args.describe(&mut cluster).await
+        } else {
+            args.change_expiry(&mut cluster).await
         }
     })
 }
@@ -130,6 +132,7 @@ impl DelegationTokensArgs {
             let message = "Command must include exactly one action: --create, --renew, --expire or --describe";
             return Err(Failure::Usage(message.to_owned()));
         };
+
         if let Some(flag) = ["bootstrap-server", "command-config"].iter().chain(*required).find(|flag| !self.has(flag))
         {
             return Err(Failure::Usage(format!("Missing required argument \"[{flag}]\"")));
@@ -146,15 +149,17 @@ impl DelegationTokensArgs {
         let listed = list(renewers);
         self.form
             .remark(format!("Calling create token operation with renewers :{listed} , {LIFETIME} :{lifetime_ms}"))?;
+
         let creation = cluster.create_delegation_token(self.owner_principal.first(), renewers, lifetime_ms);
         let token = waiting("creating the token", creation).await.map_err(explained)?;
         self.print(&format!("Created delegation token with tokenId : {}\n", token.id), &[token])
     }
 
     async fn describe(&self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let owners = Some(&self.owner_principal[..]).filter(|owners| !owners.is_empty());
+        let owners = if self.owner_principal.is_empty() { None } else { Some(&self.owner_principal[..]) };
         let whose = owners.map_or("current user.".to_owned(), |owners| format!("owners: {}", list(owners)));
         self.form.remark(format!("Calling describe token operation for {whose}"))?;
+
         let tokens =
             waiting("describing tokens", cluster.describe_delegation_tokens(owners)).await.map_err(explained)?;
         self.print(&format!("Total number of tokens : {}", tokens.len()), &tokens)
@@ -164,22 +169,23 @@ impl DelegationTokensArgs {
         let text = self.hmac.as_deref().unwrap_or_default();
         let action = if self.renew { "renew" } else { "expire" };
         let period_ms = self.renew_time_period.or(self.expiry_time_period).unwrap_or(-1);
+
         // Kafka's tool repeats the HMAC. With JSON, the line would put that secret into the logs of standard error.
         if self.form.output == Output::Text {
             self.form.remark(format!(
                 "Calling {action} token operation with hmac :{text} , {action}-time-period :{period_ms}"
             ))?;
         }
+
         let invalid = |_| Failure::failed("--hmac is not Base64: copy the column HMAC of --describe");
         let hmac = Secret::from(BASE64.decode(text.as_bytes()).map_err(invalid)?);
-        let expiry_ms = match self.renew {
-            true => waiting("renewing the token", cluster.renew_delegation_token(&hmac, period_ms))
-                .await
-                .map_err(explained)?,
-            false => waiting("expiring the token", cluster.expire_delegation_token(&hmac, period_ms))
-                .await
-                .map_err(explained)?,
+        let changed = if self.renew {
+            waiting("renewing the token", cluster.renew_delegation_token(&hmac, period_ms)).await
+        } else {
+            waiting("expiring the token", cluster.expire_delegation_token(&hmac, period_ms)).await
         };
+        let expiry_ms = changed.map_err(explained)?;
+
         let shown = match self.form.output {
             Output::Text => format!("Completed {action} operation. New expiry date : {}", date(expiry_ms)),
             Output::Json => json!([{ "expiryTimestamp": expiry_ms }]).to_string(),
@@ -236,6 +242,7 @@ fn text(tokens: &[DelegationToken]) -> String {
             expiry_max,
         ]
     });
+
     let line = |cells: [String; 8]| {
         let padded: Vec<_> = cells.iter().zip(COLUMNS).map(|(cell, (_, width))| format!("{cell:width$}")).collect();
         format!("\n{}\n", padded.join(" "))

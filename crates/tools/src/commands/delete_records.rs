@@ -60,6 +60,7 @@ impl DeleteRecordsArgs {
         if let (Some(topic), Some(partition), Some(offset)) = (&self.topic, self.partition, self.before_offset) {
             return Ok(vec![((topic.clone(), partition), offset)]);
         }
+
         let Some(file) = &self.offset_json_file else {
             return Err(Failure::Usage("Missing required argument \"[offset-json-file]\"".to_owned()));
         };
@@ -81,8 +82,10 @@ async fn delete(args: &DeleteRecordsArgs, before: Vec<(TopicPartition, i64)>) ->
     if args.form.output == Output::Text {
         writeln!(out, "Executing records delete operation")?;
     }
+
     let operation = format!("deleting records of {} partitions", before.len());
     let outcome = waiting(operation, cluster.delete_records(before)).await?;
+
     match args.form.output {
         Output::Json => writeln!(out, "{}", json(&outcome))?,
         Output::Text => {

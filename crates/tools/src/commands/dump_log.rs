@@ -86,6 +86,7 @@ pub fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         return Err(Failure::Usage("Missing required argument \"[files]\"".to_owned()));
     }
     let contents = args.contents()?;
+
     let work = Work::of("dumping files", args.files.len());
     let mut out = BufWriter::new(Watched::output(io::stdout().lock(), work));
     let mut faults = Vec::new();
@@ -94,6 +95,7 @@ pub fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         faults.extend(dump(args, &contents, file, &mut out)?);
         out.get_mut().work.add(1);
     }
+
     out.flush()?;
     for fault in faults.iter() {
         say(format_args!("{fault}"));
@@ -111,6 +113,7 @@ impl DumpLogArgs {
             Some(of_topic) => of_topic,
             None => decoder(&self.value_decoder_class)?,
         };
+
         let with_data = self.print_data_log || is_decoded;
         Ok(Contents {
             key,
@@ -162,6 +165,7 @@ fn dump(args: &DumpLogArgs, contents: &Contents, file: &Path, out: &mut impl Wri
     if is(names::TRANSACTION_INDEX) {
         return transactions::dump(file, out);
     }
+
     out.flush()?;
     say(format_args!("Ignoring unknown file {}", file.display()));
     Ok(Vec::new())
@@ -174,8 +178,14 @@ fn intact_batches(mut bytes: &[u8]) -> Vec<u8> {
     while !bytes.is_empty() {
         let header = BatchHeader::parse(bytes).ok().filter(|header| !header.is_legacy());
         let batch = header.and_then(|header| bytes.get(..header.size_in_bytes())).filter(|batch| verify(batch).is_ok());
-        intact.extend(batch.unwrap_or_default());
-        bytes = &bytes[batch.map_or(1, <[u8]>::len)..];
+        match batch {
+            Some(batch) => {
+                intact.extend(batch);
+                bytes = &bytes[batch.len()..];
+            }
+            // The next batch can start at any byte.
+            None => bytes = &bytes[1..],
+        }
     }
     intact
 }

@@ -128,11 +128,13 @@ pub fn run(args: &FeaturesArgs) -> Result<(), Failure> {
         }
         _ => {}
     }
+
     if let Action::Upgrade(levels) | Action::Downgrade { levels, .. } = &args.action
         && levels.metadata.is_some()
     {
         writeln!(out, " `metadata` flag is deprecated and may be removed in a future release.")?;
     }
+
     match (&args.action, change(&args.action)?) {
         (Action::Describe(form), _) => block_on(async {
             let described = args.nodes.connect().await?.describe_features().await?;
@@ -155,11 +157,17 @@ async fn update(nodes: &Nodes, change: &Change, out: &mut impl Write) -> Result<
     {
         return Err(Failure::failed(error));
     }
+
     let reason = done.as_ref().err().map(ToString::to_string);
     match change.output {
-        Output::Text => result_lines(change, reason.as_deref()).try_for_each(|line| writeln!(out, "{line}"))?,
+        Output::Text => {
+            for line in result_lines(change, reason.as_deref()) {
+                writeln!(out, "{line}")?;
+            }
+        }
         Output::Json => write!(out, "{}", result_table(change, reason.as_deref()).show(Output::Json))?,
     }
+
     let count = change.levels.len();
     done.map_err(|_| Failure::Failed(format!("{count} out of {count} operation(s) failed.")))
 }
@@ -195,6 +203,7 @@ fn change(action: &Action) -> Result<Option<Change>, Failure> {
         Some(Change { levels, direction, dry_run, output, infinitive, participle })
     };
     let options = |args: &Levels| (args.dry_run, args.form.output);
+
     Ok(match action {
         Action::Upgrade(args) => {
             change(levels(args, "upgrade")?, UpgradeType::Upgrade, options(args), "upgrade", "upgraded")
@@ -212,10 +221,10 @@ fn change(action: &Action) -> Result<Option<Change>, Failure> {
 }
 
 fn check_not_empty(levels: &[(String, i16)], action: &str) -> Result<(), Failure> {
-    match levels.is_empty() {
-        true => Err(Failure::Failed(format!("You must specify at least one feature to {action}"))),
-        false => Ok(()),
+    if levels.is_empty() {
+        return Err(Failure::Failed(format!("You must specify at least one feature to {action}")));
     }
+    Ok(())
 }
 
 /// Returns the requested levels: the default levels of a release, or the levels that the user listed.
@@ -224,6 +233,7 @@ fn levels(args: &Levels, action: &str) -> Result<Vec<(String, i16)>, Failure> {
         if args.metadata.is_some() || !args.feature.is_empty() {
             return Err(Failure::failed("Can not specify `release-version` with other feature flags."));
         }
+
         let version = parse_release(release)?;
         let own = std::iter::once((METADATA_VERSION, version.0));
         let all = own.chain(feature_levels::levels_of(version));
@@ -231,6 +241,7 @@ fn levels(args: &Levels, action: &str) -> Result<Vec<(String, i16)>, Failure> {
         // An upgrade to level 0 is not possible.
         return Ok(named.filter(|(_, level)| action != "upgrade" || *level > 0).collect());
     }
+
     let metadata = args.metadata.as_deref().map(parse_release).transpose()?;
     let mut levels: Vec<(String, i16)> =
         metadata.into_iter().map(|version| (METADATA_VERSION.to_owned(), version.0)).collect();
@@ -241,6 +252,7 @@ fn levels(args: &Levels, action: &str) -> Result<Vec<(String, i16)>, Failure> {
         }
         levels.push(level);
     }
+
     check_not_empty(&levels, action)?;
     Ok(levels)
 }

@@ -62,13 +62,15 @@ pub fn run(args: &GetOffsetsArgs) -> Result<(), Failure> {
 async fn get(args: &GetOffsetsArgs) -> Result<(), Failure> {
     let filter = filter(args).map_err(Failure::Failed)?;
     let spec = spec(&args.time).map_err(Failure::Failed)?;
+
     let mut cluster = args.brokers.connect().await?;
     let partitions = partitions(&mut cluster, &filter).await?;
     if partitions.is_empty() {
         return Err(Failure::failed("Could not match any topic-partitions with the specified filters"));
     }
-    let requests = partitions.into_iter().map(|partition| (partition, spec)).collect();
-    let requests: Vec<(TopicPartition, OffsetSpec)> = requests;
+
+    let requests: Vec<(TopicPartition, OffsetSpec)> =
+        partitions.into_iter().map(|partition| (partition, spec)).collect();
     let operation = format!("requesting offsets of {} partitions", requests.len());
     let found = waiting(operation, cluster.list_offsets(requests, false)).await?;
     Ok(print_offsets(found.into_iter(), args.form.output, &mut io::stdout().lock())?)
@@ -122,6 +124,7 @@ fn print_offsets(
     let mut rows: Vec<Value> = Vec::new();
     let mut found: Vec<_> = found.collect();
     found.sort_by_cached_key(|((topic, partition), _)| format!("{topic}-{partition}"));
+
     for ((topic, partition), found) in found {
         match found {
             Err(error) => {
@@ -135,6 +138,7 @@ fn print_offsets(
             Ok(found) => writeln!(out, "{topic}:{partition}:{}", found.offset)?,
         }
     }
+
     if output == Output::Json { writeln!(out, "{}", Value::from(rows)) } else { Ok(()) }
 }
 

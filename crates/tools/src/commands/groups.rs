@@ -61,10 +61,15 @@ async fn list(args: &GroupsArgs) -> Result<(), Failure> {
     let mut groups = args.brokers.connect().await?.list_groups().await?;
     groups.retain(|group| args.includes(group));
     sort_as_java_map(&mut groups, DEFAULT_CAPACITY, |group| name_hash(&group.group_id));
+
     let mut out = io::stdout().lock();
     match args.form.output {
         Output::Json => writeln!(out, "{}", listing::json(&groups))?,
-        Output::Text => lines(&groups).iter().try_for_each(|line| writeln!(out, "{line}"))?,
+        Output::Text => {
+            for line in lines(&groups) {
+                writeln!(out, "{line}")?;
+            }
+        }
     }
     Ok(())
 }
@@ -79,6 +84,7 @@ impl GroupsArgs {
         if !self.list {
             return usage("Command must include exactly one action: --list.");
         }
+
         let filters = [
             ("consumer", self.consumer),
             ("share", self.share),
@@ -91,6 +97,7 @@ impl GroupsArgs {
         if let [one @ ("consumer" | "share" | "streams"), other, ..] = given[..] {
             return usage(&format!("Option \"[{one}]\" can't be used with option \"[{other}]\""));
         }
+
         match &self.group_type {
             Some(given) if !TYPES.iter().any(|name| name.eq_ignore_ascii_case(given)) => {
                 Err(Failure::failed("--group-type must be a valid group type."))

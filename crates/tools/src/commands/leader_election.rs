@@ -68,19 +68,24 @@ pub fn run(args: &LeaderElectionArgs) -> Result<(), Failure> {
     let partitions = args.partitions()?;
     let is_unclean = args.election_type.as_ref().is_some_and(|kind| kind.eq_ignore_ascii_case("unclean"));
     let kind = if is_unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+
     let outcome = block_on(async {
         let command_config = args.brokers.command_config.clone().or_else(|| args.admin_config.clone());
         let mut cluster = Brokers { command_config, ..args.brokers.clone() }.connect().await?;
         let election = cluster.elect_leaders(kind, partitions.as_deref());
         Ok(waiting("electing leaders", election).await?)
     })?;
+
     let mut out = io::stdout().lock();
     match args.form.output {
-        Output::Text => lines(if is_unclean { "UNCLEAN" } else { "PREFERRED" }, &outcome)
-            .iter()
-            .try_for_each(|line| writeln!(out, "{line}"))?,
+        Output::Text => {
+            for line in lines(if is_unclean { "UNCLEAN" } else { "PREFERRED" }, &outcome) {
+                writeln!(out, "{line}")?;
+            }
+        }
         Output::Json => write!(out, "{}", table(&outcome).show(Output::Json))?,
     }
+
     match outcome.values().filter(|result| failed(result).is_some()).count() {
         0 => Ok(()),
         count => Err(Failure::Failed(format!("{count} replica(s) could not be elected"))),
@@ -99,6 +104,7 @@ impl LeaderElectionArgs {
         if !missing.is_empty() {
             return fail(&format!("Missing required option(s): {}", missing.join(", ")));
         }
+
         let selections = [self.topic.is_some(), self.all_topic_partitions, self.path_to_json_file.is_some()];
         if selections.into_iter().filter(|is_given| *is_given).count() != 1 {
             return fail(
@@ -156,6 +162,7 @@ fn lines(kind: &str, outcome: &ByPartition<()>) -> Vec<String> {
     };
     let elected = names(Result::is_ok);
     let not_needed = names(|result| result.is_err() && failed(result).is_none());
+
     let mut lines = Vec::new();
     if !elected.is_empty() {
         lines.push(format!("Successfully completed leader election ({kind}) for partitions {elected}"));

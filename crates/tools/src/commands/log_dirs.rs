@@ -57,10 +57,12 @@ async fn describe(args: &LogDirsArgs, out: &mut impl Write) -> Result<(), Failur
     let brokers = selected_brokers(&args.broker_list, &live)?;
     // Ignore empty names: the list can be an empty string.
     let topics: Vec<String> = args.topic_list.iter().filter(|topic| !topic.is_empty()).cloned().collect();
+
     let is_text = args.form.output == Output::Text;
     if is_text {
         writeln!(out, "Querying brokers for log directories information")?;
     }
+
     let mut report = Report { brokers: Vec::new(), version: 1 };
     let mut work = Work::of("describing log directories of brokers", brokers.len());
     for broker in &brokers {
@@ -68,6 +70,7 @@ async fn describe(args: &LogDirsArgs, out: &mut impl Write) -> Result<(), Failur
         let log_dirs = log_dirs(directories, &topics);
         report.brokers.push(BrokerReport { broker: *broker, log_dirs });
     }
+
     if is_text {
         writeln!(out, "Received log directory information from brokers {}", listed(&brokers))?;
     }
@@ -87,15 +90,16 @@ fn selected_brokers(list: &[Option<i32>], live: &BTreeSet<i32>) -> Result<BTreeS
     if selected.is_empty() {
         return Ok(live.clone());
     }
+
     let missing: BTreeSet<i32> = selected.difference(live).copied().collect();
-    match missing.is_empty() {
-        true => Ok(selected),
-        false => Err(Failure::Failed(format!(
+    if !missing.is_empty() {
+        return Err(Failure::Failed(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
             listed(&missing),
             listed(live)
-        ))),
+        )));
     }
+    Ok(selected)
 }
 
 fn listed(brokers: &BTreeSet<i32>) -> String {
@@ -151,6 +155,7 @@ fn partitions(directory: &DescribeLogDirsResult, topics: &[String]) -> Vec<Parti
     let all = directory.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
     let mut all: Vec<(&str, &DescribeLogDirsPartition)> = all.collect();
     sort_as_java_map(&mut all, DEFAULT_CAPACITY, |(topic, it)| partition_hash(topic, it.partition_index));
+
     let selected = all.into_iter().filter(|(topic, _)| topics.is_empty() || topics.iter().any(|it| it == topic));
     selected
         .map(|(topic, it)| PartitionReport {

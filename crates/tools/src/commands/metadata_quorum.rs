@@ -88,6 +88,7 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
         let words = "one of the arguments --bootstrap-server --bootstrap-controller is required";
         return Err(Failure::Usage(words.to_owned()));
     }
+
     let mut out = io::stdout().lock();
     match &args.action {
         &Action::Describe { status, replication, human_readable, form } => {
@@ -99,7 +100,7 @@ pub fn run(args: &MetadataQuorumArgs) -> Result<(), Failure> {
                     let cluster_id = cluster.describe_nodes(false).await?.cluster_id;
                     show_status(&Status::of(&cluster_id, &quorum), form.output)
                 } else {
-                    let since = human_readable.then(now_ms);
+                    let since = if human_readable { Some(now_ms()) } else { None };
                     table(&quorum, since, form.output).show(form.output)
                 };
                 Ok(write!(out, "{text}")?)
@@ -122,12 +123,14 @@ fn add(nodes: &Nodes, dry_run: bool, out: &mut impl Write) -> Result<(), Failure
     if !file.exists() {
         return Err(Failure::Failed(format!("Properties file {} does not exist.", file.display())));
     }
+
     let properties = read_properties(file)?;
     let controller = NewController::of(&properties).map_err(Failure::Failed)?;
     let id = controller.id;
     let directory = directory_id(&locate(&controller.directory, file))?;
     let description =
         format!("controller {id} with directory id {directory} and endpoints: {}", controller.endpoints());
+
     if dry_run {
         return Ok(writeln!(out, "DRY RUN of adding {description}")?);
     }
@@ -161,6 +164,7 @@ fn remove(nodes: &Nodes, id: i32, directory: &str, dry_run: bool, out: &mut impl
     let directory: Uuid = directory
         .parse()
         .map_err(|error| Failure::Failed(format!("Failed to parse --controller-directory-id: {error}")))?;
+
     let controller = format!("KRaft controller {id} with directory id {directory}");
     if dry_run {
         return Ok(writeln!(out, "DRY RUN of removing {controller}")?);
@@ -175,6 +179,7 @@ fn unregister(nodes: &Nodes, id: i32, dry_run: bool, out: &mut impl Write) -> Re
     if dry_run {
         return Ok(writeln!(out, "DRY RUN of unregistering KRaft controller {id}")?);
     }
+
     let retry = format!("To try again, run `yeoul cluster unregister-controller --bootstrap-server BROKER --id {id}`");
     block_on(async {
         let result = nodes.connect().await?.unregister_controller(id).await;
@@ -206,6 +211,7 @@ fn table(quorum: &DescribedQuorum, now_ms: Option<i64>, output: Output) -> Table
         "LastCaughtUpTimestamp",
         "Status",
     ]);
+
     let leader_id = quorum.state.leader_id;
     let end = leader(quorum).map_or(0, |leader| leader.log_end_offset);
     let is_leader = |voter: &&ReplicaState| voter.replica_id == leader_id;
@@ -226,6 +232,7 @@ fn table(quorum: &DescribedQuorum, now_ms: Option<i64>, output: Output) -> Table
             json!(status),
         ]);
     };
+
     for node in voters().filter(is_leader) {
         add("Leader", node);
     }
@@ -255,6 +262,7 @@ impl Status<'_> {
         let leader = leader(quorum);
         let end = leader.map_or(0, |leader| leader.log_end_offset);
         let caught_up = leader.map_or(-1, |leader| leader.last_caught_up_timestamp);
+
         let voters = || quorum.state.current_voters.iter();
         let max_lag = voters().map(|voter| end - voter.log_end_offset).max().unwrap_or(0);
         // A time of -1 is unknown.
@@ -272,6 +280,7 @@ fn show_status(status: &Status<'_>, output: Output) -> String {
     let nodes = |replicas: &[ReplicaState]| replicas.iter().map(|it| node(it, status.quorum)).collect();
     let voters: Vec<Value> = nodes(&state.current_voters);
     let observers: Vec<Value> = nodes(&state.observers);
+
     if output == Output::Json {
         let json = json!({
             "clusterId": status.cluster_id,
@@ -285,6 +294,7 @@ fn show_status(status: &Status<'_>, output: Output) -> String {
         });
         return format!("{json}\n");
     }
+
     format!(
         "ClusterId:              {}\nLeaderId:               {}\nLeaderEpoch:            {}\n\
          HighWatermark:          {}\nMaxFollowerLag:         {}\nMaxFollowerLagTimeMs:   {}\n\

@@ -69,13 +69,16 @@ async fn list(cluster: &mut Cluster, out: &mut impl Write) -> Result<(), Failure
 async fn generate(args: &ReassignPartitionsArgs, out: &mut impl Write) -> Result<(), Failure> {
     let brokers = plan::brokers(args.broker_list.as_deref().unwrap_or_default()).map_err(Failure::Failed)?;
     let topics = plan::topics(&read(args.topics_to_move_json_file.as_deref())?).map_err(Failure::Failed)?;
+
     let mut cluster = args.nodes.connect().await?;
     let cluster = &mut cluster;
     let current = Current::of_topics(cluster, topics.into_iter().collect()).await?.with_all_topics()?;
     let log_dirs = current.log_dirs(cluster).await?;
+
     let candidates = candidates(cluster, &brokers, !args.disable_rack_aware).await?;
     let random = |below: usize| (Host::real().random.next_u64() % below as u64) as usize;
     let proposed = propose(&current.replicas, &candidates, random).map_err(Failure::Failed)?;
+
     let current = plan::json(&current.replicas, &log_dirs).map_err(Failure::failed)?;
     writeln!(out, "Current partition replica assignment\n{current}\n")?;
     let proposed = plan::json(&proposed, &BTreeMap::new()).map_err(Failure::failed)?;
@@ -86,8 +89,9 @@ async fn generate(args: &ReassignPartitionsArgs, out: &mut impl Write) -> Result
 async fn candidates(cluster: &mut Cluster, brokers: &[i32], by_rack: bool) -> Result<Vec<Candidate>, Failure> {
     let nodes = cluster.describe_nodes(false).await.map_err(exception)?.brokers;
     let selected = nodes.into_iter().filter(|node| brokers.contains(&node.broker_id));
-    let candidate = |(id, rack): (i32, Option<String>)| Candidate { id, rack: rack.filter(|_| by_rack) };
+    let candidate = |(id, rack): (i32, Option<String>)| Candidate { id, rack: if by_rack { rack } else { None } };
     let candidates: Vec<Candidate> = selected.map(|node| (node.broker_id, node.rack)).map(candidate).collect();
+
     let without = candidates.iter().filter(|candidate| candidate.rack.is_none()).count();
     if by_rack && without > 0 && without < candidates.len() {
         return Err(Failure::failed(
@@ -108,6 +112,7 @@ fn propose(
     for ((topic, _), replicas) in current {
         sizes.entry(topic).or_insert((0, replicas.len())).0 += 1;
     }
+
     let mut proposed = Replicas::new();
     for (topic, (partitions, replicas)) in sizes {
         let assigned = placement::place(candidates, partitions, replicas, &mut random)?;
@@ -123,7 +128,10 @@ async fn live(cluster: &mut Cluster) -> Result<BTreeSet<i32>, Failure> {
 }
 
 fn write_lines(out: &mut impl Write, lines: &[String]) -> Result<(), Failure> {
-    Ok(lines.iter().try_for_each(|line| writeln!(out, "{line}"))?)
+    for line in lines {
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
 }
 
 /// Prints a message and fails without a further error message.

@@ -73,6 +73,7 @@ async fn describe(cluster: &mut Cluster, args: &ShareGroupsArgs, view: View) -> 
         group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
         groups.push(group);
     }
+
     let mut rows = Vec::new();
     for group in groups {
         match args.general.form.output {
@@ -80,6 +81,7 @@ async fn describe(cluster: &mut Cluster, args: &ShareGroupsArgs, view: View) -> 
             Output::Text => work.step(print_table(cluster, &group, view, args.verbose)).await?,
         }
     }
+
     collision::explain(cluster, &ids, &args.general).await;
     if args.general.form.output == Output::Json { print([Value::from(rows)]) } else { Ok(()) }
 }
@@ -91,6 +93,7 @@ async fn print_table(cluster: &mut Cluster, group: &DescribedGroup, view: View, 
         View::Members => tables::members(group, verbose),
         View::State => tables::state(group, verbose),
     };
+
     crate::terminal::progress::hide();
     if view != View::Offsets && group.state == "Empty" {
         say(format_args!("\nShare group '{id}' has no active members."));
@@ -126,6 +129,7 @@ async fn offsets(cluster: &mut Cluster, id: &str) -> Result<BTreeMap<TopicPartit
 
 async fn reset(cluster: &mut Cluster, id: &str, options: &Reset, form: Form) -> Result<(), Failure> {
     check_is_empty(cluster, id).await?;
+
     let mut report = Report::new(form);
     let current = offsets(cluster, id).await?;
     let partitions = match &options.topics {
@@ -134,9 +138,11 @@ async fn reset(cluster: &mut Cluster, id: &str, options: &Reset, form: Form) -> 
             new_offsets::partitions(cluster, topics).await.map_err(|error| Failure::Failed(sentence(&error)))?
         }
     };
+
     let starts = current.into_iter().filter_map(|(partition, it)| Some((partition, it.start_offset?))).collect();
     let wanted = new_offsets::wanted(&options.goal, id, true, partitions, &mut report)?;
     let offsets = new_offsets::determine(cluster, wanted, &starts, new_offsets::Finished::Anywhere, &report).await?;
+
     let mut plan = Plan::default();
     if !offsets.is_empty() {
         if options.execute {
@@ -144,6 +150,7 @@ async fn reset(cluster: &mut Cluster, id: &str, options: &Reset, form: Form) -> 
         }
         plan.add(id, offsets);
     }
+
     write!(io::stdout(), "{}", plan.show(form.output, options.export.then_some(false), Plan::lines))?;
     report.finish()
 }
@@ -169,6 +176,7 @@ async fn alter(cluster: &mut Cluster, id: &str, offsets: &[(TopicPartition, i64)
         }
     };
     let Some(error) = error else { return Ok(()) };
+
     reset::sort_by_partition(&mut failed, |partition| partition);
     let names: Vec<String> = failed.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
     let reason = sentence(&error);
@@ -185,6 +193,7 @@ async fn delete_offsets(cluster: &mut Cluster, id: &str, topics: &[String], outp
         Ok(results) => results.get(topic).map_or(Some(&missing), |result| result.as_ref().err()),
     };
     let results: Vec<_> = topics.iter().map(|topic| (topic.as_str(), error(topic).map(sentence))).collect();
+
     if output == Output::Json {
         let mut table = Table::new(&["Topic", "Error"]);
         for (topic, error) in results.iter() {
@@ -192,7 +201,9 @@ async fn delete_offsets(cluster: &mut Cluster, id: &str, topics: &[String], outp
         }
         return deletion_results::print_json(&table, &mut io::stdout());
     }
-    print(topics.iter().find_map(error).and_then(deletion_headline))?;
+    if let Some(headline) = topics.iter().find_map(error).and_then(deletion_headline) {
+        print([headline])?;
+    }
     Ok(write!(io::stdout(), "{}", paragraph(&tables::deleted_topics(&results)))?)
 }
 

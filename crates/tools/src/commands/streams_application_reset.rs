@@ -69,6 +69,7 @@ pub fn run(args: &ApplicationResetArgs) -> Result<(), Failure> {
     scenarios.check_single()?;
     let has_config = args.brokers.command_config.is_some();
     flags::check_apart(("config-file", args.config_file.is_some()), &[("command-config", has_config)])?;
+
     let goal = scenarios.goal(now_ms()).map(|goal| goal.unwrap_or(Goal::AllPartitions(Scenario::ToEarliest)));
     match goal.and_then(|goal| block_on(async { Application::connect(args, id).await?.reset(&goal).await })) {
         Err(Failure::Failed(reason)) => Err(Failure::Failed(format!("ERROR: {reason}"))),
@@ -91,6 +92,7 @@ impl<'a> Application<'a> {
                 "Option --config-file has been deprecated and will be removed in a future version. Use --command-config instead.",
             ])?;
         }
+
         let settings = Settings::read(args.config_file.as_deref().or(args.brokers.command_config.as_deref()), &[])?;
         let default = ["localhost:9092".to_owned()];
         let servers =
@@ -101,9 +103,11 @@ impl<'a> Application<'a> {
 
     async fn reset(mut self, goal: &Goal) -> Result<(), Failure> {
         self.stop_classic_members().await?;
+
         let mut topics = self.cluster.metadata(None, false).await?.topics;
         topics.retain(|topic| !topic.is_internal);
         let topics = listed_topics(topics);
+
         if self.args.dry_run {
             print(["----Dry run displays the actions which will be performed when running Streams Reset Tool----"])?;
         }
@@ -112,6 +116,7 @@ impl<'a> Application<'a> {
         print(positions::announcements(inputs, intermediates, &topics))?;
         self.reset_offsets(goal, &topics).await?;
         self.delete_internal_topics(&topics).await?;
+
         let are_all_found = inputs.iter().chain(intermediates).all(|topic| topics.contains(topic));
         if are_all_found { Ok(()) } else { Err(Failure::Reported) }
     }
@@ -124,6 +129,7 @@ impl<'a> Application<'a> {
         if members.is_empty() {
             return Ok(());
         }
+
         if !self.args.force {
             let member = |it: &DescribedMember| {
                 format!("(memberId={}, clientId={}, host={})", it.member_id, it.client_id, it.host)
@@ -135,6 +141,7 @@ impl<'a> Application<'a> {
                 members.iter().map(member).collect::<Vec<_>>().join(", ")
             )));
         }
+
         print([format!("Force deleting all active members in the group: {id}")])?;
         if self.args.dry_run { Ok(()) } else { self.cluster.remove_members(id, &members).await.map_err(failure) }
     }
@@ -163,6 +170,7 @@ impl<'a> Application<'a> {
         let inputs = self.partitions(args.input_topics.iter().filter(|topic| existing.contains(topic))).await?;
         let is_intermediate = |topic: &&String| existing.contains(topic) && !args.input_topics.contains(topic);
         let intermediates = self.partitions(args.intermediate_topics.iter().filter(is_intermediate)).await?;
+
         let mut offsets = self.input_offsets(goal, inputs).await?;
         if !intermediates.is_empty() {
             print([format!(
@@ -174,11 +182,12 @@ impl<'a> Application<'a> {
             let ends = new_offsets::all_offsets(&mut self.cluster, &intermediates, OffsetSpec::Latest, read_committed);
             offsets.extend(ends.await?);
         }
+
         if !args.dry_run {
             self.check_streams_members().await?;
             self.cluster.alter_group_offsets(self.id, &offsets).await.map_err(failure)?;
         }
-        print((!offsets.is_empty()).then_some("Done."))
+        if offsets.is_empty() { Ok(()) } else { print(["Done."]) }
     }
 
     fn is_read_committed(&self) -> Result<bool, Failure> {
@@ -203,12 +212,14 @@ impl<'a> Application<'a> {
             return Ok(Vec::new());
         }
         print([format!("Following input topics offsets will be reset to (for consumer group {})", self.id)])?;
+
         let wanted = positions::wanted(goal, self.id, partitions).map_err(Failure::Failed)?;
         let committed = new_offsets::committed(&mut self.cluster, self.id).await.map_err(failure)?;
         let read_committed = self.is_read_committed()?;
         let known = new_offsets::known(&mut self.cluster, &wanted, &committed, read_committed).await?;
         let starts_early = self.settings.text(AUTO_OFFSET_RESET) == Some("earliest");
         let (offsets, warnings) = positions::determine(goal, wanted, &known, starts_early);
+
         print(warnings)?;
         print(
             offsets
@@ -231,6 +242,7 @@ impl<'a> Application<'a> {
                  of all internal topics that can be deleted.",
             ));
         }
+
         let (source, topics) = if args.internal_topics.is_empty() {
             ("inferred", &inferred)
         } else {
@@ -241,6 +253,7 @@ impl<'a> Application<'a> {
         for (topic, error) in failed.iter() {
             say_error(format_args!("ERROR: deleting topic {topic}: {error}"));
         }
+
         if failed.is_empty() {
             print(["Done."])
         } else {

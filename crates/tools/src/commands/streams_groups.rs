@@ -115,8 +115,11 @@ async fn describe(
             }
         }
     }
+
     consumer_groups::collision::explain(cluster, &ids.into_iter().collect(), &args.general).await;
-    print((args.general.form.output == Output::Json).then(|| Value::from(rows)))?;
+    if args.general.form.output == Output::Json {
+        print([Value::from(rows)])?;
+    }
     if is_complete { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -135,6 +138,7 @@ async fn progress(
     let mut listed = BTreeSet::new();
     partitions.retain(|partition| listed.insert(partition.clone()));
     reset::sort_by_partition(&mut partitions, |partition| partition);
+
     let starts = new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Earliest, false).await?;
     let ends = new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Latest, false).await?;
     let row = |partition: TopicPartition| {
@@ -162,6 +166,7 @@ async fn reset(
 ) -> Result<(), Failure> {
     let mut ids = GroupKind::Streams.select(cluster, &args.group).await?;
     sort_as_java_map(&mut ids, DEFAULT_CAPACITY, |id| name_hash(id));
+
     let mut plan = Plan::default();
     let mut work = Work::of("determining new offsets of groups", ids.len());
     for id in &ids {
@@ -172,21 +177,20 @@ async fn reset(
             plan.add(id, Vec::new());
             continue;
         }
+
         let offsets = offsets_of_group(cluster, id, options, args.group.len() == 1, report).await?;
         if options.execute {
             cluster.alter_group_offsets(id, &offsets).await.map_err(|error| Failure::Failed(sentence(&error)))?;
-        }
-        if let Some(group) = group.filter(|_| options.execute) {
-            delete_topics_after_reset(cluster, args, &group, report).await?;
+            if let Some(group) = &group {
+                delete_topics_after_reset(cluster, args, group, report).await?;
+            }
         }
         plan.add(id, offsets);
     }
+
     let export = options.export.then_some(args.group.len() != 1);
-    Ok(write!(
-        io::stdout(),
-        "{}",
-        plan.show(args.general.form.output, export, |plan| plan.lines_with_widths([30, 30, 15]))
-    )?)
+    let text = plan.show(args.general.form.output, export, |plan| plan.lines_with_widths([30, 30, 15]));
+    Ok(write!(io::stdout(), "{text}")?)
 }
 
 async fn offsets_of_group(
@@ -205,12 +209,14 @@ async fn offsets_of_group(
             partitions.map_err(|error| Failure::Failed(sentence(&error)))?
         }
     };
+
     if !partitions.iter().all(|partition| committed.contains_key(partition)) {
         // A partition that does not exist has its own error.
         new_offsets::all_offsets(cluster, &partitions, OffsetSpec::Latest, false).await?;
         report.error(format_args!("One or more topics are not part of the group '{id}'."))?;
         return Ok(Vec::new());
     }
+
     let wanted = new_offsets::wanted(&options.goal, id, is_only, partitions, report)?;
     new_offsets::determine(cluster, wanted, &committed, new_offsets::Finished::BeforeOffsets, report).await
 }
@@ -221,10 +227,12 @@ async fn delete_topics_after_reset(
     group: &DescribedGroup,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let topics = match args.delete_all_internal_topics {
-        true => deletable_topics(group, report)?,
-        false => args.delete_internal_topic.clone(),
+    let topics = if args.delete_all_internal_topics {
+        deletable_topics(group, report)?
+    } else {
+        args.delete_internal_topic.clone()
     };
+
     let Some((_, error)) = delete_topics(cluster, &topics).await.into_iter().next() else { return Ok(()) };
     let cause = match error.code() {
         Some(ErrorCode::UnknownTopicOrPartition) => "because the topics do not exist.".to_owned(),
@@ -252,8 +260,9 @@ pub async fn delete_topics<'a>(cluster: &mut Cluster, topics: &'a [String]) -> V
     let mut failed = Vec::new();
     let mut known = BTreeSet::new();
     for topic in topics.iter().filter(|topic| known.insert(*topic)) {
-        let error = cluster.delete_topics(std::slice::from_ref(topic)).await.err();
-        failed.extend(error.map(|error| (topic.as_str(), error)));
+        if let Err(error) = cluster.delete_topics(std::slice::from_ref(topic)).await {
+            failed.push((topic.as_str(), error));
+        }
     }
     failed
 }
@@ -262,23 +271,29 @@ async fn delete(cluster: &mut Cluster, args: &StreamsGroupsArgs, report: &mut Re
     let output = args.general.form.output;
     let ids = GroupKind::Streams.select(cluster, &args.group).await?;
     let mut results = GroupKind::Streams.check_deletion(cluster, ids, output).await?;
+
     // The topology is deleted with its group, so the names of the topics come first.
     let mut topics = Vec::new();
-    for (id, _) in results.iter().filter(|(_, error)| args.delete_all_internal_topics && error.is_none()) {
-        let (_, group) = cluster.describe_streams_group(id, false).await.map_err(failure)?;
-        topics.push((id.clone(), deletable_topics(&group, report)?));
+    if args.delete_all_internal_topics {
+        for (id, _) in results.iter().filter(|(_, error)| error.is_none()) {
+            let (_, group) = cluster.describe_streams_group(id, false).await.map_err(failure)?;
+            topics.push((id.clone(), deletable_topics(&group, report)?));
+        }
     }
+
     group_kind::delete(cluster, &mut results, output).await;
+    // A group that was not deleted keeps its topics.
     topics.retain(|(id, topics)| !topics.is_empty() && results.contains(&(id.clone(), None)));
     sort_as_java_map(&mut topics, DEFAULT_CAPACITY, |(id, _)| name_hash(id));
     let mut topic_results = Vec::new();
     for (id, topics) in &topics {
         let failed = delete_topics(cluster, topics).await;
-        failed
-            .iter()
-            .try_for_each(|(topic, _)| report.remark(format_args!("Failed to delete internal topic: {topic}")))?;
+        for (topic, _) in &failed {
+            report.remark(format_args!("Failed to delete internal topic: {topic}"))?;
+        }
         topic_results.push((id.clone(), failed.first().map(|(_, error)| exception(error))));
     }
+
     GroupKind::Streams.print_deletion(&results, output)?;
     for line in tables::deleted_topics(&topic_results).iter() {
         report.remark(line)?;

@@ -70,16 +70,19 @@ async fn create(
     if name.is_empty() {
         return Err(Failure::failed("The given topic name '' cannot be represented in a request."));
     }
+
     let topic = NewTopic { name, partitions, replication_factor, assignment, configs };
     let configs = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let is_first_tiered = tier_notice::is_first(cluster, configs.clone()).await;
     let created = cluster.create_topic(&topic).await;
     tier_notice::print(cluster, is_first_tiered && created.is_ok()).await;
+
     // Kafka's tool validates the configs first. If they are invalid, it prints no warning about the name.
     let has_invalid_config = created.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidConfig));
     if topic.name.contains(['.', '_']) && !has_invalid_config {
         writeln!(out, "{}", arguments::COLLISION_WARNING)?;
     }
+
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
         Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
@@ -129,6 +132,7 @@ async fn alter(
         let request = growth::Request { count: partitions, assignment, delay_ms, is_preview: args.dry_run };
         return growth::grow(cluster, &topics, request, args.form.output, out).await;
     }
+
     for topic in topics {
         // The list contains the existing partitions too, which do not move.
         let new = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
@@ -146,21 +150,26 @@ async fn describe(cluster: &mut Cluster, args: &TopicsArgs, out: &mut impl Write
     let mut topics = waiting(operation, cluster.describe_topics(&names)).await?;
     let count = topics.len();
     sort_as_java_map(&mut topics, count, |topic| name_hash(&topic.name));
+
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let configs = configs(cluster, &names).await?;
     let live = live_brokers(cluster).await?;
     let mut reassignments = reassignments(cluster).await;
+
     let mut described_topics = Vec::new();
     for (described, configs) in topics.into_iter().zip(configs) {
         let reassignments = reassignments.remove(&described.name).unwrap_or_default();
         let topic = topic(described, configs, reassignments);
         match args.form.output {
             Output::Text => {
-                describe::lines(&topic, args.selection(), &live).iter().try_for_each(|line| writeln!(out, "{line}"))?
+                for line in describe::lines(&topic, args.selection(), &live) {
+                    writeln!(out, "{line}")?;
+                }
             }
             Output::Json => described_topics.extend(describe::json(&topic, args.selection(), &live)),
         }
     }
+
     match args.form.output {
         Output::Text => Ok(()),
         Output::Json => Ok(writeln!(out, "{}", Value::from(described_topics))?),
@@ -199,6 +208,7 @@ fn topic(
     sort_as_java_map(&mut configs, DEFAULT_CAPACITY, |config| name_hash(&config.name));
     let min_isr = configs.iter().find(|config| config.name == MIN_INSYNC_REPLICAS.name);
     let min_isr = min_isr.and_then(|config| config.value.as_ref()?.parse().ok()).unwrap_or(1);
+
     let own = configs.into_iter().filter(|config| config.config_source != DEFAULT_CONFIG);
     let configs = own.map(|config| (config.name, config.value.unwrap_or("null".to_owned()))).collect();
     Topic { described, configs, min_isr, reassignments }
@@ -208,22 +218,21 @@ fn topic(
 async fn existing(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String>, Failure> {
     let names = names(cluster, args).await?;
     let selection = match (args.described_id(), &args.topic) {
-        (Some(id), _) => Some(format!("TopicId '{id}'")),
-        (None, Some(topic)) => Some(format!("Topic '{topic}'")),
-        (None, None) => None,
+        (Some(id), _) => format!("TopicId '{id}'"),
+        (None, Some(topic)) => format!("Topic '{topic}'"),
+        (None, None) => return Ok(names),
     };
-    match selection {
-        Some(selection) if names.is_empty() && !args.if_exists => {
-            if is_called_as_script() {
-                return Err(Failure::Failed(format!("{selection} does not exist as expected")));
-            }
-            let all = cluster.topics().await?;
-            let all = all.iter().filter_map(|topic| topic.name.as_deref());
-            let hint = hints::for_missing(args.topic.as_deref().unwrap_or_default(), all, "topics");
-            Err(Failure::Failed(format!("{selection} does not exist. {hint}")))
-        }
-        _ => Ok(names),
+    if !names.is_empty() || args.if_exists {
+        return Ok(names);
     }
+
+    if is_called_as_script() {
+        return Err(Failure::Failed(format!("{selection} does not exist as expected")));
+    }
+    let all = cluster.topics().await?;
+    let all = all.iter().filter_map(|topic| topic.name.as_deref());
+    let hint = hints::for_missing(args.topic.as_deref().unwrap_or_default(), all, "topics");
+    Err(Failure::Failed(format!("{selection} does not exist. {hint}")))
 }
 
 /// Returns the sorted names of the selected topics.
@@ -235,6 +244,7 @@ async fn names(cluster: &mut Cluster, args: &TopicsArgs) -> Result<Vec<String>, 
         (None, None) => args.topic.as_deref().unwrap_or(".*").to_owned(),
     };
     let filter = TopicFilter::new(&pattern, !args.exclude_internal).map_err(Failure::Failed)?;
+
     let topics = cluster.topics().await?.into_iter();
     let selected = topics.filter(|topic| id.is_none_or(|id| id == topic.topic_id));
     let names: BTreeSet<String> = selected.filter_map(|topic| topic.name).collect();

@@ -136,6 +136,7 @@ pub fn run(args: &TransactionsArgs) -> Result<(), Failure> {
     if let Action::FindHanging(args) = &args.action {
         args.check()?;
     }
+
     block_on(async {
         let mut cluster = args.brokers.connect().await?;
         let text = match &args.action {
@@ -160,6 +161,7 @@ async fn list(cluster: &mut Cluster, args: &ListArgs) -> Result<String, Failure>
     let listed = listed.map_err(|error| failed("list transactions", &error.to_string()))?;
     let mut listed: Vec<_> = listed.into_iter().collect();
     sort_as_java_map(&mut listed, DEFAULT_CAPACITY, |(broker, _)| *broker as u32);
+
     let mut table = Table::new(&["TransactionalId", "Coordinator", "ProducerId", "TransactionState"]);
     for (broker, transaction) in listed.iter().flat_map(|(broker, all)| all.iter().map(move |it| (broker, it))) {
         table.add([
@@ -192,6 +194,7 @@ fn described_table(id: &str, mut described: DescribedTransaction, now_ms: i64) -
         "TransactionDurationMs",
         "TopicPartitions",
     ]);
+
     let hash = |(topic, partition): &(String, i32)| partition_hash(topic, *partition);
     sort_as_java_map(&mut described.partitions, DEFAULT_CAPACITY, hash);
     let partitions = described.partitions.iter().map(|(topic, partition)| json!(format!("{topic}-{partition}")));
@@ -268,6 +271,7 @@ async fn find(cluster: &mut Cluster, args: &AbortArgs, offset: i64) -> Result<Ab
         let operation = format!("validate producer state for partition {name}");
         failed(&operation, &messages::of_producers(&partition, None, &error))
     })?;
+
     let mut producers = found.into_values().flatten();
     match producers.find(|producer| transaction_start(producer) == Some(offset)) {
         Some(producer) => Ok(AbortSpec {

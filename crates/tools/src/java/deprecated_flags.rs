@@ -102,10 +102,12 @@ pub fn with_flags(line: &[OsString]) -> Option<Vec<OsString>> {
     let (name, words) = line.split_first()?;
     let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"--");
     let is_complete = words.len() == flags.len() || words.len() + 1 == flags.len();
-    (name == tool && is_complete && !words.iter().any(is_flag)).then(|| {
-        let pairs = flags.iter().map(OsString::from).zip(words.iter().cloned());
-        pairs.flat_map(|(flag, word)| [flag, word]).collect()
-    })
+    if name != tool || !is_complete || words.iter().any(is_flag) {
+        return None;
+    }
+
+    let pairs = flags.iter().map(OsString::from).zip(words.iter().cloned());
+    Some(pairs.flat_map(|(flag, word)| [flag, word]).collect())
 }
 
 /// Returns the warnings that Kafka's tool prints about deprecated flags.
@@ -123,8 +125,10 @@ pub fn warnings(line: &[OsString]) -> Result<Vec<String>, String> {
             flags.join(", ")
         )]);
     }
+
     let name = words.iter().skip(1).find(|word| commands::is_kafka_tool(word));
     let Some(tool) = TOOLS.iter().find(|tool| name == Some(&tool.name)) else { return Ok(Vec::new()) };
+
     let is_there = |flag: &str| {
         let given = |word: &&str| {
             let bare = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;

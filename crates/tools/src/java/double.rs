@@ -6,9 +6,10 @@ pub fn parse_double(text: &str) -> Option<f64> {
     if matches!(text.trim_start_matches(['+', '-']), "NaN" | "Infinity") {
         return text.parse().ok();
     }
+
     let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     let is_allowed = |letter: char| letter.is_ascii_digit() || "+-.eE".contains(letter);
-    number.chars().all(is_allowed).then(|| number.parse().ok()).flatten()
+    if number.chars().all(is_allowed) { number.parse().ok() } else { None }
 }
 
 /// Formats a number like `Double.toString`: with an exponent below 0.001 and from 10 million.

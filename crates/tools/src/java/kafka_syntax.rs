@@ -85,6 +85,7 @@ fn for_clap(command: &Command, line: &[OsString]) -> Vec<OsString> {
     // Only the first command counts. A later word can be a topic with the name of a tool.
     let tool = line.iter().enumerate().skip(1).find_map(|(at, word)| Some((at + 1, command.find_subcommand(word)?)));
     let Some((begin, tool)) = tool.filter(|(_, tool)| BY_JOPT.contains(&tool.get_name())) else { return line.to_vec() };
+
     if let Some(words) = deprecated_flags::with_flags(&line[begin - 1..]) {
         return [line[..begin].to_vec(), words].concat();
     }
@@ -111,10 +112,15 @@ pub fn sort_words<'a>(program: &'a Command, tool: &'a Command, words: &[OsString
     let mut words = words.iter().peekable();
     while let Some(word) = words.next().filter(|word| *word != "--") {
         let Some((flag, spelled)) = flag_of(&known, word) else {
-            sorted.has_unknown_flag |= begins_with_a_hyphen(word);
-            if begins_with_a_hyphen(word) { &mut sorted.flags } else { &mut sorted.plain }.push(word.clone());
+            if begins_with_a_hyphen(word) {
+                sorted.has_unknown_flag = true;
+                sorted.flags.push(word.clone());
+            } else {
+                sorted.plain.push(word.clone());
+            }
             continue;
         };
+
         sorted.flags.push(spelled);
         sorted.given.push(flag);
         if flag.get_action().takes_values() && !has_value(word) {

@@ -26,6 +26,7 @@ pub fn unescaped(text: &[u8]) -> Option<Vec<u8>> {
             rest = remaining;
             continue;
         }
+
         let digits = remaining.strip_prefix(b"x").and_then(|digits| digits.split_at_checked(2));
         let (digits, remaining) = digits?;
         bytes.push(u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?);
@@ -39,12 +40,11 @@ pub fn uuid(text: &str) -> Option<String> {
     if text.len() > 36 {
         return None;
     }
-    let number = |part: &str| match part.starts_with('+') {
-        true => None,
-        false => i64::from_str_radix(part, 16).ok(),
-    };
+
+    let number = |part: &str| if part.starts_with('+') { None } else { i64::from_str_radix(part, 16).ok() };
     let numbers: Vec<i64> = text.split('-').map(number).collect::<Option<_>>()?;
     let [a, b, c, d, e] = numbers[..] else { return None };
+
     let a = a & 0xffff_ffff;
     let b = b & 0xffff;
     let c = c & 0xffff;
@@ -130,6 +130,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let mut units = pairs.iter().map(|pair| unit(*pair));
     let mut text = String::with_capacity(bytes.len());
     let mut is_truncated = !rest.is_empty();
+
     while let Some(first) = units.next() {
         let is_high_surrogate = (0xd800..0xdc00).contains(&first);
         let second = if is_high_surrogate { units.next() } else { None };
@@ -138,6 +139,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
         let letters: Result<String, _> = char::decode_utf16([first].into_iter().chain(second)).collect();
         text.push_str(letters.as_deref().unwrap_or("\u{fffd}"));
     }
+
     if is_truncated {
         text.push(char::REPLACEMENT_CHARACTER);
     }

@@ -55,6 +55,7 @@ impl Plan {
                 named(&partition)
             ));
         }
+
         for (broker, log_dir) in replicas.iter().zip(log_dirs).filter(|(_, log_dir)| log_dir != ANY) {
             self.log_dirs.insert(Replica { broker: *broker, partition: partition.clone() }, log_dir);
         }
@@ -70,24 +71,25 @@ impl Plan {
         if self.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
             return Err("Partition replica list cannot be empty".to_owned());
         }
+
         let duplicate = duplicates(self.partitions.iter().map(|(partition, _)| partition));
         if !duplicate.is_empty() {
             let duplicate = joined(duplicate.into_iter().map(named), ",");
             return Err(format!("Partition reassignment contains duplicate topic partitions: {duplicate}"));
         }
-        let invalid = self.partitions.iter().filter_map(|(partition, replicas)| {
+
+        let mut invalid = Vec::new();
+        for (partition, replicas) in &self.partitions {
             let duplicate = duplicates(replicas);
-            let words = || format!("{} contains multiple entries for {}", named(partition), joined(&duplicate, ","));
-            (!duplicate.is_empty()).then(words)
-        });
-        let invalid: Vec<String> = invalid.collect();
-        match invalid.is_empty() {
-            true => Ok(()),
-            false => {
-                let invalid = invalid.join(". ");
-                Err(format!("Partition replica lists may not contain duplicate entries: {invalid}"))
+            if !duplicate.is_empty() {
+                invalid.push(format!("{} contains multiple entries for {}", named(partition), joined(&duplicate, ",")));
             }
         }
+        if !invalid.is_empty() {
+            let invalid = invalid.join(". ");
+            return Err(format!("Partition replica lists may not contain duplicate entries: {invalid}"));
+        }
+        Ok(())
     }
 
     /// Returns the brokers of each partition. If the file contains a partition twice, the last entry applies.
@@ -114,12 +116,13 @@ pub(crate) fn topics(text: &str) -> Result<Vec<String>, String> {
     let file = versioned(text)?;
     let entries = file.get("topics").map(array).transpose()?.unwrap_or_default();
     let topics: Vec<String> = entries.iter().map(|entry| string(field(entry, "topic")?)).collect::<Result<_, _>>()?;
+
     let mut duplicate: Vec<&String> = duplicates(&topics).into_iter().collect();
     sort_as_java_map(&mut duplicate, DEFAULT_CAPACITY, |topic| name_hash(topic));
-    match duplicate.is_empty() {
-        true => Ok(topics),
-        false => Err(format!("List of topics to reassign contains duplicate entries: {}", list_text(&duplicate))),
+    if !duplicate.is_empty() {
+        return Err(format!("List of topics to reassign contains duplicate entries: {}", list_text(&duplicate)));
     }
+    Ok(topics)
 }
 
 /// Parses broker IDs such as `1,2,3`.
@@ -129,11 +132,12 @@ pub(crate) fn topics(text: &str) -> Result<Vec<String>, String> {
 pub(crate) fn brokers(text: &str) -> Result<Vec<i32>, String> {
     let parse = |id: &str| id.parse::<i32>().map_err(|_| format!("For input string: \"{id}\""));
     let brokers = entries(text).map(parse).collect::<Result<Vec<_>, _>>()?;
+
     let duplicate: Vec<&i32> = duplicates(&brokers).into_iter().collect();
-    match duplicate.is_empty() {
-        true => Ok(brokers),
-        false => Err(format!("Broker list contains duplicate entries: {}", list_text(&duplicate))),
+    if !duplicate.is_empty() {
+        return Err(format!("Broker list contains duplicate entries: {}", list_text(&duplicate)));
     }
+    Ok(brokers)
 }
 
 fn list<T>(value: &Value, element: fn(&Value) -> Result<T, String>) -> Result<Vec<T>, String> {

@@ -77,6 +77,7 @@ pub fn topic_configs(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<String,
         leaders.extend(known.sources.iter().map(|broker| format!("{partition}:{broker}")));
         followers.extend(known.destinations.iter().map(|broker| format!("{partition}:{broker}")));
     }
+
     let list = |replicas: BTreeSet<String>| replicas.into_iter().collect::<Vec<_>>().join(",");
     let settings = |[leaders, followers]: [BTreeSet<String>; 2]| {
         [(LEADER_REPLICAS, list(leaders)), (FOLLOWER_REPLICAS, list(followers))]

@@ -32,6 +32,7 @@ pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterato
     let widths: Vec<usize> = (0..columns)
         .map(|column| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width()).max().unwrap_or(0))
         .collect();
+
     let line = |row: &Vec<String>| {
         let cells: Vec<String> =
             row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.width())).collect();
@@ -69,11 +70,12 @@ impl Column {
 /// Formats a table with its titles.
 pub(crate) fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [String; N]>) -> Vec<String> {
     let rows: Vec<[String; N]> = [columns.map(|column| column.title.to_owned())].into_iter().chain(rows).collect();
-    let width_of = |at: usize| match columns[at].grows {
-        true => width(rows.iter().map(|row| row[at].as_str()), columns[at].width),
-        false => columns[at].width,
+    let width_of = |at: usize| {
+        let column = columns[at];
+        if column.grows { width(rows.iter().map(|row| row[at].as_str()), column.width) } else { column.width }
     };
     let shown: Vec<(usize, usize)> = (0..N).filter(|at| columns[*at].is_shown).map(|at| (at, width_of(at))).collect();
+
     let format =
         |row: &[String; N]| line(&shown.iter().map(|&(at, width)| (row[at].as_str(), width)).collect::<Vec<_>>());
     rows.iter().map(format).collect()

@@ -38,7 +38,11 @@ pub(crate) fn with_config_hints<'a>(
     configs: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> Failure {
     let is_wanted = error.code() == Some(ErrorCode::InvalidConfig) && !is_called_as_script();
-    let hints = configs.filter(|_| is_wanted).filter_map(|(name, value)| for_config(scope, name, value));
+    if !is_wanted {
+        return Failure::failed(error);
+    }
+
+    let hints = configs.filter_map(|(name, value)| for_config(scope, name, value));
     Failure::Failed(hints.fold(error.to_string(), |text, hint| format!("{text}\n{hint}")))
 }
 
@@ -46,7 +50,11 @@ fn for_config(scope: Scope, name: &str, value: &str) -> Option<String> {
     let Some(row) = setting(scope, name) else {
         return nearest(scope, name).map(|similar| format!("Did you mean {similar}?"));
     };
-    parse_value(row, value).err()?;
+    // A valid value needs no hint.
+    if parse_value(row, value).is_ok() {
+        return None;
+    }
+
     let (unit, number) = if name.ends_with(".ms") {
         let from_hours = || Some((parse_hours(value).ok()? * 3_600_000.0).round() as u64);
         ("milliseconds", value.strip_suffix("ms").map_or_else(from_hours, |digits| digits.parse().ok())?)
@@ -54,9 +62,12 @@ fn for_config(scope: Scope, name: &str, value: &str) -> Option<String> {
         // Kafka's own descriptions say MB and GB for the binary units.
         ("bytes", parse_size(value).or_else(|_| parse_size(value.trim_end_matches(['B', 'b']))).ok()?)
     };
+
     let is_useful = name.contains("bytes") || name.ends_with(".ms");
-    (is_useful && number.to_string() != value)
-        .then(|| format!("The value is in {unit}. For {value}, write {name}={number}"))
+    if !is_useful || number.to_string() == value {
+        return None;
+    }
+    Some(format!("The value is in {unit}. For {value}, write {name}={number}"))
 }
 
 #[cfg(test)]

@@ -112,6 +112,7 @@ impl Work {
     /// Runs the step in another thread and updates the progress line meanwhile.
     fn watch<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> T {
         let result = thread::scope(|scope| {
+            // The worker drops the sender when it ends, also by a panic, and that ends the loop.
             let (alive, end) = mpsc::channel::<()>();
             let worker = scope.spawn(move || {
                 let _alive = alive;

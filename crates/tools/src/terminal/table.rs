@@ -96,9 +96,10 @@ impl Table {
 
     /// Like [`Table::show`], but the text has `-` for a missing value, where Kafka's tools print `None`.
     pub fn show_plainly(mut self, output: Output) -> String {
-        let missing = self.rows.iter_mut().flatten().filter(|cell| output == Output::Text && cell.is_null());
-        for cell in missing {
-            *cell = "-".into();
+        if output == Output::Text {
+            for cell in self.rows.iter_mut().flatten().filter(|cell| cell.is_null()) {
+                *cell = "-".into();
+            }
         }
         self.show(output)
     }
@@ -114,8 +115,10 @@ impl Table {
         let titles = self.titles.iter().map(|title| (*title).to_owned()).collect();
         let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
         let lines: Vec<Vec<String>> = std::iter::once(titles).chain(rows).collect();
+
         let width = |column: usize| lines.iter().filter_map(|line| Some(line.get(column)?.chars().count())).max();
         let widths: Vec<usize> = (0..self.titles.len()).map(|column| width(column).unwrap_or(0)).collect();
+
         let padded = |line: &Vec<String>| {
             let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
             cells.chain(["\n".to_owned()]).collect::<String>()
@@ -155,14 +158,14 @@ fn cell(value: &Value) -> String {
 fn key(title: &str) -> String {
     let is_constant = !title.chars().any(char::is_lowercase);
     let words = title.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
+
     let mut key = String::with_capacity(title.len());
     for word in words {
         let word = if is_constant { word.to_lowercase() } else { word.to_owned() };
-        let first = word.chars().next().map(|letter| match key.is_empty() {
-            true => letter.to_ascii_lowercase(),
-            false => letter.to_ascii_uppercase(),
-        });
-        key.extend(first);
+        if let Some(first) = word.chars().next() {
+            let first = if key.is_empty() { first.to_ascii_lowercase() } else { first.to_ascii_uppercase() };
+            key.push(first);
+        }
         key.push_str(word.get(1..).unwrap_or_default());
     }
     key

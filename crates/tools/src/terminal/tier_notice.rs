@@ -6,8 +6,9 @@ use metadata::TIER_VERSION;
 
 /// Whether these settings of a topic would raise the feature. Sends a request only if they enable tiering.
 pub(crate) async fn is_first<'a>(cluster: &mut Cluster, mut configs: impl Iterator<Item = (&'a str, &'a str)>) -> bool {
-    configs.any(|(name, value)| name == REMOTE_STORAGE_ENABLE.name && value.trim().eq_ignore_ascii_case("true"))
-        && !is_raised(cluster).await
+    let enables_tiering =
+        configs.any(|(name, value)| name == REMOTE_STORAGE_ENABLE.name && value.trim().eq_ignore_ascii_case("true"));
+    enables_tiering && !is_raised(cluster).await
 }
 
 /// Prints the notice after the change. Apache Kafka has tiered topics without the feature.

@@ -22,6 +22,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
         "G" | "GIB" => 1 << 30,
         _ => return Err("expected a whole number, optionally with the unit K, M or G".to_owned()),
     };
+
     let bytes = digits.parse().ok().and_then(|number: i64| number.checked_mul(factor)).filter(|bytes| *bytes > 0);
     bytes.map(i64::cast_unsigned).ok_or_else(|| format!("expected 1 to {} bytes", i64::MAX))
 }

@@ -114,27 +114,37 @@ impl AclsArgs {
     pub fn check(&self) -> Result<(), Failure> {
         let has_server = !self.nodes.bootstrap_server.is_empty();
         let has_controller = !self.nodes.bootstrap_controller.is_empty();
+        if has_server && has_controller {
+            return usage("Only one of --bootstrap-server or --bootstrap-controller must be specified");
+        }
+        if !has_server && !has_controller {
+            return usage("One of --bootstrap-server or --bootstrap-controller must be specified");
+        }
+
+        if [self.add, self.remove, self.list].into_iter().filter(|is_set| *is_set).count() != 1 {
+            return usage("Command must include exactly one action: --list, --add, --remove. ");
+        }
+        if let Some(conflict) = self.conflict() {
+            return usage(conflict);
+        }
+        if !self.principal.is_empty() && !self.list {
+            return usage("The --principal option is only available if --list is set");
+        }
+
+        if self.producer && self.topic.is_empty() {
+            return usage("With --producer you must specify a --topic");
+        }
+        if self.idempotent && !self.producer {
+            return usage("The --idempotent option is only available if --producer is set");
+        }
         let is_more_than_consumer = !self.producer && (self.cluster || !self.transactional_id.is_empty());
-        let faults = [
-            (
-                has_server && has_controller,
-                "Only one of --bootstrap-server or --bootstrap-controller must be specified",
-            ),
-            (!has_server && !has_controller, "One of --bootstrap-server or --bootstrap-controller must be specified"),
-            (
-                [self.add, self.remove, self.list].into_iter().filter(|is_set| *is_set).count() != 1,
-                "Command must include exactly one action: --list, --add, --remove. ",
-            ),
-            (self.conflict().is_some(), &self.conflict().unwrap_or_default()),
-            (!self.principal.is_empty() && !self.list, "The --principal option is only available if --list is set"),
-            (self.producer && self.topic.is_empty(), "With --producer you must specify a --topic"),
-            (self.idempotent && !self.producer, "The --idempotent option is only available if --producer is set"),
-            (
-                self.consumer && (self.topic.is_empty() || self.group.is_empty() || is_more_than_consumer),
+        if self.consumer && (self.topic.is_empty() || self.group.is_empty() || is_more_than_consumer) {
+            return usage(
                 "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.",
-            ),
-        ];
-        faults.iter().find(|(is_true, _)| *is_true).map_or_else(|| self.check_principals(), |(_, words)| usage(*words))
+            );
+        }
+
+        self.check_principals()
     }
 
     /// Returns the message for the first two flags that exclude each other.
@@ -146,13 +156,17 @@ impl AclsArgs {
         let deny_principal = has("deny-principal", &self.deny_principal);
         let allow_host = has("allow-host", &self.allow_host);
         let allow_principal = has("allow-principal", &self.allow_principal);
+
         let of_list = [producer, consumer, allow_host, allow_principal, deny_host, deny_principal];
         let of_role = [has("operation", &self.operation), deny_principal, deny_host];
         let rules = [(("list", self.list), &of_list[..]), (producer, &of_role), (consumer, &of_role)];
-        rules.into_iter().find_map(|((flag, is_set), others)| {
-            let (other, _) = others.iter().find(|(_, is_also_set)| is_set && *is_also_set)?;
-            Some(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))
-        })
+
+        for ((flag, is_set), others) in rules {
+            if is_set && let Some((other, _)) = others.iter().find(|(_, is_also_set)| *is_also_set) {
+                return Some(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""));
+            }
+        }
+        None
     }
 
     fn check_principals(&self) -> Result<(), Failure> {
@@ -172,12 +186,14 @@ impl AclsArgs {
             (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user_principal),
         ];
+
         let pattern = |resource, name: &str| {
             let name = if resource == ResourceType::TransactionalId { name } else { name.trim() };
             Pattern { resource, name: name.to_owned(), pattern: self.pattern_type() }
         };
         let named =
             named.into_iter().flat_map(|(resource, names)| names.iter().map(move |name| pattern(resource, name)));
+
         let has_cluster = self.idempotent || (self.cluster && self.pattern_type() == PatternType::Literal);
         named.chain(has_cluster.then(Pattern::cluster)).collect()
     }
@@ -196,6 +212,7 @@ impl AclsArgs {
         if let pattern @ (PatternType::Any | PatternType::Match) = self.pattern_type() {
             return usage(format!("A '--resource-pattern-type' value of '{pattern}' is not valid when adding acls."));
         }
+
         let acls = self.acls()?;
         if acls.values().any(BTreeSet::is_empty) {
             return usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.");
@@ -211,11 +228,17 @@ impl AclsArgs {
                 "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>",
             );
         }
-        let concerned = patterns.into_iter().map(|pattern| (self.operations(pattern.resource), pattern));
-        let concerned = concerned.filter(|(operations, _)| !operations.is_empty());
-        concerned
-            .map(|(operations, pattern)| Ok((pattern.clone(), supported(pattern.resource, self.entries(&operations))?)))
-            .collect()
+
+        let mut acls = Acls::new();
+        for pattern in patterns {
+            let operations = self.operations(pattern.resource);
+            if operations.is_empty() {
+                continue;
+            }
+            let entries = supported(pattern.resource, self.entries(&operations))?;
+            acls.insert(pattern, entries);
+        }
+        Ok(acls)
     }
 
     /// Returns the operations for a resource type.
@@ -229,6 +252,7 @@ impl AclsArgs {
                 self.operation.iter().map(|name| operation(name)).collect()
             };
         }
+
         let roles: [(bool, ResourceType, &[Operation]); 5] = [
             (self.producer, ResourceType::Topic, &[Write, Describe, Create]),
             (self.producer, ResourceType::TransactionalId, &[Write, Describe]),
@@ -246,10 +270,8 @@ impl AclsArgs {
 
     fn entries(&self, operations: &[Operation]) -> BTreeSet<Entry> {
         let allowed = entries(Permission::Allow, &self.allow_principal, &self.allow_host, operations);
-        allowed
-            .into_iter()
-            .chain(entries(Permission::Deny, &self.deny_principal, &self.deny_host, operations))
-            .collect()
+        let denied = entries(Permission::Deny, &self.deny_principal, &self.deny_host, operations);
+        allowed.into_iter().chain(denied).collect()
     }
 }
 

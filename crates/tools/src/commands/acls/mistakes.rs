@@ -11,15 +11,20 @@ pub fn mistakes(pattern: &Pattern, Entry { principal, host, .. }: &Entry) -> imp
     let name = &pattern.name;
     let is_glob = pattern.resource == ResourceType::Topic && name != WILDCARD && name.contains('*');
     let is_address = host == WILDCARD || host.parse::<IpAddr>().is_ok() || is_valid_range(host);
-    let warnings = [
-        is_glob.then(|| {
-            format!("`{name}` matches no topic. For a prefix, omit `*` and add --resource-pattern-type prefixed.")
-        }),
-        (!is_address).then(|| format!("The host `{host}` matches no client. Use an IP address or a CIDR range.")),
-        (!principal.starts_with("User:"))
-            .then(|| format!("`{principal}` matches no login of a Yeoul broker. Its principals start with `User:`.")),
-    ];
-    warnings.into_iter().flatten()
+
+    let mut warnings = Vec::new();
+    if is_glob {
+        warnings.push(format!(
+            "`{name}` matches no topic. For a prefix, omit `*` and add --resource-pattern-type prefixed."
+        ));
+    }
+    if !is_address {
+        warnings.push(format!("The host `{host}` matches no client. Use an IP address or a CIDR range."));
+    }
+    if !principal.starts_with("User:") {
+        warnings.push(format!("`{principal}` matches no login of a Yeoul broker. Its principals start with `User:`."));
+    }
+    warnings.into_iter()
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ const EXAMPLES: &str = "\
   yeoul configs --bootstrap-server 127.0.0.1:9092 --describe --broker 1 --all --output json";
 
 const ONE_ACTION: &str = "Command must include exactly one action: --describe, --alter";
+
 /// The arguments of `configs`.
 #[derive(Args, Debug, Default)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
@@ -124,13 +125,11 @@ impl ConfigsArgs {
             return Err(usage(ONE_ACTION));
         }
         self.check_conflicts()?;
+
         let kinds = self.kinds()?;
         let names = self.names();
         check_broker_ids(&kinds, &names)?;
-        match self.describe {
-            true => self.description(&kinds, names),
-            false => self.alteration(&kinds, names),
-        }
+        if self.describe { self.description(&kinds, names) } else { self.alteration(&kinds, names) }
     }
 
     fn description(&self, kinds: &[EntityType], names: Vec<Name>) -> Result<Action, Failure> {
@@ -155,27 +154,29 @@ impl ConfigsArgs {
         if !names.iter().any(|name| has_defaults || *name != Name::Default) {
             return Err(usage(without_name(kinds, has_defaults)));
         }
+
         let changes = self.changes()?;
-        let mut names = names.into_iter();
-        match (kinds, names.len()) {
-            (kinds, count) if count != kinds.len() => {
-                Err(usage("An entity name must be specified for every entity type"))
-            }
-            ([kind, ..], _) if !kind.has_quotas() => {
-                let name = names.next().unwrap_or(Name::Default);
+        if names.len() != kinds.len() {
+            return Err(usage("An entity name must be specified for every entity type"));
+        }
+
+        match kinds {
+            [kind, ..] if !kind.has_quotas() => {
+                let name = names.into_iter().next().unwrap_or(Name::Default);
                 Ok(Action::Alter { kind: *kind, name, changes })
             }
-            (kinds, _) => Ok(Action::AlterClientEntity { entity: entity(kinds, names), changes }),
+            _ => Ok(Action::AlterClientEntity { entity: entity(kinds, names), changes }),
         }
     }
 
     fn check_conflicts(&self) -> Result<(), Failure> {
-        let with_describe =
-            [("add-config", self.add_config.is_some()), ("delete-config", self.delete_config.is_some())];
-        let other = with_describe.into_iter().find(|(_, is_set)| self.describe && *is_set);
-        other.map_or(Ok(()), |(other, _)| {
-            Err(usage(format!("Option \"[describe]\" can't be used with option \"[{other}]\"")))
-        })
+        let changes = [("add-config", self.add_config.is_some()), ("delete-config", self.delete_config.is_some())];
+        if self.describe
+            && let Some((other, _)) = changes.into_iter().find(|(_, is_set)| *is_set)
+        {
+            return Err(usage(format!("Option \"[describe]\" can't be used with option \"[{other}]\"")));
+        }
+        Ok(())
     }
 
     /// Returns the entities of the specific flags such as `--topic`, in the order of Kafka's tool.
@@ -205,6 +206,7 @@ impl ConfigsArgs {
         let flags = self.flags();
         let named = self.entity_type.iter().map(|name| EntityType::parse(name));
         let kinds = named.chain(flags.iter().map(|(kind, _)| Ok(*kind))).collect::<Result<Vec<_>, _>>()?;
+
         let duplicate = kinds.iter().enumerate().find(|(index, kind)| kinds.iter().take(*index).any(|it| it == *kind));
         if let Some((_, kind)) = duplicate {
             return Err(usage(format!("Duplicate entity type(s) specified: {}", kind.name())));
@@ -212,14 +214,15 @@ impl ConfigsArgs {
         if self.nodes.bootstrap_server.is_empty() && self.nodes.bootstrap_controller.is_empty() {
             return Err(usage("Either --bootstrap-server or --bootstrap-controller must be specified."));
         }
+
         let can_be_combined = |kind: &EntityType| matches!(kind, EntityType::Users | EntityType::Clients);
-        match kinds[..] {
-            [] => return Err(usage("At least one entity type must be specified")),
-            [_, _, ..] if !kinds.iter().all(can_be_combined) => {
-                return Err(usage("Only 'users' and 'clients' entity types may be specified together"));
-            }
-            _ => {}
+        if kinds.is_empty() {
+            return Err(usage("At least one entity type must be specified"));
         }
+        if kinds.len() > 1 && !kinds.iter().all(can_be_combined) {
+            return Err(usage("Only 'users' and 'clients' entity types may be specified together"));
+        }
+
         let has_generic_flags = !self.entity_names.0.is_empty() || !self.entity_type.is_empty();
         if has_generic_flags && !flags.is_empty() {
             return Err(usage(
@@ -277,10 +280,10 @@ fn listed(kinds: &[EntityType]) -> String {
 }
 
 fn without_name(kinds: &[EntityType], has_defaults: bool) -> String {
-    match has_defaults {
-        true => "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips"
-            .to_owned(),
-        false => format!("An entity name must be specified with --alter of {}", listed(kinds)),
+    if has_defaults {
+        "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips".to_owned()
+    } else {
+        format!("An entity name must be specified with --alter of {}", listed(kinds))
     }
 }
 

@@ -11,11 +11,12 @@ pub type Changes = Vec<(String, Option<String>)>;
 
 /// Parses `a=1,b=[x,y]`. If a key is repeated, the last value applies.
 pub fn parse_additions(text: &str) -> Result<Changes, Failure> {
-    let mut pairs = Changes::new();
     // The text is empty if a script uses a variable that is not set.
     if text.is_empty() {
         return Err(Failure::Usage(NOT_A_PAIR.to_owned()));
     }
+
+    let mut pairs = Changes::new();
     for entry in split_outside_brackets(text, ',') {
         if entry.is_empty() {
             continue;

@@ -49,10 +49,13 @@ pub async fn describe(
         }
         _ => Vec::new(),
     };
+
     match output {
         Output::Text => {
-            let mut lines = quotas.iter().map(quotas::text).chain(users.iter().map(credentials::text));
-            Ok(lines.try_for_each(|line| out.write_all(line.as_bytes()))?)
+            for line in quotas.iter().map(quotas::text).chain(users.iter().map(credentials::text)) {
+                out.write_all(line.as_bytes())?;
+            }
+            Ok(())
         }
         Output::Json => {
             let rows = quotas.iter().map(quotas::json).chain(users.iter().map(credentials::json));

@@ -22,6 +22,7 @@ pub fn parse_password(mechanism: ScramMechanism, text: &str) -> Result<Password,
         let constant = mechanism.name().replace('-', "_");
         Failure::Usage(format!("Invalid credential property {constant}={text}"))
     })?;
+
     let iterations = match iterations {
         None | Some("-1") => ITERATIONS_MIN,
         Some(number) => number.parse().map_err(|_| Failure::Usage(format!("For input string: \"{number}\"")))?,
@@ -42,7 +43,10 @@ fn split(text: &str) -> Option<(Option<&str>, &str)> {
     };
     let (number, rest) = rest.split_once(',')?;
     let is_number = number.strip_prefix('-').unwrap_or(number).chars().all(|digit| digit.is_ascii_digit());
-    is_number.then_some((Some(number), rest.strip_prefix("password=")?))
+    if !is_number {
+        return None;
+    }
+    Some((Some(number), rest.strip_prefix("password=")?))
 }
 
 /// Returns the change for the request, which contains the salted password instead of the password.
@@ -52,6 +56,7 @@ pub fn salted((mechanism, password): &CredentialChange, salt: &[u8]) -> Result<S
     if text.is_empty() {
         return Err(Failure::failed("Password must not be empty"));
     }
+
     let rounds = u32::try_from(*iterations).unwrap_or_default();
     Ok(ScramChange::Upsert {
         mechanism,

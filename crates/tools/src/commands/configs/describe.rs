@@ -57,6 +57,7 @@ pub fn text(entity: EntityType, name: &Name, configs: &[DescribeConfigsResourceR
             format!("{kind} configs for {} {name} are:\n", entity.singular())
         }
     };
+
     let lines = configs.iter().map(|config| {
         let synonyms: Vec<String> = config.synonyms.iter().map(synonym).collect();
         format!(

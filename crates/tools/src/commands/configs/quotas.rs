@@ -38,6 +38,7 @@ pub fn change(entity: &ClientEntity, changes: &Changes) -> Result<ClientEntityCh
         Some((EntityType::Ips, _)) => check_ip_configs(changes, |key| of(&IP_QUOTAS, key))?,
         _ => check_client_configs(changes, is_user, |key| is_credential(key) || of(&CLIENT_QUOTAS, key))?,
     }
+
     let credentials = changes.iter().filter(|(key, _)| is_credential(key)).count();
     if credentials > 0 && entity.iter().any(|(_, name)| *name == Some(Name::Default)) {
         return usage(
@@ -45,6 +46,7 @@ pub fn change(entity: &ClientEntity, changes: &Changes) -> Result<ClientEntityCh
              --bootstrap-server.",
         );
     }
+
     match credentials {
         0 => changes.iter().map(quota).collect::<Result<_, _>>().map(ClientEntityChange::Quotas),
         all if all == changes.len() => {
@@ -84,6 +86,7 @@ fn check_client_configs(changes: &Changes, is_user: bool, is_known: impl Fn(&str
     // Unknown configs come before credentials.
     set.sort_by_key(|key| ScramMechanism::from_name(key).is_some());
     deleted.sort_by_key(|key| ScramMechanism::from_name(key).is_some());
+
     for (keys, done) in [(set, "added"), (deleted, "deleted")] {
         if !keys.is_empty() {
             let keys = keys.join(",");
@@ -98,23 +101,25 @@ fn check_client_configs(changes: &Changes, is_user: bool, is_known: impl Fn(&str
 
 fn check_ip_configs(changes: &Changes, is_known: impl Fn(&str) -> bool) -> Result<(), Failure> {
     let (set, deleted) = unknown_keys(changes, is_known);
-    match [set, deleted].concat() {
-        unknown if unknown.is_empty() => Ok(()),
-        unknown => usage(format!(
-            "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config names: {}",
-            unknown.join(", ")
-        )),
+    let unknown = [set, deleted].concat();
+    if unknown.is_empty() {
+        return Ok(());
     }
+    usage(format!(
+        "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config names: {}",
+        unknown.join(", ")
+    ))
 }
 
 /// Rejects the removal of quotas that are not set.
 pub fn check_set(changes: &[(String, Option<f64>)], quotas: &[DescribedQuotas]) -> Result<(), Failure> {
     let is_set = |key: &String| quotas.iter().any(|of| of.values.iter().any(|(known, _)| known == key));
     let unset = changes.iter().filter(|(key, value)| value.is_none() && !is_set(key));
-    match unset.map(|(key, _)| &**key).collect::<Vec<&str>>() {
-        unset if unset.is_empty() => Ok(()),
-        unset => usage(format!("Invalid config(s): {}", unset.join(","))),
+    let unset: Vec<&str> = unset.map(|(key, _)| &**key).collect();
+    if unset.is_empty() {
+        return Ok(());
     }
+    usage(format!("Invalid config(s): {}", unset.join(",")))
 }
 
 fn kind(kind: EntityType) -> QuotaEntityType {
@@ -168,6 +173,7 @@ pub fn text(quotas: &DescribedQuotas) -> String {
         name.as_ref().map_or_else(|| format!("the default {word}"), |name| format!("{word} '{name}'"))
     };
     let entity: Vec<String> = entity.iter().map(part).collect();
+
     let value = |(key, value): &(String, f64)| format!("{key}={}", format_double(*value));
     let values: Vec<String> = quotas.values.iter().map(value).collect();
     format!("Quota configs for {} are {}\n", entity.join(", "), values.join(", "))

@@ -211,11 +211,13 @@ impl ConsoleConsumerArgs {
     /// Combines the arguments, the files and the defaults of Kafka's tool.
     pub fn plan(self) -> Result<Plan, Failure> {
         self.check()?;
+
         let mut settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
         settings.flag(ISOLATION_LEVEL, self.isolation_level.as_ref(), None);
         let reset = self.reset(&settings)?;
         let source = self.source(&settings, reset)?;
         let writer = self.format.writer()?;
+
         let creates_topics = !has_short_name() && !matches!(source, Source::Window(_));
         Ok(Plan {
             source,
@@ -243,27 +245,30 @@ impl ConsoleConsumerArgs {
         if self.partition.is_some() && self.topic.is_none() {
             return Err(usage("The topic is required when partition is specified."));
         }
-        match (self.partition.is_some(), self.offset.is_some()) {
-            (false, true) => Err(usage("The partition is required when offset is specified.")),
-            (_, true) if self.from_beginning => conflict("from-beginning", "offset"),
-            _ => Ok(()),
+        if self.offset.is_some() && self.partition.is_none() {
+            return Err(usage("The partition is required when offset is specified."));
         }
+        if self.offset.is_some() && self.from_beginning {
+            return conflict("from-beginning", "offset");
+        }
+        Ok(())
     }
 
     /// Returns the start position for partitions without a committed offset.
     fn reset(&self, settings: &Settings) -> Result<Start, Failure> {
         let policy = reset_policy(settings)?;
-        match (self.from_beginning, policy) {
-            (true, Some(policy)) if policy != Start::Earliest => {
-                let text = settings.text(AUTO_OFFSET_RESET).unwrap_or_default();
-                Err(Failure::failed(format!(
-                    "Can't simultaneously specify --from-beginning and 'auto.offset.reset={text}', \
-                     please remove one option"
-                )))
-            }
-            (true, _) => Ok(Start::Earliest),
-            (false, policy) => Ok(policy.unwrap_or(Start::Latest)),
+        if !self.from_beginning {
+            return Ok(policy.unwrap_or(Start::Latest));
         }
+
+        if policy.is_some_and(|policy| policy != Start::Earliest) {
+            let text = settings.text(AUTO_OFFSET_RESET).unwrap_or_default();
+            return Err(Failure::failed(format!(
+                "Can't simultaneously specify --from-beginning and 'auto.offset.reset={text}', \
+                 please remove one option"
+            )));
+        }
+        Ok(Start::Earliest)
     }
 
     fn source(&self, settings: &Settings, reset: Start) -> Result<Source, Failure> {
@@ -271,7 +276,10 @@ impl ConsoleConsumerArgs {
         if self.partition.is_some() && group.is_some() {
             return conflict("group", "partition");
         }
-        self.topic.as_deref().map(check_topic).transpose()?;
+        if let Some(topic) = &self.topic {
+            check_topic(topic)?;
+        }
+
         if let (Some(topic), Some(first)) = (self.topic.clone(), self.first_of_window()?) {
             if group.is_some() {
                 return Err(usage("--last and --exit-at-end read without a group. Remove --group or group.id."));
@@ -283,6 +291,7 @@ impl ConsoleConsumerArgs {
                 exits_at_end: self.exit_at_end,
             }));
         }
+
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
             let default = if self.from_beginning { reset } else { Start::Latest };
             return Ok(Source::Partition(topic.clone(), partition, self.start(default)?));
@@ -303,6 +312,7 @@ impl ConsoleConsumerArgs {
         if from_end.is_some() || !self.exit_at_end {
             return Ok(from_end.map(First::Last));
         }
+
         Ok(Some(match self.start(Start::Earliest)? {
             Start::At(offset) => First::At(offset),
             Start::Latest => First::Last(0),
@@ -328,10 +338,10 @@ impl ConsoleConsumerArgs {
 
 /// Rejects an empty name with Kafka's message.
 pub fn check_topic(topic: &str) -> Result<(), Failure> {
-    match topic.trim().is_empty() {
-        true => Err(Failure::failed("Topic collection to subscribe to cannot contain null or empty topic")),
-        false => Ok(()),
+    if topic.trim().is_empty() {
+        return Err(Failure::failed("Topic collection to subscribe to cannot contain null or empty topic"));
     }
+    Ok(())
 }
 
 /// Returns the group ID from the flag or the setting. They must not differ. The error names the two flags for settings.
@@ -392,6 +402,7 @@ impl FormatFlags {
             None if has_short_name() => Mode::Automatic,
             None => Mode::Hint,
         };
+
         let [keys, values] = match writer {
             Writer::Lines(writer) | Writer::LinesAndLog(writer) => writer.follows_flags,
             Writer::Json(_) => [true; 2],
@@ -415,8 +426,11 @@ impl FormatFlags {
         for (key, class) in
             [("key.deserializer", &self.key_deserializer), ("value.deserializer", &self.value_deserializer)]
         {
-            properties.extend(class.iter().map(|class| (key.to_owned(), class.clone())));
+            if let Some(class) = class {
+                properties.push((key.to_owned(), class.clone()));
+            }
         }
+
         let (writer, missing) =
             LineWriter::new(&properties, self.key_format.unwrap_or_default(), self.value_format.unwrap_or_default());
         for reason in missing.iter() {

@@ -91,10 +91,15 @@ impl Decoding {
         bytes: &Option<Bytes>,
     ) -> Result<Result<Text, String>, Failure> {
         let mode = self.modes[part as usize];
-        let Some(bytes) = bytes.as_ref().filter(|_| mode != Mode::Off) else { return Ok(Ok(Text::default())) };
+        if mode == Mode::Off {
+            return Ok(Ok(Text::default()));
+        }
+        let Some(bytes) = bytes else { return Ok(Ok(Text::default())) };
+
         let ConsumerRecord { topic, partition, offset, .. } = record;
         let explain = |why: &str| format!("Cannot decode the {part} at offset {offset} of {topic}-{partition}: {why}.");
         let raw = |why: &str| format!("{} --{part}-format bytes or hex prints it without decoding.", explain(why));
+
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
         let frame = Frame::of(part, bytes, headers);
         let id = frame.as_ref().map(|frame| frame.id);
@@ -110,9 +115,11 @@ impl Decoding {
             }
             _ => Decoded::Plain,
         };
+
         let is_plain = mode == Mode::Automatic && decoded == Decoded::Plain;
         let lacks_id = is_plain && self.decoder(topic, part).has_schema().await;
         let decoded = if lacks_id { Decoded::Invalid(NO_ID.to_owned()) } else { decoded };
+
         match (decoded, mode) {
             (Decoded::Value(json), _) => {
                 let lacks_schema = id.is_some_and(|id| self.decoder(topic, part).is_misplaced(id));
@@ -151,7 +158,8 @@ impl Decoding {
     }
 
     fn hint(&mut self, message: &str) {
-        if !std::mem::replace(&mut self.has_hinted, true) {
+        if !self.has_hinted {
+            self.has_hinted = true;
             say(format_args!("{message}"));
         }
     }

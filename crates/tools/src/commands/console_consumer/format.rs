@@ -49,6 +49,7 @@ impl LineWriter {
         let text = |key: &str| properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value);
         let is = |key, default| text(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
         let or = |key, default: &str| text(key).map_or_else(|| default.to_owned(), String::clone);
+
         let mut missing = Vec::new();
         let mut type_of = |field, encoding, default| {
             let field_type = deserializer(properties, field, encoding).unwrap_or(Ok(default));
@@ -57,6 +58,7 @@ impl LineWriter {
                 FieldType::Bytes
             })
         };
+
         let writer = LineWriter {
             timestamp: is("print.timestamp", false),
             partition: is("print.partition", false),
@@ -96,6 +98,7 @@ impl LineWriter {
 
     fn write_fields(&self, record: &ConsumerRecord, out: &mut Vec<u8>) -> Result<(), String> {
         let mut fields = 0;
+        // Starts a field if it is printed: writes the separator, unless it is the first.
         let mut next = |is_printed: bool, out: &mut Vec<u8>| {
             if is_printed && fields > 0 {
                 out.extend_from_slice(self.key_separator.as_bytes());
@@ -103,6 +106,7 @@ impl LineWriter {
             fields += i32::from(is_printed);
             is_printed
         };
+
         if next(self.timestamp, out) {
             put(out, timestamp(record));
         }
@@ -129,6 +133,7 @@ impl LineWriter {
         if next(self.value, out) {
             self.write_field(self.value_type, record.value.as_deref(), out)?;
         }
+
         if fields > 0 {
             out.extend_from_slice(self.line_separator.as_bytes());
         }
@@ -169,6 +174,7 @@ fn deserializer(properties: &[(String, String)], field: &str, encoding: &str) ->
     let class = text(&format!("{field}.deserializer"))?;
     let charset = text(&format!("{field}.deserializer.{encoding}.deserializer.encoding"))
         .or_else(|| text(&format!("{field}.deserializer.deserializer.encoding")));
+
     let unknown = || format!("Unable to instantiate a deserializer from {class}: unknown encoding");
     let charset = charset.map(|name| Charset::of_name(name).ok_or_else(unknown)).transpose();
     Some(FieldType::of_class(class).and_then(|field_type| match charset? {

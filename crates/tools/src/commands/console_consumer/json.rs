@@ -62,6 +62,7 @@ impl JsonWriter {
             key_lacks_schema: key.lacks_schema,
             value_lacks_schema: value.lacks_schema,
         };
+
         let key = field(self.key_type, record.key.as_deref(), key)?;
         let value = field(self.value_type, record.value.as_deref(), value)?;
         out.extend(serde_json::to_vec(&line).map_err(|error| error.to_string())?);
@@ -75,7 +76,10 @@ impl JsonWriter {
 /// Decoded JSON stays text, so that decimals keep their digits.
 fn field(field_type: FieldType, bytes: Option<&[u8]>, decoded: Text) -> Result<String, String> {
     let Some(bytes) = bytes else { return Ok("null".to_owned()) };
-    decoded.json.map_or_else(|| Ok(field_type.json(bytes)?.to_string()), Ok)
+    match decoded.json {
+        Some(json) => Ok(json),
+        None => Ok(field_type.json(bytes)?.to_string()),
+    }
 }
 
 fn header(header: &Header) -> HeaderLine {

@@ -21,7 +21,7 @@ pub(super) enum Reader {
 impl Reader {
     /// Creates the consumer for a source.
     pub async fn new(mut cluster: Cluster, options: ConsumerOptions, source: &Source) -> Result<Reader, Failure> {
-        Ok(Reader::Consumer(Box::new(match source {
+        let consumer = match source {
             Source::Partition(topic, partition, start) => {
                 Consumer::assign(cluster, options, vec![(topic.clone(), *partition, *start)])
             }
@@ -38,7 +38,8 @@ impl Reader {
                 }
                 Consumer::assign(cluster, options, starts(&ranges))
             }
-        })))
+        };
+        Ok(Reader::Consumer(Box::new(consumer)))
     }
 
     /// Returns the next records, or none after a short wait.

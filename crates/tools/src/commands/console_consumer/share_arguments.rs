@@ -66,10 +66,12 @@ impl ConsoleShareConsumerArgs {
             return Err(Failure::Usage("Missing required argument \"[bootstrap-server]\"".to_owned()));
         }
         let kind = self.acknowledge_type()?;
+
         let settings = Settings::read(self.command_config.as_deref(), &self.command_property)?;
         let group = group_id(self.group.as_deref(), &settings, ["--consumer-property", "--consumer-config"])?;
         let (consumer, share) = share_options(&settings, group.unwrap_or_else(|| NAME.to_owned()))?;
         check_topic(&topic)?;
+
         let writer = self.format.writer()?;
         Ok(Plan {
             source: Source::Share(share, topic, kind),

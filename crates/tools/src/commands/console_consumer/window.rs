@@ -61,6 +61,7 @@ impl Window {
         if logs.is_empty() {
             return Err(Failure::Failed(format!("--partition must be from 0 to {}.", all.len().saturating_sub(1))));
         }
+
         for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             let wanted = logs.keys().map(|partition| (partition.clone(), spec)).collect();
             let mut found = cluster.list_offsets(wanted, read_committed).await?;
@@ -91,6 +92,7 @@ async fn tails(
             ranges.insert(partition.clone(), start..rest.end);
             rest.end = start;
         }
+
         let mut reader = RangeReader::of_all(cluster.duplicate().await?, options.clone(), ranges);
         while let Some(records) = reader.next().await? {
             for record in records {
@@ -102,6 +104,7 @@ async fn tails(
                 }
             }
         }
+
         unread.retain(|partition, rest| rest.start < rest.end && tails.get(partition).map_or(0, VecDeque::len) < count);
         step = step.saturating_mul(4);
     }

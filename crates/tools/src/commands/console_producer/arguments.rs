@@ -151,6 +151,7 @@ impl ConsoleProducerArgs {
         if let Some(class) = self.line_reader.as_ref().filter(|class| *class != LINE_READER) {
             return Err(Failure::Failed(format!("unsupported reader: {class}. Use {LINE_READER}")));
         }
+
         let settings = self.settings()?;
         Ok(Plan {
             error: check_no_transactions(&settings, &topic).err(),
@@ -186,6 +187,7 @@ impl ConsoleProducerArgs {
             }
             (None, _) => SchemaChoice::None,
         });
+
         match schemas {
             [SchemaChoice::None, SchemaChoice::None] if registry.is_some_and(|it| it != "none") => Err(Failure::Usage(
                 "--schema-registry needs a schema. Add --value-schema latest, or --value-schema FILE".to_owned(),
@@ -202,7 +204,9 @@ impl ConsoleProducerArgs {
             properties.extend(file.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         properties.extend(parse_pairs(&self.reader_property)?);
-        LineFormat::new(&properties).map_err(Failure::Failed)?.with_key(self.key.clone()).map_err(Failure::Usage)
+
+        let format = LineFormat::new(&properties).map_err(Failure::Failed)?;
+        format.with_key(self.key.clone()).map_err(Failure::Usage)
     }
 
     fn settings(&self) -> Result<Settings, Failure> {

@@ -40,6 +40,7 @@ impl SchemaChoice {
                 .and_then(config::file_text)
                 .map_err(|error| format!("{error}. Give a file, the text of a schema, an id, `latest` or `none`"))?,
         };
+
         let format = if word.ends_with(".avsc") { Format::Avro } else { format_of(&formats::without_comments(&text)) };
         Ok(SchemaChoice::Text(Source { format, text, references: Vec::new() }))
     }
@@ -88,6 +89,7 @@ impl Encoder {
             error => error.to_string(),
         };
         let id = SchemaId::Number(id.map_err(explain)?);
+
         // Readers use the registry's text, in which the messages of Protobuf can have another order.
         let registered = client.schema(id, &part.subject(topic)).await.map_err(explain)?;
         Ok(Some(Encoder { id, part, schema: Schema::parse(&registered.source)?, is_inferred: false }))
@@ -111,6 +113,7 @@ impl Encoder {
                 if *is_inferred { format!(". To write it unchanged, add --{part}-schema none") } else { String::new() };
             format!("Invalid {part} on line number {number} for schema {id}: {why}{advice}")
         };
+
         let text = str::from_utf8(text).map_err(|error| invalid(error.to_string()))?;
         if *is_inferred {
             schema.check_single_type(text).map_err(invalid)?;

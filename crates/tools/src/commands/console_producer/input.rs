@@ -39,6 +39,7 @@ fn read(lines: &mpsc::Sender<io::Result<Vec<Bytes>>>, is_interactive: bool) {
         if is_interactive {
             prompt();
         }
+
         // Ctrl-C discards a terminal's input. If the wait for room came after `poll`, `read` could then block with a
         // permit.
         drop(block_on(lines.reserve()));
@@ -46,16 +47,19 @@ fn read(lines: &mpsc::Sender<io::Result<Vec<Bytes>>>, is_interactive: bool) {
         // `read` reports an unusable input.
         let _ = retry_on_intr(|| poll(&mut [PollFd::new(&input, PollFlags::IN)], None));
         let Ok(permit) = lines.try_reserve() else { return };
+
         let found = match input.read(&mut chunk) {
             Ok(0) => return permit.send(Ok(splitter.finish().into_iter().collect())),
             Ok(count) => Ok(splitter.push(&chunk[..count])),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => Err(error),
         };
+
         if is_first && matches!(chunk[..], [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
             tracing::warn!("{BYTE_ORDER_WARNING}");
         }
         is_first = false;
+
         let is_over = found.is_err();
         permit.send(found);
         if is_over {

@@ -24,6 +24,7 @@ impl LineSplitter {
                 chunk = &chunk[1..];
                 continue;
             }
+
             let Some(end) = chunk.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else {
                 self.rest.extend_from_slice(chunk);
                 break;
@@ -38,7 +39,7 @@ impl LineSplitter {
 
     /// Returns the last line if it has no line break.
     pub fn finish(self) -> Option<Bytes> {
-        (!self.rest.is_empty()).then(|| Bytes::from(self.rest))
+        if self.rest.is_empty() { None } else { Some(Bytes::from(self.rest)) }
     }
 }
 
@@ -94,6 +95,7 @@ impl LineFormat {
         let text = |key: &str| properties.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value);
         let is_true = |key| text(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let or = |key, default: &str| text(key).map_or_else(|| default.to_owned(), String::clone);
+
         let format = LineFormat {
             key: None,
             parse_key: is_true("parse.key"),
@@ -178,7 +180,7 @@ impl LineFormat {
 
     fn unless_null(&self, text: Bytes) -> Option<Bytes> {
         let is_null = self.null_marker.as_ref().is_some_and(|marker| marker.as_bytes() == text);
-        (!is_null).then_some(text)
+        if is_null { None } else { Some(text) }
     }
 
     fn headers(&self, text: &Bytes, number: u64) -> Result<Vec<Header>, String> {

@@ -51,6 +51,7 @@ impl Schemas {
             [SchemaChoice::None, SchemaChoice::None] => Client::at("none", |_| None).map_err(Failure::Failed)?,
             _ => plan.registry.client(&plan.settings, cluster)?,
         };
+
         let mut encodings = [Encoding::Unknown, Encoding::Unknown];
         for part in [Part::Key, Part::Value] {
             let choice = &plan.schemas[part as usize];
@@ -76,6 +77,7 @@ impl Schemas {
         if plan.schemas[part as usize] == SchemaChoice::OfTopic && frame(part, &text, headers).is_some() {
             return Ok(text);
         }
+
         if matches!(self.encodings[part as usize], Encoding::Unknown) {
             let encoder = Box::pin(self.infer(&plan.topic, part)).await.map_err(|why| {
                 Failure::Failed(format!(
@@ -89,6 +91,7 @@ impl Schemas {
             }
             self.encodings[part as usize] = encoder.map_or(Encoding::Plain, Encoding::With);
         }
+
         match &self.encodings[part as usize] {
             Encoding::With(encoder) => encoder.encode(&text, number).map_err(Failure::Failed),
             _ => Ok(text),
@@ -101,7 +104,8 @@ impl Schemas {
     }
 
     async fn infer(&mut self, topic: &str, part: Part) -> Result<Option<Encoder>, String> {
-        let ids = Vec::from_iter(self.candidates(topic, part).await.map_err(|error| error.to_string())?);
+        let ids = self.candidates(topic, part).await.map_err(|error| error.to_string())?;
+        let ids = Vec::from_iter(ids);
         match ids[..] {
             [] => Ok(None),
             [id] => Encoder::inferred(id, &self.registry, topic, part).await.map(Some),
@@ -117,10 +121,12 @@ impl Schemas {
             Ok(Ok(ids)) if !ids.is_empty() && part == Part::Value => return Ok(ids),
             prompt => prompt,
         };
+
         if self.recent.is_none() {
             self.recent = Some(self.read_recent(topic).await);
         }
         let recent = self.recent.get_or_insert_default();
+
         let latest = match prompt {
             // The cluster denies a subject together with its topic, and the producer explains that better.
             Ok(Err(Error::Denied(_))) if self.registry.is_of_cluster() => Ok(BTreeSet::new()),
@@ -136,6 +142,7 @@ impl Schemas {
     async fn read_recent(&mut self, topic: &str) -> RecentSchemas {
         let (mut records, _) = newest_records(&mut self.cluster, topic, |_| RECENT_RECORDS as i64).await;
         records.sort_by_key(|it| it.timestamp);
+
         let mut parts = [Vec::new(), Vec::new()];
         let mut is_reachable = true;
         for part in [Part::Key, Part::Value] {
@@ -146,10 +153,12 @@ impl Schemas {
                     parts[part as usize].push(None);
                     continue;
                 };
+
                 let is_evident = if part == Part::Key { frame.is_plausible() } else { frame.is_likely() };
                 if (part == Part::Key || !is_evident) && is_reachable && decoder.lacks(&frame) {
                     is_reachable = decoder.fetch(&frame).await.is_ok();
                 }
+
                 let decoded = decoder.read(&frame, |schema, it| schema.to_json(it));
                 let is_decoded = matches!(decoded, Decoded::Value(_));
                 parts[part as usize].push((is_evident || is_decoded).then_some(frame.id));

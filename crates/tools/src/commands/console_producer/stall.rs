@@ -34,6 +34,7 @@ pub async fn watch(counts: &Counts, linger: Duration, describe: &str, mut interr
             code = interrupt.exit_code() => exit_code = Some(code),
             () = sleep(CHECK_EVERY) => waited += CHECK_EVERY,
         }
+
         let waiting = (counts.lines.get() - counts.results.get()) as usize;
         if waiting == 0 || counts.results.get() != results {
             results = counts.results.get();
@@ -43,12 +44,14 @@ pub async fn watch(counts: &Counts, linger: Duration, describe: &str, mut interr
         if waited < linger + PATIENCE {
             continue;
         }
+
         let records = counted(waiting, "record");
         if let Some(code) = exit_code {
             say(format_args!("Stopped with {records} not acknowledged. The topic may or may not have them."));
             return Failure::Interrupted(code);
         }
-        if !std::mem::replace(&mut has_warned, true) {
+        if !has_warned {
+            has_warned = true;
             say(format_args!(
                 "Waiting for the cluster to acknowledge {records}. Ctrl-C gives up. \
                  To see the leaders and the replicas in sync: {describe}"

@@ -140,6 +140,7 @@ impl ConsumerGroupsArgs {
         self.check_reset()?;
         self.check_conflicts()?;
         self.reservation.check()?;
+
         let actions = [
             self.list,
             self.describe,
@@ -171,16 +172,25 @@ impl ConsumerGroupsArgs {
         if self.delete_offsets {
             return flags::topics(&self.topic).map(Action::DeleteOffsets);
         }
-        if let (true, Some(seconds)) = (self.describe, self.watch) {
+        if self.describe
+            && let Some(seconds) = self.watch
+        {
             return Ok(Action::Describe(View::Rates(seconds)));
         }
-        Ok(match (self.delete, self.members, &self.state) {
-            (true, ..) => Action::Delete,
-            (_, true, _) => Action::Describe(View::Members),
-            (_, _, Some(_)) => Action::Describe(View::State),
-            _ if self.lag_time => Action::Describe(View::LagTimes),
-            _ => Action::Describe(View::Offsets),
-        })
+        if self.delete {
+            return Ok(Action::Delete);
+        }
+
+        let view = if self.members {
+            View::Members
+        } else if self.state.is_some() {
+            View::State
+        } else if self.lag_time {
+            View::LagTimes
+        } else {
+            View::Offsets
+        };
+        Ok(Action::Describe(view))
     }
 
     fn check_groups(&self) -> Result<(), Failure> {
@@ -192,6 +202,7 @@ impl ConsumerGroupsArgs {
             }
             return usage(format!("Option [{action}] takes one of these options: [all-groups], [group]"));
         }
+
         if self.delete && !self.topic.is_empty() {
             return usage("The consumer does not support topic-specific offset deletion from a consumer group.");
         }
@@ -209,6 +220,7 @@ impl ConsumerGroupsArgs {
         if self.describe && self.state.as_deref().is_some_and(|states| !states.is_empty()) {
             return usage("Option [describe] does not take a value for [state]");
         }
+
         let shows_offsets = self.describe && !self.members && self.state.is_none();
         let unavailable = [
             ("lag-time", self.lag_time && !shows_offsets),
@@ -250,7 +262,9 @@ impl ConsumerGroupsArgs {
         if self.topic.is_empty() && !self.all_topics && self.reset.positions.from_file.is_none() {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }
-        self.reset.parse(&self.distances, (!self.all_topics).then_some(&self.topic[..]), now_ms)
+
+        let topics = if self.all_topics { None } else { Some(&self.topic[..]) };
+        self.reset.parse(&self.distances, topics, now_ms)
     }
 }
 

@@ -25,6 +25,7 @@ pub async fn explain(cluster: &mut Cluster, ids: &BTreeSet<String>, general: &Ge
     if is_called_as_script() {
         return;
     }
+
     let reports = match ids.first() {
         Some(id) if ids.len() == 1 => report_of(cluster, id).await.map(Vec::from_iter),
         Some(_) => all_reports(cluster).await,
@@ -84,14 +85,19 @@ fn lines(report: &NameReport, broker_flags: &str) -> Vec<String> {
     let id = printable(&report.group);
     let reserved = reservation_of(report).map(|it| format!("\nGroup {id} is reserved for {}", conditions(it)));
     let Some(collision) = &report.collision else { return Vec::from_iter(reserved) };
+
     let GroupIdCollision { rule, evidence, first, second, .. } = collision;
-    let heading = match collision.is_warning {
-        true => format!("\nWarning: two applications share group {id} (rule {rule}). {evidence}"),
-        false => format!("\nNote on group {id}: {evidence} If they are two applications, they need two groups."),
+    let heading = if collision.is_warning {
+        format!("\nWarning: two applications share group {id} (rule {rule}). {evidence}")
+    } else {
+        format!("\nNote on group {id}: {evidence} If they are two applications, they need two groups.")
     };
-    let sides = [format!("  first:  {first}"), format!("  second: {second}")];
-    let steps = collision.is_warning.then(|| steps(report, collision, broker_flags)).into_iter().flatten();
-    [heading].into_iter().chain(sides).chain(steps).chain(reserved).collect()
+    let mut lines = vec![heading, format!("  first:  {first}"), format!("  second: {second}")];
+    if collision.is_warning {
+        lines.extend(steps(report, collision, broker_flags));
+    }
+    lines.extend(reserved);
+    lines
 }
 
 fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) -> Vec<String> {
@@ -99,6 +105,7 @@ fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) 
         let words: Vec<_> = words.iter().map(|word| shell_word(word)).collect();
         format!("\n     yeoul consumer-groups{broker_flags} {}", words.join(" "))
     };
+
     let separation = collision.separation(&report.group, report.has_offsets);
     let steps = [
         separation
@@ -113,6 +120,7 @@ fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) 
         separation.rewind_to_arrival.map(|rewind| format!("{TO_ARRIVAL}{}", command(rewind))),
         separation.rewind.map(|rewind| format!("{TO_EARLIEST}{}", command(rewind))),
     ];
+
     let numbered = steps.into_iter().flatten().zip(1..).map(|(step, number)| format!("  {number}. {step}"));
     ["To separate them:".to_owned()].into_iter().chain(numbered).collect()
 }

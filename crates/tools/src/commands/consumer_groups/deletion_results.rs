@@ -26,9 +26,8 @@ pub fn group_table(results: &[GroupResult]) -> Table {
 /// Returns a table with a row for each partition.
 pub fn offset_table(results: &[OffsetResult]) -> Table {
     let mut table = Table::new(&["Topic", "Partition", "Error"]);
-    let row = |(topic, partition, error): &OffsetResult| [json!(topic), json!(partition), json!(error)];
-    for result in results.iter() {
-        table.add(row(result));
+    for (topic, partition, error) in results {
+        table.add([json!(topic), json!(partition), json!(error)]);
     }
     table
 }
@@ -36,10 +35,7 @@ pub fn offset_table(results: &[OffsetResult]) -> Table {
 /// Prints the results as JSON. Fails if there is an error, so that the exit code is not 0.
 pub fn print_json(results: &Table, out: &mut impl Write) -> Result<(), Failure> {
     write!(out, "{}", results.show(Output::Json))?;
-    match results.has("Error") {
-        true => Err(Failure::Reported),
-        false => Ok(()),
-    }
+    if results.has("Error") { Err(Failure::Reported) } else { Ok(()) }
 }
 
 /// Returns the text of Kafka's tool for `consumer`, `share` or `streams` groups.
@@ -53,6 +49,7 @@ pub fn group_lines(kind: &str, results: &[GroupResult]) -> Vec<String> {
         let deleted = if kind == "streams" && deleted.is_empty() { "''" } else { &deleted };
         return vec![format!("Deletion of requested {kind} groups ({deleted}) was successful.")];
     }
+
     lines.insert(0, format!("\nError: Deletion of some {kind} groups failed:"));
     if !deleted.is_empty() {
         let end = if kind == "streams" { "." } else { "" };

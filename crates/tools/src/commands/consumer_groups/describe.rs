@@ -44,6 +44,7 @@ pub fn progress(
         reader: reader.map(|it| (it.member_id.clone(), it.host.clone(), it.client_id.clone())),
         age_ms: None,
     };
+
     let mut members: Vec<&DescribedMember> = group.members.iter().collect();
     members.sort_by_key(|member| std::cmp::Reverse(member.assigned.len()));
     let mut rows: Vec<Progress> = Vec::new();
@@ -51,6 +52,7 @@ pub fn progress(
         let assigned: BTreeSet<&TopicPartition> = member.assigned.iter().collect();
         rows.extend(assigned.into_iter().map(|partition| row(partition, Some(member))));
     }
+
     let is_assigned = |partition: &TopicPartition| members.iter().any(|member| member.assigned.contains(partition));
     rows.extend(committed.keys().filter(|partition| !is_assigned(partition)).map(|partition| row(partition, None)));
     rows
@@ -85,15 +87,21 @@ pub fn offsets_table(group: &str, rows: &[Progress], verbose: bool, with_ages: b
     let topic_width = width(rows.iter().map(|row| row.partition.0.as_str()), DEFAULT_WIDTH);
     let member_width = width(readers().map(|reader| reader.0.as_str()), DEFAULT_WIDTH);
     let host_width = width(readers().map(|reader| reader.1.as_str()), DEFAULT_WIDTH);
+
     let row = |cells: [&str; 11]| {
         let [group, topic, partition, epoch, current, end, lag, age, member, host, client] = cells;
         let mut filled = vec![(group, group_width), (topic, topic_width), (partition, 10)];
-        filled.extend(verbose.then_some((epoch, DEFAULT_WIDTH)));
+        if verbose {
+            filled.push((epoch, DEFAULT_WIDTH));
+        }
         filled.extend([current, end, lag].map(|cell| (cell, DEFAULT_WIDTH)));
-        filled.extend(with_ages.then_some((age, DEFAULT_WIDTH)));
+        if with_ages {
+            filled.push((age, DEFAULT_WIDTH));
+        }
         filled.extend([(member, member_width), (host, host_width), (client, 0)]);
         line(&filled)
     };
+
     let title = row([
         "GROUP",
         "TOPIC",
@@ -107,20 +115,20 @@ pub fn offsets_table(group: &str, rows: &[Progress], verbose: bool, with_ages: b
         "HOST",
         "CLIENT-ID",
     ]);
-    let rows = rows.iter().map(|it| {
-        let (member, host, client) = it
-            .reader
-            .as_ref()
-            .map_or((MISSING, MISSING, MISSING), |reader| (reader.0.as_str(), reader.1.as_str(), reader.2.as_str()));
+    let rows = rows.iter().map(|progress| {
+        let (member, host, client) = match &progress.reader {
+            Some((member, host, client)) => (member.as_str(), host.as_str(), client.as_str()),
+            None => (MISSING, MISSING, MISSING),
+        };
         row([
             group,
-            &it.partition.0,
-            &it.partition.1.to_string(),
-            &or_missing(it.committed.and_then(|committed| committed.leader_epoch)),
-            &or_missing(it.committed.map(|committed| committed.offset)),
-            &or_missing(it.end),
-            &or_missing(it.lag()),
-            &or_missing(it.age_ms.map(|age_ms| span(age_ms as f64 / 1e3))),
+            &progress.partition.0,
+            &progress.partition.1.to_string(),
+            &or_missing(progress.committed.and_then(|committed| committed.leader_epoch)),
+            &or_missing(progress.committed.map(|committed| committed.offset)),
+            &or_missing(progress.end),
+            &or_missing(progress.lag()),
+            &or_missing(progress.age_ms.map(|age_ms| span(age_ms as f64 / 1e3))),
             member,
             host,
             client,
@@ -154,6 +162,7 @@ pub fn members_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
     let with_instances = members.iter().any(|member| member.instance_id.is_some());
     let upgraded = |expected| members.iter().any(|member| member.is_upgraded == Some(expected));
     let is_mixed = upgraded(true) && upgraded(false);
+
     let assignments: Vec<[String; 2]> = members
         .iter()
         .map(|member| [assignment(&member.assigned), assignment(member.target.as_deref().unwrap_or_default())])
@@ -173,6 +182,7 @@ pub fn members_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
         assignment_width(1),
         0,
     ];
+
     let row = |cells: [&str; 11]| {
         let shown = |at: &usize| match at {
             2 => with_instances,
@@ -184,6 +194,7 @@ pub fn members_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
         // Without `--verbose`, Kafka's lines end with a blank.
         line(&filled) + if verbose { "" } else { " " }
     };
+
     let title = row([
         "GROUP",
         "CONSUMER-ID",
@@ -269,6 +280,7 @@ pub fn state_table(group: &DescribedGroup, verbose: bool) -> Vec<String> {
         filled.push((members, 0));
         line(&filled)
     };
+
     let assignor = if group.assignor.is_empty() { MISSING } else { &group.assignor };
     vec![
         row([

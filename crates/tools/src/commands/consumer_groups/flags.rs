@@ -190,6 +190,7 @@ impl Scenarios<'_> {
         if let Some(text) = &self.distances.by_duration {
             return Ok(Some(Scenario::ToTime(now_ms.saturating_sub(parse_duration(text)?))));
         }
+
         Ok(match (self.positions.to_offset, self.distances.shift_by) {
             (Some(offset), _) => Some(Scenario::ToOffset(offset)),
             (_, Some(count)) => Some(Scenario::ShiftBy(count)),
@@ -237,7 +238,10 @@ pub fn count(flags: &[Flag]) -> usize {
 
 /// Rejects a flag together with any of the other flags.
 pub fn check_apart((name, is_set): Flag, others: &[Flag]) -> Result<(), Failure> {
-    match others.iter().find(|(_, is_other_set)| is_set && *is_other_set) {
+    if !is_set {
+        return Ok(());
+    }
+    match others.iter().find(|(_, is_other_set)| *is_other_set) {
         Some((other, _)) => usage(format!("Option \"[{name}]\" can't be used with option \"[{other}]\"")),
         None => Ok(()),
     }
@@ -245,7 +249,10 @@ pub fn check_apart((name, is_set): Flag, others: &[Flag]) -> Result<(), Failure>
 
 /// Rejects a command line with several of these flags.
 pub fn check_exclusive(flags: &[Flag]) -> Result<(), Failure> {
-    flags.iter().enumerate().try_for_each(|(index, flag)| check_apart(*flag, &flags[index + 1..]))
+    for (index, flag) in flags.iter().enumerate() {
+        check_apart(*flag, &flags[index + 1..])?;
+    }
+    Ok(())
 }
 
 /// Rejects the first flag that is set, because the action does not have it.

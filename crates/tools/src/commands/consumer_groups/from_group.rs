@@ -33,7 +33,8 @@ impl FromGroup {
             !reset.with(distances).is_empty(),
             "Option [from-group] can't be used with another option for the new offsets",
         )?;
-        let topics = (!topics.is_empty()).then(|| flags::topics(topics)).transpose()?;
+
+        let topics = if topics.is_empty() { None } else { Some(flags::topics(topics)?) };
         Ok(Reset { goal: Goal::File(FilePlan::default()), topics, execute: reset.execute, export: reset.export })
     }
 
@@ -44,6 +45,7 @@ impl FromGroup {
         let has_members = if_found(cluster.describe_group(source).await)?.is_some_and(|it| !it.members.is_empty());
         let committed = new_offsets::committed(cluster, source).await?;
         let name = shell_word(source);
+
         let mut topics: Vec<_> =
             committed.keys().map(|(topic, _)| TopicChoice { topic: topic.clone(), partitions: None }).collect();
         topics.dedup();
@@ -52,6 +54,7 @@ impl FromGroup {
                 "The consumer group {name} has no offsets. Check its name with 'yeoul consumer-groups --list', or use --to-earliest."
             )));
         }
+
         let partitions = new_offsets::partitions(cluster, reset.topics.as_ref().unwrap_or(&topics)).await;
         let partitions = partitions.map_err(|error| Failure::Failed(sentence(&error)))?;
         if has_members {
@@ -60,6 +63,7 @@ impl FromGroup {
             ));
         }
         new_offsets::warn_of_metadata(cluster, source, partitions.iter().collect()).await?;
+
         // The reset raises 0 to the start of the log.
         let offsets = partitions.into_iter().map(|it| (it.clone(), committed.get(&it).copied().unwrap_or(0)));
         Ok(Reset { goal: Goal::File(FilePlan::of_only_group(offsets.collect())), ..reset })

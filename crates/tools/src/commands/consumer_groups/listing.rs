@@ -45,14 +45,20 @@ impl Listing {
         if self.states.is_none() && self.types.is_none() {
             return groups.iter().map(|group| group.group_id.clone()).collect();
         }
+
         let ids = groups.iter().map(|group| group.group_id.as_str());
         let id_width = width(ids, DEFAULT_WIDTH) + 10;
         let row = |id, group_type, state| {
             let mut cells = vec![(id, id_width)];
-            cells.extend(self.types.is_some().then_some((group_type, 20)));
-            cells.extend(self.states.is_some().then_some((state, 20)));
+            if self.types.is_some() {
+                cells.push((group_type, 20));
+            }
+            if self.states.is_some() {
+                cells.push((state, 20));
+            }
             line(&cells)
         };
+
         let rows = groups.iter().map(|it| row(&it.group_id, type_name(&it.group_type), known_state(&it.group_state)));
         std::iter::once(row("GROUP", "TYPE", "STATE")).chain(rows).collect()
     }
@@ -98,7 +104,7 @@ fn known_state(name: &str) -> &str {
 fn invalid<'a>(list: Option<&'a str>, words: &[&str]) -> Option<&'a str> {
     let list = list.filter(|list| !list.is_empty())?;
     let is_known = |given: &str| words.iter().any(|word| matches(word, given));
-    (!list.split(',').all(is_known)).then_some(list)
+    if list.split(',').all(is_known) { None } else { Some(list) }
 }
 
 /// Returns whether a list of states or types contains a name. An empty list contains all names.

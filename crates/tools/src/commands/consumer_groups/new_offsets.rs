@@ -74,10 +74,12 @@ pub async fn determine(
     report: &Report,
 ) -> Result<Vec<(TopicPartition, i64)>, Failure> {
     let known = known(cluster, &wanted, committed, false).await?;
+
     // The last line of a file for a partition applies.
     let scenarios: BTreeMap<TopicPartition, Scenario> = wanted.iter().cloned().collect();
     let mut listed = BTreeSet::new();
     wanted.retain(|(partition, _)| listed.insert(partition.clone()));
+
     let mut targets = Vec::new();
     for (partition, _) in wanted {
         let offsets = known.get(&partition).copied().unwrap_or_default();
@@ -85,14 +87,16 @@ pub async fn determine(
         targets.push((partition, target));
     }
     reset::sort_by_partition(&mut targets, |(partition, _)| partition);
+
     for (partition, target) in &targets {
         warn_of_adjustment(partition, target, report)?;
     }
-    if scenarios.values().any(|it| matches!(it, Scenario::ToTime(_) | Scenario::BackToTime(_) | Scenario::ToEarliest))
-        && !is_called_as_script()
-    {
+
+    let shows_counts =
+        scenarios.values().any(|it| matches!(it, Scenario::ToTime(_) | Scenario::BackToTime(_) | Scenario::ToEarliest));
+    if shows_counts && !is_called_as_script() {
         match finished {
-            Finished::BeforeOffsets => count_moves(&targets, committed),
+            Finished::BeforeOffsets => print_moves(&targets, committed),
             Finished::Anywhere => {
                 let left = targets.iter().map(|(it, to)| i128::from(known[it].latest) - i128::from(to.offset()));
                 let count: i128 = left.map(|it| it.max(0)).sum();
@@ -100,18 +104,21 @@ pub async fn determine(
             }
         }
     }
+
     Ok(targets.into_iter().map(|(partition, target)| (partition, target.offset())).collect())
 }
 
 /// The new offsets do not show how far a group moves, nor in which direction.
-fn count_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
+fn print_moves(targets: &[(TopicPartition, Target)], committed: &Offsets) {
+    if committed.is_empty() {
+        return;
+    }
+
     let moves =
         targets.iter().filter_map(|(it, target)| Some(i128::from(target.offset()) - i128::from(*committed.get(it)?)));
     let repeated: i128 = moves.clone().map(|by| (-by).max(0)).sum();
     let skipped: i128 = moves.map(|by| by.max(0)).sum();
-    if !committed.is_empty() {
-        say(format_args!("Records to read again: {repeated}. Unread records to skip: {skipped}."));
-    }
+    say(format_args!("Records to read again: {repeated}. Unread records to skip: {skipped}."));
 }
 
 /// Prints a warning if the new offset differs from the requested one.
@@ -142,6 +149,7 @@ pub async fn known(
     let partitions: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
     let latest = all_offsets(cluster, &partitions, OffsetSpec::Latest, read_committed).await?;
     let earliest = all_offsets(cluster, &partitions, OffsetSpec::Earliest, read_committed).await?;
+
     let time = wanted.iter().find_map(|(_, scenario)| match scenario {
         Scenario::ToTime(time) | Scenario::BackToTime(time) => Some(*time),
         _ => None,
@@ -150,6 +158,7 @@ pub async fn known(
         Some(time) => all_offsets(cluster, &partitions, OffsetSpec::Timestamp(time), read_committed).await?,
         None => BTreeMap::new(),
     };
+
     let known = |partition: TopicPartition| {
         let offset = |offsets: &Offsets| offsets.get(&partition).copied();
         let known = PartitionOffsets {
@@ -184,10 +193,11 @@ pub async fn all_offsets(
             Err(error) => return Err(error.into()),
         }
     }
-    match missing.is_empty() {
-        true => Ok(offsets),
-        false => Err(Failure::Failed(format!("The partitions \"{}\" do not exist", missing.join(",")))),
+
+    if !missing.is_empty() {
+        return Err(Failure::Failed(format!("The partitions \"{}\" do not exist", missing.join(","))));
     }
+    Ok(offsets)
 }
 
 /// Returns the partitions of topics: first the listed partitions, then all partitions of the other topics, in the order
@@ -199,6 +209,7 @@ pub async fn partitions(cluster: &mut Cluster, topics: &[TopicChoice]) -> Result
     whole.retain(|choice| known.insert(&choice.topic));
     let count = whole.len();
     sort_as_java_map(&mut whole, count, |choice| name_hash(&choice.topic));
+
     let mut selected = Vec::new();
     for TopicChoice { topic, partitions } in chosen.into_iter().chain(whole) {
         let numbers = match partitions {

@@ -79,6 +79,7 @@ impl ReservationFlags {
         if owner.is_none() && !self.release {
             return usage("--reserve needs --owner with the name of a team or an application.");
         }
+
         if let Some(name) = self.principal.iter().find(|name| !name.contains([':', '*'])) {
             return usage(format!(
                 "A principal starts with its type. Write --principal {}.",
@@ -97,6 +98,7 @@ impl ReservationFlags {
             );
         }
         run.check_not_both()?;
+
         let list =
             |values: &[String], separator| (!values.is_empty()).then(|| values.join(separator).trim().to_owned());
         Ok(Change {
@@ -130,6 +132,7 @@ pub async fn run(
     for hint in change.hints() {
         say(format_args!("{hint}"));
     }
+
     let rejected = change.rejected(&group.members);
     let executes = !change.dry_run && (change.execute || rejected.is_empty());
     if executes {
@@ -138,6 +141,7 @@ pub async fn run(
         let resource = ConfigResource { kind: ConfigResourceType::Group, name: change.group.clone() };
         cluster.alter_configs(&resource, &settings).await?;
     }
+
     match general.form.output {
         Output::Json => Ok(writeln!(out, "{}", change.json(&rejected, executes))?),
         Output::Text => Ok(writeln!(out, "{}", change.lines(&rejected, executes).join("\n"))?),
@@ -171,7 +175,10 @@ impl Change {
         let id = printable(&self.group);
         let current = collision::reservation_of(group);
         let wanted = self.wanted();
-        if let Some(current) = current.filter(|current| wanted.is_some_and(|wanted| wanted.owner != current.owner)) {
+
+        if let (Some(current), Some(wanted)) = (current, wanted)
+            && wanted.owner != current.owner
+        {
             let release = format!("yeoul consumer-groups{broker_flags} --release --group={}", shell_word(&self.group));
             let conditions = collision::conditions(current);
             return Err(format!("Group {id} is reserved for {conditions}\nIts owner can end that with: {release}"));
@@ -183,6 +190,7 @@ impl Change {
         if self.is_release || self.adopts || current == wanted || (group.members.is_empty() && !group.has_offsets) {
             return Ok(());
         }
+
         let members = group.members.iter().map(|member| format!("\n  member {}", member_text(member)));
         let offsets = group.topics.iter().map(|topic| format!("\n  offsets for topic {topic}"));
         let users: String = members.chain(offsets).collect();
@@ -192,7 +200,11 @@ impl Change {
 
     /// Returns the members that the reservation would reject, each with the reason.
     fn rejected<'a>(&self, members: &'a [Member]) -> Vec<(&'a Member, String)> {
-        let Some(wanted) = self.wanted().filter(|_| !self.is_release) else { return Vec::new() };
+        if self.is_release {
+            return Vec::new();
+        }
+        let Some(wanted) = self.wanted() else { return Vec::new() };
+
         let reason = |member: &Member| {
             let mismatch = wanted.mismatch(Some(&member.client_id), member.principal.as_deref(), &member.host);
             let is_unknown = member.principal.is_none() && !wanted.principals.is_empty();
@@ -205,15 +217,21 @@ impl Change {
     fn lines(&self, rejected: &[(&Member, String)], is_executed: bool) -> Vec<String> {
         let id = printable(&self.group);
         let verb = if is_executed { "is" } else { "would be" };
-        let heading = (!rejected.is_empty()).then(|| "The reservation rejects these members:".to_owned());
-        let members = rejected.iter().map(|(member, reason)| format!("  {}: {reason}", member_text(member)));
-        let result = match self.wanted().filter(|_| !self.is_release) {
-            Some(wanted) => format!("Group {id} {verb} reserved for {}", collision::conditions(wanted)),
-            None => format!("Group {id} {verb} open to all clients."),
-        };
-        let next =
-            (!is_executed).then(|| "Nothing has changed. To apply this, run the command with --execute.".to_owned());
-        heading.into_iter().chain(members).chain([result]).chain(next).collect()
+        let mut lines = Vec::new();
+        if !rejected.is_empty() {
+            lines.push("The reservation rejects these members:".to_owned());
+        }
+        lines.extend(rejected.iter().map(|(member, reason)| format!("  {}: {reason}", member_text(member))));
+        lines.push(match self.wanted() {
+            Some(wanted) if !self.is_release => {
+                format!("Group {id} {verb} reserved for {}", collision::conditions(wanted))
+            }
+            _ => format!("Group {id} {verb} open to all clients."),
+        });
+        if !is_executed {
+            lines.push("Nothing has changed. To apply this, run the command with --execute.".to_owned());
+        }
+        lines
     }
 
     fn json(&self, rejected: &[(&Member, String)], is_executed: bool) -> serde_json::Value {

@@ -92,11 +92,13 @@ impl FilePlan {
                 [group, topic, partition, offset] => (Some(group.clone()), [topic, partition, offset]),
                 _ => return Err(invalid()),
             };
+
             let partition = (topic.clone(), partition.trim().parse().map_err(|_| invalid())?);
             let offset: i64 = offset.trim().parse().map_err(|_| invalid())?;
             if offset < 0 {
                 return Err("Invalid negative offset".to_owned());
             }
+
             plan.groups.entry(group).or_default().push((partition, offset));
         }
         Ok(plan)

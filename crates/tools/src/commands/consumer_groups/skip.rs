@@ -82,6 +82,7 @@ impl Skip {
         args.general.check()?;
         let own = &args.skip;
         let reset = &args.reset;
+
         let actions = [
             args.list,
             args.describe,
@@ -96,14 +97,17 @@ impl Skip {
         )?;
         reject(reset.dry_run && reset.execute, "--skip takes either --dry-run or --execute")?;
         reject(args.all_topics && !args.topic.is_empty(), "--skip takes either --topic or --all-topics")?;
-        let ([group], false) = (&args.group[..], args.all_groups) else {
-            return usage("--skip needs a single --group");
+
+        let group = match &args.group[..] {
+            [group] if !args.all_groups => group,
+            _ => return usage("--skip needs a single --group"),
         };
         let Some(save_to) = own.save_to.clone() else {
             return usage(
                 "--skip needs --save-to TOPIC for the skipped records. --reset-offsets discards records instead",
             );
         };
+
         let scenarios = reset.with(&args.distances);
         scenarios.check_single()?;
         let extent = match (own.records, reset.positions.to_offset, reset.positions.to_latest) {
@@ -112,6 +116,7 @@ impl Skip {
             (None, _, true) => Extent::ToLatest,
             _ => return usage("--skip needs one of --records N, --to-offset N (0 or more) and --to-latest"),
         };
+
         let group = group.clone();
         let topics = flags::topics(&args.topic)?;
         Ok(Skip {
@@ -147,11 +152,13 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
         Failure::Failed(reason) => Failure::Failed(format!("{reason}\nNothing was skipped.")),
         other => other,
     };
+
     let Plan { group, mut ranges, first_offsets } = plan(&mut cluster, skip).await.map_err(unchanged)?;
     if ranges.is_empty() {
         form.remark(format_args!("Group {} is already there, so there is nothing to skip.", skip.group))?;
         return Ok(write!(out, "{}", table(skip, &ranges).show(form.output))?);
     }
+
     let save_topic = SaveTopic::check(&mut cluster, skip, &group, &ranges, general).await.map_err(unchanged)?;
     for warning in ranges.iter().filter_map(Range::warning) {
         say(format_args!("{warning}"));
@@ -162,6 +169,7 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
             "Warning: the group has no members. Stop each consumer that assigns its own partitions, because its next commit undoes the skip."
         ));
     }
+
     if !skip.execute {
         write!(out, "{}", table(skip, &ranges).show(form.output))?;
         let next = skip.command(&ranges, general).map_or("add --execute.".to_owned(), |line| format!("run:\n  {line}"));
@@ -170,10 +178,13 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
             skip.save_to
         ))?);
     }
+
+    // Save first. If the group moved first, a failed copy would leave records that are neither read nor saved.
     save_topic.fill(&mut cluster, &mut ranges).await.map_err(unchanged)?;
     let committed = check_undisturbed(&mut cluster, skip, &ranges).await.map_err(unchanged)?;
     let count = ranges.iter().map(|range| range.records).sum::<u64>();
     let saved = format!("Saved {count} record{} in {}", if count == 1 { "" } else { "s" }, skip.save_to);
+
     let offsets: Vec<_> =
         ranges.iter().map(|range| (range.partition.clone(), range.end)).chain(first_offsets).collect();
     move_group(&mut cluster, skip, &offsets).await.map_err(|error| {
@@ -181,15 +192,18 @@ pub async fn run(skip: &Skip, general: &General, out: &mut impl Write) -> Result
             "{saved}, but the group may not have moved: {error}\nA second run saves the records again."
         ))
     })?;
+
     let skips = recent_skips(&mut cluster, &skip.group).await.unwrap_or_default();
     let overlaps = ranges.iter().filter_map(|range| range.overlap(committed.get(&range.partition).copied(), &skips));
     for overlap in overlaps {
         say(format_args!("{overlap}"));
     }
-    if !waiting("waiting for the rebalance", has_settled(&mut cluster, &skip.group)).await {
+    let is_settled = waiting("waiting for the rebalance", wait_until_settled(&mut cluster, &skip.group)).await;
+    if !is_settled {
         let moved = ranges.iter().map(|range| range.partition.clone()).collect();
         say(format_args!("The group has its new offsets, but still rebalances. {}", range::obstacle(&group, &moved)));
     }
+
     write!(out, "{}", table(skip, &ranges).show(form.output))?;
     Ok(form.remark(format_args!("\n{saved}. Group {} continues after them.", skip.group))?)
 }
@@ -238,6 +252,7 @@ async fn plan(cluster: &mut Cluster, skip: &Skip) -> Result<Plan, Failure> {
         }
         copy::shorten(cluster, range, count).await?;
     }
+
     let exposed = logs(cluster, &range::exposed(&group, &committed, &ranges)).await?;
     let first_offsets = range::first_offsets(exposed, skip.force)?;
     Ok(Plan { group, ranges, first_offsets })
@@ -248,6 +263,7 @@ async fn logs(cluster: &mut Cluster, partitions: &BTreeSet<TopicPartition>) -> R
     let wanted = |spec| partitions.iter().map(|partition| (partition.clone(), spec)).collect();
     let starts = cluster.list_offsets(wanted(OffsetSpec::Earliest), false).await?;
     let ends = cluster.list_offsets(wanted(OffsetSpec::Latest), true).await?;
+
     let mut logs = Vec::new();
     for ((partition, start), (_, end)) in starts.into_iter().zip(ends) {
         let unknown = |error| Failure::Failed(format!("Cannot read the offsets of {}: {error}", name(&partition)));
@@ -305,6 +321,7 @@ async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartiti
         if waiting.is_empty() {
             return Ok(());
         }
+
         if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
             let obstacle = range::obstacle(&cluster.describe_group(&skip.group).await?, &waiting);
             say(format_args!(
@@ -318,7 +335,7 @@ async fn move_group(cluster: &mut Cluster, skip: &Skip, offsets: &[(TopicPartiti
 
 /// Whether the members get their partitions back in time. A cooperative librdkafka accepts the first rebalance of a
 /// skip also while its application hangs, but not the second.
-async fn has_settled(cluster: &mut Cluster, group_id: &str) -> bool {
+async fn wait_until_settled(cluster: &mut Cluster, group_id: &str) -> bool {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
         if cluster.describe_group(group_id).await.is_ok_and(|group| matches!(&*group.state, "Stable" | "Empty")) {

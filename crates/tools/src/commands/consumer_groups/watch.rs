@@ -25,6 +25,7 @@ pub fn rates(before: &Progress, now: &Progress, seconds: f64) -> Option<Rates> {
     if consumed < 0 || seconds <= 0.0 {
         return None;
     }
+
     let arriving = arrived as f64 / seconds;
     let consumed = consumed as f64 / seconds;
     let caught_up_in = match now.lag()? {
@@ -62,6 +63,7 @@ pub fn table(rows: &[Row<'_>]) -> Vec<String> {
             (caught_up, 0),
         ])
     };
+
     let title = of(["GROUP", "TOPIC", "PARTITION", "LAG", "ARRIVING/S", "CONSUMED/S", "CAUGHT-UP-IN"]);
     let row = |row: &Row<'_>| {
         let rate = |rate: f64| format!("{rate:.1}");

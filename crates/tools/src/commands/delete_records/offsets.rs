@@ -13,6 +13,7 @@ pub fn parse(text: &str) -> Result<Vec<(TopicPartition, i64)>, String> {
     let file = versioned(text)?;
     let partitions = array(file.get("partitions").ok_or("Missing partitions field")?)?;
     let offsets = partitions.iter().map(offset).collect::<Result<Vec<_>, _>>()?;
+
     let duplicate = duplicates(offsets.iter().map(|((topic, partition), _)| (topic, *partition)));
     if duplicate.is_empty() {
         return Ok(offsets);

@@ -42,9 +42,11 @@ pub fn is_reserved_space(rest: &[u8]) -> bool {
 /// A message about an invalid length or format.
 pub fn batch_at(bytes: &[u8], position: usize) -> Result<Option<Batch<'_>>, String> {
     let rest = bytes.get(position..).ok_or_else(|| format!("position {position} is beyond the end of the file"))?;
-    let Some(prefix) = rest.first_chunk::<PREFIX_BYTES>().filter(|_| rest.len() > PREFIX_BYTES) else {
-        return Ok(None);
+    let prefix = match rest.first_chunk::<PREFIX_BYTES>() {
+        Some(prefix) if rest.len() > PREFIX_BYTES => prefix,
+        _ => return Ok(None),
     };
+
     let length = i32::from_be_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
     if length == 0 && is_reserved_space(rest) {
         return Ok(None);
@@ -54,10 +56,12 @@ pub fn batch_at(bytes: &[u8], position: usize) -> Result<Option<Batch<'_>>, Stri
     }
     let size = OVERHEAD_BYTES.saturating_add(length.unsigned_abs() as usize);
     let Some(batch) = rest.get(..size) else { return Ok(None) };
+
     let magic = prefix[MAGIC_AT] as i8;
     if magic < 0 {
         return Err(format!("Invalid magic found in record: {magic}"));
     }
+
     let mut bytes = Cow::Borrowed(batch);
     if magic > MAGIC {
         bytes.to_mut()[MAGIC_AT] = MAGIC as u8;

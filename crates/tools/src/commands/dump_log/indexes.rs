@@ -91,26 +91,28 @@ pub fn dump(file: &Path, is_of_times: bool, checks: IndexChecks, out: &mut impl 
     let base_offset = offset_in(name_of(file)).map_err(|reason| at(file, &reason))?;
     let segment = read(&file.with_extension("log"))?;
     let bytes = read(file)?;
+
     if !is_of_times {
         let index = Index::of_offsets(base_offset, &bytes);
-        return match checks.sanity_only {
-            _ if index.entries.is_empty() => {
-                writeln!(out, "{} is empty.", file.display())?;
-                Ok(Vec::new())
-            }
-            true => passed(file, index.is_sane(), out),
-            false => print_offsets(file, &index, &segment, checks, out),
-        };
+        if index.entries.is_empty() {
+            writeln!(out, "{} is empty.", file.display())?;
+            return Ok(Vec::new());
+        }
+        if checks.sanity_only {
+            return report_sanity(file, index.is_sane(), out);
+        }
+        return print_offsets(file, &index, &segment, checks, out);
     }
+
     let offsets = Index::of_offsets(base_offset, &read(&file.with_extension("index"))?);
     let times = Index::of_times(base_offset, &bytes);
-    match checks.sanity_only {
-        true => passed(file, times.is_sane(), out),
-        false => print_times(file, &times, &offsets, &segment, checks, out),
+    if checks.sanity_only {
+        return report_sanity(file, times.is_sane(), out);
     }
+    print_times(file, &times, &offsets, &segment, checks, out)
 }
 
-fn passed(file: &Path, is_sane: bool, out: &mut impl Write) -> Result<Vec<String>, Failure> {
+fn report_sanity(file: &Path, is_sane: bool, out: &mut impl Write) -> Result<Vec<String>, Failure> {
     if !is_sane {
         return Err(at(file, &"the last entry is not the largest, or there are extra bytes after it"));
     }
@@ -127,9 +129,11 @@ fn print_offsets(
 ) -> Result<Vec<String>, Failure> {
     let mut errors = Vec::new();
     for (number, OffsetEntry { offset, position }) in index.entries.iter().enumerate() {
+        // The rest is preallocated space, whose zeros read as the base offset.
         if number > 0 && *offset == index.base_offset {
             break;
         }
+
         let found = last_offset_at(segment, *position, checks.message_bytes_max).map_err(|reason| at(file, &reason))?;
         if found != *offset {
             errors.push(format!("  Index offset: {offset}, log offset: {found}"));
@@ -138,6 +142,7 @@ fn print_offsets(
             writeln!(out, "offset: {offset} position: {position}")?;
         }
     }
+
     Ok(titled(errors, || format!("Mismatches in :{}", file.display())))
 }
 
@@ -170,6 +175,7 @@ impl TimeErrors {
             self.missing.push(format!("Indexed offset: {offset}, found log offset: {found}"));
             return Ok(());
         };
+
         let latest = latest(batch)?;
         if latest != timestamp {
             self.wrong.push(format!("  Index timestamp: {timestamp}, log timestamp: {latest}"));
@@ -199,16 +205,20 @@ fn print_times(
     let mut errors = TimeErrors::default();
     let mut previous = -1;
     for (number, entry) in times.entries.iter().enumerate() {
+        // The rest is preallocated space, whose zeros read as the base offset.
         if number > 0 && entry.offset == times.base_offset {
             break;
         }
-        let batch = batch_with(segment, offsets.position_of(entry.offset), entry.offset);
-        errors.add(*entry, batch.map_err(|reason| at(file, &reason))?.as_ref(), previous)?;
+
+        let position = offsets.position_of(entry.offset);
+        let batch = batch_with(segment, position, entry.offset).map_err(|reason| at(file, &reason))?;
+        errors.add(*entry, batch.as_ref(), previous)?;
         previous = entry.timestamp;
         if !checks.verify_only {
             writeln!(out, "timestamp: {} offset: {}", entry.timestamp, entry.offset)?;
         }
     }
+
     Ok(errors.lines(file))
 }
 

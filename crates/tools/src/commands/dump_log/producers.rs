@@ -23,16 +23,15 @@ pub fn dump(file: &Path, out: &mut impl Write) -> Result<Vec<String>, Failure> {
 }
 
 fn producer(entry: &ProducerEntry) -> String {
-    let first = match entry.current_txn_first_offset {
-        offset if offset >= 0 => format!("OptionalLong[{offset}]"),
-        _ => "OptionalLong.empty".to_owned(),
-    };
+    let offset = entry.current_txn_first_offset;
+    let first = if offset >= 0 { format!("OptionalLong[{offset}]") } else { "OptionalLong.empty".to_owned() };
     let ProducerEntry { producer_id, epoch, coordinator_epoch, timestamp, last_sequence, last_offset, .. } = entry;
     let delta = entry.offset_delta;
     let mut line = format!(
         "producerId: {producer_id} producerEpoch: {epoch} coordinatorEpoch: {coordinator_epoch} \
          currentTxnFirstOffset: {first} lastTimestamp: {timestamp}"
     );
+
     // A producer without a last batch has only written transaction markers.
     if *last_offset >= 0 && *last_sequence >= 0 {
         let first_sequence = last_sequence.wrapping_sub(delta);

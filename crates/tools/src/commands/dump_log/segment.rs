@@ -1,6 +1,5 @@
 //! Prints the batches and records of a segment or a snapshot.
 
-use std::fmt::Write as _;
 use std::io::Write;
 use std::path::Path;
 
@@ -84,6 +83,7 @@ pub fn dump(
         }
         position += batch.bytes.len();
     }
+
     let rest = &bytes[position..];
     if !rest.is_empty() && !is_reserved_space(rest) && bytes_max.is_none() {
         let name = file.file_name().unwrap_or_default().display();
@@ -101,7 +101,9 @@ struct Gaps {
 
 impl Gaps {
     fn add(&mut self, offset: i64) {
-        if let Some(last) = self.last_offset.filter(|last| last.checked_add(1) != Some(offset)) {
+        if let Some(last) = self.last_offset
+            && last.checked_add(1) != Some(offset)
+        {
             self.found.push(format!("  {last} is followed by {offset}"));
         }
         self.last_offset = Some(offset);
@@ -110,10 +112,12 @@ impl Gaps {
 
 fn write_records(batch: &Batch<'_>, contents: &Contents, gaps: &mut Gaps, out: &mut impl Write) -> Result<(), Failure> {
     let bytes = Bytes::copy_from_slice(&batch.bytes);
-    let checksums = match batch.header.is_legacy() {
-        true => legacy_checksums(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)?,
-        false => Vec::new(),
+    let checksums = if batch.header.is_legacy() {
+        legacy_checksums(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)?
+    } else {
+        Vec::new()
     };
+
     let mut checksums = checksums.into_iter();
     for record in records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)? {
         let record = record.map_err(Failure::failed)?;
@@ -132,6 +136,7 @@ fn write_batch(batch: &Batch<'_>, position: usize, out: &mut impl Write) -> Resu
     } else {
         write_producer(header, out)?;
     }
+
     let codec = header.compression().map_err(Failure::failed)?.name();
     Ok(writeln!(
         out,
@@ -253,6 +258,7 @@ fn data(record: &Record, contents: &Contents) -> Result<Vec<String>, String> {
             record.value.as_ref().map(|value| decoder.format(value)).transpose()?,
         ),
     };
+
     let key = key.map(|key| format!("key: {key}"));
     Ok(key.into_iter().chain(value.map(|value| format!("payload: {value}"))).collect())
 }
@@ -271,6 +277,7 @@ fn coordinator_data(record: &Record, of: Coordinator) -> Result<(Option<String>,
             "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
         ));
     };
+
     Ok(match of.record(key, record.value.as_ref(), Members::AsConsumers) {
         Ok(CoordinatorRecord { kind, key, value }) => {
             let value = value.map(|(version, value)| format!(r#"{{"version":"{version}","data":{value}}}"#));
@@ -288,6 +295,7 @@ fn control(record: &Record) -> Result<Option<String>, String> {
     let (Some(key), Some(value)) = (&record.key, &record.value) else {
         return Err("the control record has no key or no value".to_owned());
     };
+
     let kind = ControlType::of_key(key).map_err(|error| error.to_string())?;
     let json =
         |intro: &str, message: &str| decoder::control(message, value).map(|json| Some(format!("{intro} {json}")));
@@ -299,9 +307,10 @@ fn control(record: &Record) -> Result<Option<String>, String> {
         Some(ControlType::KRaftVersion) => json("KRaftVersion", "KRaftVersionRecord"),
         Some(ControlType::KRaftVoters) => json("KRaftVoters", "VotersRecord"),
         None => {
-            let mut number = String::new();
-            // Writing to a `String` cannot fail.
-            let _ = key.get(2..4).map(|bytes| write!(number, "{}", i16::from_be_bytes([bytes[0], bytes[1]])));
+            let number = match key.get(2..4) {
+                Some(bytes) => i16::from_be_bytes([bytes[0], bytes[1]]).to_string(),
+                None => String::new(),
+            };
             Ok(Some(format!("controlType: UNKNOWN({number})")))
         }
     }

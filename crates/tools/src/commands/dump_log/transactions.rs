@@ -25,6 +25,7 @@ fn line(entry: &[u8; ENTRY_BYTES]) -> Result<String, String> {
     if version != 0 {
         return Err(format!("unknown version of an aborted transaction: {version}"));
     }
+
     let numbers: Vec<i64> = numbers.as_chunks().0.iter().map(|number| i64::from_be_bytes(*number)).collect();
     let [producer_id, first_offset, last_offset, last_stable_offset] = numbers[..] else {
         return Err("the entry is truncated".to_owned());

@@ -37,11 +37,12 @@ fn id(properties: &Properties) -> Result<i32, String> {
     if id < 0 {
         return Err(format!("node.id was negative in configuration file. {INVALID}"));
     }
-    match properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("controller") || roles.contains("witness"))
-    {
-        true => Ok(id),
-        false => Err(format!("process.roles did not contain 'controller' in configuration file. {INVALID}")),
+
+    let roles = properties.text(PROCESS_ROLES).unwrap_or_default();
+    if !roles.contains("controller") && !roles.contains("witness") {
+        return Err(format!("process.roles did not contain 'controller' in configuration file. {INVALID}"));
     }
+    Ok(id)
 }
 
 fn directory(properties: &Properties) -> Result<PathBuf, String> {
@@ -56,6 +57,7 @@ fn directory(properties: &Properties) -> Result<PathBuf, String> {
 fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
     let names = properties.text(CONTROLLER_LISTENER_NAMES);
     let names = names.ok_or(format!("controller.listener.names was not found. {INVALID}"))?;
+
     let lists = [ADVERTISED_LISTENERS, LISTENERS].map(|key| properties.text(key).unwrap_or_default());
     let find = |name: &str| {
         let known = lists.iter().flat_map(|list| list.split(',')).filter_map(listener);

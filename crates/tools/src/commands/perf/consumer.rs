@@ -77,6 +77,7 @@ impl ConsumerPerfArgs {
         }
         self.flags.check_count()?;
         self.flags.check_interval()?;
+
         let mut settings = self.flags.settings()?;
         settings.flag(MAX_PARTITION_FETCH_BYTES, Some(self.fetch_size), None);
         let reset = if self.from_latest { Start::Latest } else { Start::Earliest };
@@ -95,22 +96,26 @@ impl ConsumerPerfArgs {
 async fn consume(plan: Plan) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(CLOSE_TIMEOUT * 2)?;
+
     let started = Local::now().fixed_offset();
     let begin = Instant::now();
     let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
     let consumer = Consumer::subscribe(cluster, plan.consumer.clone(), plan.group.clone(), plan.topics.clone());
     let mut reader = Reader { consumer, plan, begin, consumed: Consumed::default(), reported: Consumed::default() };
+
     let end = tokio::select! {
         end = reader.read() => end,
         code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
     };
+
     reader.consumed.time = begin.elapsed();
     if !matches!(end, Err(Failure::Failed(_))) {
         reader.print_total(started)?;
+        if reader.plan.flags.print_metrics {
+            reader.plan.flags.form.remark(reader.metrics(started.timestamp_millis()).table())?;
+        }
     }
-    if reader.plan.flags.print_metrics && !matches!(end, Err(Failure::Failed(_))) {
-        reader.plan.flags.form.remark(reader.metrics(started.timestamp_millis()).table())?;
-    }
+
     if let Ok(Err(error)) = timeout(CLOSE_TIMEOUT, reader.consumer.close()).await {
         tracing::warn!("the consumer could not leave its group: {error}");
     }

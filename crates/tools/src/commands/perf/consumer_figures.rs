@@ -58,6 +58,7 @@ impl Consumed {
         let fetching = time.saturating_sub(rebalancing);
         let mb = self.bytes as f64 / MB;
         let records = self.records as f64;
+
         format!(
             "{:.4}, {}, {}, {}, {}, {}, {}, {}",
             total.bytes as f64 / MB,
@@ -98,6 +99,7 @@ impl Consumed {
         let fetching = time.saturating_sub(rebalancing);
         let mb = self.bytes as f64 / MB;
         let records = self.records as f64;
+
         json!({
             "startTime": start,
             "endTime": end,

@@ -67,18 +67,18 @@ pub fn exactly_one_of(names: &str) -> Failure {
 impl ConsumerFlags {
     /// Checks that exactly one flag has the number of records.
     pub fn check_count(&self) -> Result<(), Failure> {
-        match self.messages.is_some() == self.num_records.is_some() {
-            true => Err(exactly_one_of("[messages], [num-records]")),
-            false => Ok(()),
+        if self.messages.is_some() == self.num_records.is_some() {
+            return Err(exactly_one_of("[messages], [num-records]"));
         }
+        Ok(())
     }
 
     /// Checks the value of `--reporting-interval`.
     pub fn check_interval(&self) -> Result<(), Failure> {
-        match self.reporting_interval {
-            1.. => Ok(()),
-            _ => Err(Failure::failed("Reporting interval must be greater than 0.")),
+        if self.reporting_interval < 1 {
+            return Err(Failure::failed("Reporting interval must be greater than 0."));
         }
+        Ok(())
     }
 
     /// Returns the number of records to read.

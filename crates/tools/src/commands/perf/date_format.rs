@@ -33,12 +33,14 @@ pub fn formatted(pattern: &str, time: &DateTime<FixedOffset>) -> Result<String, 
             rest = quoted(&rest[1..], &mut text)?;
             continue;
         }
+
         let width = rest.chars().take_while(|next| *next == letter).count();
         let (run, after) = rest.split_at(width * letter.len_utf8());
         rest = after;
-        match letter.is_ascii_alphabetic() {
-            true => text.push_str(&field(letter, width, time)?),
-            false => text.push_str(run),
+        if letter.is_ascii_alphabetic() {
+            text.push_str(&field(letter, width, time)?);
+        } else {
+            text.push_str(run);
         }
     }
     Ok(text)
@@ -48,8 +50,13 @@ pub fn formatted(pattern: &str, time: &DateTime<FixedOffset>) -> Result<String, 
 /// Two quotes stand for one.
 fn quoted<'a>(rest: &'a str, text: &mut String) -> Result<&'a str, String> {
     let (inside, mut remaining) = rest.split_once('\'').ok_or("Unterminated quote")?;
-    text.push_str(if inside.is_empty() { "'" } else { inside });
-    while let Some(more) = remaining.strip_prefix('\'').filter(|_| !inside.is_empty()) {
+    if inside.is_empty() {
+        text.push('\'');
+        return Ok(remaining);
+    }
+
+    text.push_str(inside);
+    while let Some(more) = remaining.strip_prefix('\'') {
         let (inside, after) = more.split_once('\'').ok_or("Unterminated quote")?;
         text.push('\'');
         text.push_str(inside);
@@ -64,6 +71,7 @@ fn field(letter: char, width: usize, time: &DateTime<FixedOffset>) -> Result<Str
         let name = names.get(index as usize).copied().unwrap_or_default();
         Ok(if width > 3 { name.to_owned() } else { name.chars().take(3).collect() })
     };
+
     match letter {
         'G' => Ok("AD".to_owned()),
         'M' | 'L' if width > 2 => named(&MONTHS, time.month0()),

@@ -92,6 +92,7 @@ async fn measure(args: &LatencyArgs) -> Result<(), Failure> {
         latencies = send_all(args) => latencies?,
         code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
     };
+
     let figures = Figures::of(&latencies);
     match args.form.output {
         Output::Text => Ok(writeln!(io::stdout(), "{}", figures.lines())?),
@@ -106,12 +107,15 @@ async fn clients(args: &LatencyArgs) -> Result<(Producer, Consumer), Failure> {
     settings.flag(LINGER_MS, Some(0), None);
     settings.flag(FETCH_MAX_WAIT_MS, Some(0), None);
     check_no_transactions(&settings, &args.topic)?;
+
     let options = settings.client("yeoul-e2e-latency", DEFAULT_API_TIMEOUT_MS)?;
     let mut cluster = connect(&args.bootstrap_server, options).await?;
     let partitions = partitions(&mut cluster, args).await?;
     let places = (0..partitions).map(|partition| (args.topic.clone(), partition, Start::Latest)).collect();
+
     let producer = Producer::new(cluster.duplicate().await?, producer_options(&settings)?);
     let mut consumer = Consumer::assign(cluster, consumer_options(&settings, Start::Latest)?, places);
+
     let found = timeout(READ_WITHIN, find_end_offsets(&mut consumer)).await;
     found.map_err(|_| Failure::Failed(format!("timed out before finding the end offsets of {}", args.topic)))??;
     Ok((producer, consumer))
@@ -168,6 +172,7 @@ async fn measure_each(
         let record = shape.record(&args.topic, value);
         let key = record.key.clone();
         let value = record.value.clone();
+
         let begin = Instant::now();
         producer.send(record).await.result().await.map_err(Failure::failed)?;
         let read = timeout(READ_WITHIN, next(consumer)).await.map_err(|_| {
@@ -175,6 +180,7 @@ async fn measure_each(
             Failure::Failed(format!("poll() timed out before finding a result (timeout:[{millis}ms])"))
         })??;
         let latency = begin.elapsed();
+
         if read != [(key, value)] {
             return Err(Failure::failed(
                 "the consumed record differs from the sent record: another producer uses this topic",

@@ -20,10 +20,7 @@ const MB: f64 = 1_048_576.0;
 
 /// Formats a number with this number of decimals, like Java for infinity and NaN.
 fn decimal(value: f64, digits: usize) -> String {
-    match value {
-        value if value.is_infinite() => "Infinity".to_owned(),
-        value => format!("{value:.digits$}"),
-    }
+    if value.is_infinite() { "Infinity".to_owned() } else { format!("{value:.digits$}") }
 }
 
 /// Returns a rate per second, or NaN for 0 in no time.

@@ -157,6 +157,7 @@ impl ProducerPerfArgs {
                  --num-records.",
             );
         }
+
         let pairs = [&self.command_property[..], &self.producer_props].concat();
         let file = self.command_config.as_deref().or(self.producer_config.as_deref());
         let mut settings = Settings::read(file, &pairs)?;
@@ -182,6 +183,7 @@ impl ProducerPerfArgs {
             let id = format!("{TRANSACTIONAL_ID_PREFIX}{:016x}", OsRandom.next_u64());
             settings.flag(TRANSACTIONAL_ID, None::<String>, Some(&id));
         }
+
         let duration = self.transaction_duration_ms.map_or(TRANSACTION_DURATION_MS, i64::unsigned_abs);
         let duration = Duration::from_millis(duration);
         let options = transaction_options(settings)?;
@@ -190,14 +192,16 @@ impl ProducerPerfArgs {
 
     /// Returns the bootstrap servers from the flag or the settings.
     fn servers(&self, settings: &Settings) -> Result<Vec<String>, Failure> {
+        if !self.bootstrap_server.is_empty() {
+            return Ok(self.bootstrap_server.clone());
+        }
         match settings.text(BOOTSTRAP_SERVERS) {
-            Some(list) if self.bootstrap_server.is_empty() => Ok(vec![list.to_owned()]),
-            None if self.bootstrap_server.is_empty() => Err(Failure::Usage(
+            Some(list) => Ok(vec![list.to_owned()]),
+            None => Err(Failure::Usage(
                 "At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or \
-                 --command-config must be specified."
+             --command-config must be specified."
                     .to_owned(),
             )),
-            _ => Ok(self.bootstrap_server.clone()),
         }
     }
 
@@ -205,6 +209,7 @@ impl ProducerPerfArgs {
         if let Some(size) = self.record_size {
             return Ok(Payload::letters(usize::try_from(size).unwrap_or(0), &OsRandom));
         }
+
         if let Some(file) = &self.payload_file {
             self.form.remark(format_args!("Reading payloads from: {}", file.display()))?;
             let text = config::file_text(fs::read(file).unwrap_or_default())?;
@@ -215,12 +220,13 @@ impl ProducerPerfArgs {
             self.form.remark(format_args!("Number of records read: {}", payload.choices()))?;
             return Ok(payload);
         }
-        match self.payload_monotonic {
-            true => Ok(Payload::Number),
-            false => Err(Failure::Usage(
-                "one of the arguments --record-size --payload-file --payload-monotonic is required".to_owned(),
-            )),
+
+        if self.payload_monotonic {
+            return Ok(Payload::Number);
         }
+        Err(Failure::Usage(
+            "one of the arguments --record-size --payload-file --payload-monotonic is required".to_owned(),
+        ))
     }
 }
 
@@ -231,11 +237,13 @@ async fn produce(plan: Plan, payload: Payload) -> Result<(), Failure> {
         sender = sender(&plan) => sender?,
         code = interrupt.exit_code() => return Err(Failure::Interrupted(code)),
     };
+
     let mut run = Run::new(&plan);
     let end = tokio::select! {
         sent = run.send(&plan, &payload, &mut producer) => sent,
         code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
     };
+
     producer.close().await;
     run.count_rest().await?;
     match end {
@@ -284,6 +292,7 @@ impl Run {
             if let Some(after) = due(number, plan.throughput) {
                 self.count_until(self.begin + after).await?;
             }
+
             let value = payload.value(number, &random);
             let since = Instant::now();
             let bytes = value.len();
@@ -329,17 +338,16 @@ impl Run {
             Ok(delivery) => {
                 let now = delivery.at - self.begin;
                 let latency = delivery.at - since;
-                match self.figures.add(now, bytes, latency) {
-                    Some(line) => Ok(self.form.remark(line)?),
-                    None => Ok(()),
+                if let Some(line) = self.figures.add(now, bytes, latency) {
+                    self.form.remark(line)?;
                 }
             }
             Err(error) => {
                 self.failed += 1;
                 say(format_args!("{error}"));
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// Waits for the remaining results.
@@ -354,10 +362,15 @@ impl Run {
     fn print_total(self, plan: &Plan) -> Result<(), Failure> {
         let now = self.begin.elapsed();
         let metrics = plan.print_metrics.then(|| self.metrics(plan));
-        let mut totals = [Some(self.figures.total), self.figures.steady].into_iter().flatten();
+        let totals = [Some(self.figures.total), self.figures.steady].into_iter().flatten();
+
         let mut out = io::stdout();
         match self.form.output {
-            Output::Text => totals.try_for_each(|total| writeln!(out, "{}", total.line(now)))?,
+            Output::Text => {
+                for total in totals {
+                    writeln!(out, "{}", total.line(now))?;
+                }
+            }
             Output::Json => {
                 writeln!(out, "{}", serde_json::Value::from_iter(totals.map(|total| total.json(now))))?;
             }
@@ -371,6 +384,7 @@ impl Run {
     fn metrics(&self, plan: &Plan) -> Metrics {
         let id = plan.client.client_id.as_str();
         let mut metrics = Metrics::of_client(id, self.begin_ms);
+
         let of_client = [("client-id", id)];
         let of_topic = [("client-id", id), ("topic", &plan.topic)];
         let sent = self.figures.acknowledged as f64;
@@ -416,19 +430,22 @@ impl Figures {
     fn add(&mut self, now: Duration, bytes: usize, latency: Duration) -> Option<String> {
         self.acknowledged += 1;
         self.total.add(bytes, latency);
+
         if self.warmup > 0 && self.acknowledged == self.warmup {
             self.window = Window::new(now, self.interval);
             self.steady = Some(Total::new("steady state ", now, self.records - self.warmup));
             return None;
         }
+
         let line = self.window.add(now, bytes, latency);
         let Some(steady) = &mut self.steady else { return line };
         steady.add(bytes, latency);
         let line = line?;
-        match std::mem::replace(&mut self.is_steady_reported, true) {
-            true => Some(line),
-            false => Some(format!("In steady state.\n{line}")),
+        if self.is_steady_reported {
+            return Some(line);
         }
+        self.is_steady_reported = true;
+        Some(format!("In steady state.\n{line}"))
     }
 }
 

@@ -66,6 +66,7 @@ pub fn run(args: &ShareConsumerPerfArgs) -> Result<(), Failure> {
     if args.threads == 0 {
         return Err(Failure::Usage("--threads must be at least 1".to_owned()));
     }
+
     let mut settings = args.flags.settings()?;
     settings.flag(FETCH_MAX_BYTES, Some(args.fetch_size), None);
     block_on(measure(args, &settings))
@@ -74,11 +75,13 @@ pub fn run(args: &ShareConsumerPerfArgs) -> Result<(), Failure> {
 async fn measure(args: &ShareConsumerPerfArgs, settings: &Settings) -> Result<(), Failure> {
     let mut interrupt = Interrupt::listen()?;
     exit_on_second_signal(CLOSE_TIMEOUT * 2)?;
+
     let group = Arc::new(Group::new(args.flags.clone()));
     let mut tasks = JoinSet::new();
     for number in 1..=args.threads {
         tasks.spawn(Member::join(args, settings, number).await?.run(group.clone()));
     }
+
     let mut finished = std::pin::pin!(tasks.join_all());
     let (mut members, end) = tokio::select! {
         members = waiting("reading records", &mut finished) => (members, Ok(())),
@@ -87,9 +90,13 @@ async fn measure(args: &ShareConsumerPerfArgs, settings: &Settings) -> Result<()
             (finished.await, Err(Failure::Interrupted(code)))
         }
     };
+
     members.sort_by_key(|member| member.number);
     let failure = members.iter_mut().find_map(|member| member.failure.take());
-    let printed = failure.map_or_else(|| group.print_totals(&members, args.show_consumer_stats, end.is_ok()), Err);
+    let printed = match failure {
+        Some(failure) => Err(failure),
+        None => group.print_totals(&members, args.show_consumer_stats, end.is_ok()),
+    };
     members.into_iter().map(Member::leave).collect::<JoinSet<()>>().join_all().await;
     printed.and(end)
 }
@@ -138,21 +145,24 @@ impl Group {
                 ))?;
             }
         }
+
         if was_uninterrupted && self.needs_records() {
             self.flags.warn_of_timeout()?;
         }
         match form.output {
             Output::Text => writeln!(io::stdout(), "{}", self.line(&none, &total)?)?,
             Output::Json => {
-                writeln!(
-                    io::stdout(),
-                    "{}",
-                    json!([total.share_json(&self.date(none.time)?, &self.date(total.time)?)])
-                )?;
+                let row = total.share_json(&self.date(none.time)?, &self.date(total.time)?);
+                writeln!(io::stdout(), "{}", json!([row]))?;
             }
         }
-        let mut measured = members.iter().filter(|_| self.flags.print_metrics);
-        Ok(measured.try_for_each(|member| form.remark(self.metrics(member).table()))?)
+
+        if self.flags.print_metrics {
+            for member in members {
+                form.remark(self.metrics(member).table())?;
+            }
+        }
+        Ok(())
     }
 
     fn metrics(&self, member: &Member) -> Metrics {
@@ -180,6 +190,7 @@ impl Member {
         let client_id =
             if args.threads == 1 { client.client_id.clone() } else { format!("{}-{number}", client.client_id) };
         let client = ClientOptions { client_id: client_id.clone(), ..client };
+
         let cluster = connect_in_background(&args.bootstrap_server, client).await?;
         let consumer = ShareConsumer::subscribe(cluster, options, &share, vec![args.topic.clone()]);
         Ok(Member {

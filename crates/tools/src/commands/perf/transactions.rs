@@ -40,6 +40,7 @@ impl Sender {
         let Some(Transactions { options: transaction, duration }) = transactions else {
             return Ok(Sender::Plain(Producer::new(cluster, options)));
         };
+
         let timeout = cluster.options().retry_for;
         let id = transaction.transactional_id.clone();
         let producer = TransactionalProducer::start(cluster, options, transaction).await;

@@ -136,19 +136,21 @@ impl ReassignPartitionsArgs {
             let all = "--generate, --execute, --verify, --cancel, --list";
             return usage(format!("Command must include exactly one action: {all}"));
         };
-        match (self.nodes.bootstrap_server.is_empty(), self.nodes.bootstrap_controller.is_empty()) {
-            (false, false) => {
-                return usage("Please don't specify both --bootstrap-server and --bootstrap-controller".into());
-            }
-            (true, true) => {
-                return usage("Please specify either --bootstrap-server or --bootstrap-controller".into());
-            }
-            _ => {}
+
+        let has_server = !self.nodes.bootstrap_server.is_empty();
+        let has_controller = !self.nodes.bootstrap_controller.is_empty();
+        if has_server && has_controller {
+            return usage("Please don't specify both --bootstrap-server and --bootstrap-controller".into());
         }
+        if !has_server && !has_controller {
+            return usage("Please specify either --bootstrap-server or --bootstrap-controller".into());
+        }
+
         let given = self.given();
         if let Some(name) = action.required().iter().find(|name| !given.contains(name)) {
             return usage(format!("Missing required argument \"[{name}]\""));
         }
+
         let fits = |name: &&str| match *name {
             "bootstrap-controller" => action.is_supported_by_controllers(),
             name => action.required().contains(&name) || action.permitted().contains(&name),

@@ -26,6 +26,7 @@ impl Current {
         let names: Vec<String> = topics.into_iter().collect();
         let metadata = cluster.metadata(Some(&names), false).await.map_err(exception)?;
         let live = metadata.brokers.iter().map(|broker| broker.node_id).collect();
+
         let mut current = Current { live, ..Current::default() };
         for topic in metadata.topics {
             let name = topic.name.unwrap_or_default();
@@ -37,6 +38,7 @@ impl Current {
                 }
                 code => return Err(exception(ClientError::refused(code))),
             }
+
             let replicas = topic.partitions.into_iter();
             let placed = replicas.map(|it| ((name.clone(), it.partition_index), it.replica_nodes));
             current.replicas.extend(placed);
@@ -67,10 +69,11 @@ impl Current {
     pub fn with_all_of(self, partitions: &BTreeSet<TopicPartition>) -> Result<Current, Failure> {
         let current = self.with_all_topics()?;
         let missing = partitions.iter().filter(|partition| !current.replicas.contains_key(*partition));
-        match joined(missing.map(named), ", ") {
-            missing if missing.is_empty() => Ok(current),
-            missing => Err(not_found(format!("Unable to find partition: {missing}"))),
+        let missing = joined(missing.map(named), ", ");
+        if !missing.is_empty() {
+            return Err(not_found(format!("Unable to find partition: {missing}")));
         }
+        Ok(current)
     }
 
     /// Returns the log directories of the replicas on live brokers.

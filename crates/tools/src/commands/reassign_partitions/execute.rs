@@ -28,6 +28,7 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     plan.check().map_err(Failure::Failed)?;
     let mut cluster = args.nodes.connect().await?;
     let cluster = &mut cluster;
+
     let ongoing = cluster.partition_reassignments(None).await.map_err(exception)?;
     if !args.additional && !ongoing.is_empty() {
         return fail(out, ALREADY_ACTIVE);
@@ -36,12 +37,16 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     if let Some(unknown) = plan.brokers().difference(&live).next() {
         return Err(Failure::Failed(format!("Unknown broker id {unknown}")));
     }
+
     let partitions = plan.topic_partitions();
     let current = Current::of_partitions(cluster, &partitions).await?.with_all_of(&partitions)?;
-    let assignment = plan::json(&current.replicas, &current.log_dirs(cluster).await?).map_err(Failure::failed)?;
+    let log_dirs = current.log_dirs(cluster).await?;
+    let assignment = plan::json(&current.replicas, &log_dirs).map_err(Failure::failed)?;
     writeln!(out, "Current partition replica assignment\n\n{assignment}\n")?;
     writeln!(out, "Save this to use as the --reassignment-json-file option during rollback")?;
+
     let targets = plan.replicas();
+    // The throttles come first. Otherwise the moves would start at full speed.
     if args.throttle().or(args.log_dirs_throttle()).is_some() {
         writeln!(out, "{MUST_VERIFY}")?;
     }
@@ -52,6 +57,7 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     if let Some(bytes) = args.log_dirs_throttle() {
         throttle_log_dirs(cluster, plan, bytes, out).await?;
     }
+
     let outcome = reassign(cluster, &targets, !args.disallow_replication_factor_change).await?;
     print_result(&outcome, out)?;
     if plan.log_dirs.is_empty() {
@@ -73,16 +79,14 @@ async fn reassign(
 }
 
 fn print_result(outcome: &ByPartition<()>, out: &mut impl Write) -> Result<(), Failure> {
-    match failures(outcome) {
-        failures if !failures.is_empty() => {
-            fail(out, &format!("Error reassigning partition(s):\n{}", failures.join("\n")))
-        }
-        _ => {
-            let count = outcome.len();
-            let names = joined(outcome.keys().map(named), ",");
-            Ok(writeln!(out, "Successfully started partition reassignment{} for {names}", plural(count))?)
-        }
+    let failures = failures(outcome);
+    if !failures.is_empty() {
+        return fail(out, &format!("Error reassigning partition(s):\n{}", failures.join("\n")));
     }
+
+    let count = outcome.len();
+    let names = joined(outcome.keys().map(named), ",");
+    Ok(writeln!(out, "Successfully started partition reassignment{} for {names}", plural(count))?)
 }
 
 /// Returns a line for each partition with an error.
@@ -155,6 +159,7 @@ pub async fn move_replicas(
                 }
             }
         }
+
         if pending.is_empty() {
             return Ok(());
         }

@@ -75,6 +75,7 @@ pub fn place(
             candidates.len()
         ));
     }
+
     let mut racks = Racks::new(candidates, random);
     Ok((0..partitions).map(|_| racks.next(replicas)).collect())
 }
@@ -85,6 +86,7 @@ impl<R: FnMut(usize) -> usize> Racks<R> {
         for candidate in candidates {
             by_name.entry(&candidate.rack).or_default().push(candidate.id);
         }
+
         let mut rack = |mut brokers: Vec<i32>| {
             brokers.sort_unstable();
             Rack { start: random(brokers.len()), brokers, used: 0, round: 0 }
@@ -99,6 +101,7 @@ impl<R: FnMut(usize) -> usize> Racks<R> {
         if self.round > 0 && self.round.is_multiple_of(self.brokers) {
             self.shuffle();
         }
+
         let count = self.racks.len();
         let first = self.first % self.racks.len();
         let leader = self.racks[first].next(self.round);
@@ -110,6 +113,7 @@ impl<R: FnMut(usize) -> usize> Racks<R> {
             }
             brokers.extend(self.racks[(first + turn) % count].next(self.round));
         }
+
         self.round += 1;
         self.first = first + 1;
         brokers

@@ -11,6 +11,7 @@ pub fn ongoing(reassignments: &BTreeMap<TopicPartition, PartitionReassignment>) 
     if reassignments.is_empty() {
         return vec!["No partition reassignments found.".to_owned()];
     }
+
     let some = |label: &str, brokers: &[i32]| match brokers {
         [] => String::new(),
         _ => format!(" {label}: {}.", joined(brokers, ",")),

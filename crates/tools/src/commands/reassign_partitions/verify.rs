@@ -21,10 +21,12 @@ pub async fn run(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl Writ
     let ongoing = cluster.partition_reassignments(None).await.map_err(exception)?;
     let current = Current::of_partitions(cluster, &plan.topic_partitions()).await?;
     write_lines(out, &progress::of_partitions(&plan.replicas(), &ongoing, &current.replicas))?;
+
     let replicas: BTreeSet<Replica> = plan.log_dirs.keys().cloned().collect();
     let found = cluster.replica_log_dirs(&replicas).await.map_err(exception)?;
     let lines = progress::of_replicas(&plan.log_dirs, &found);
     writeln!(out, "{}", lines.join("\n"))?;
+
     if args.preserve_throttles || !ongoing.is_empty() || !found.values().all(progress::is_settled) {
         return Ok(());
     }
@@ -42,6 +44,7 @@ pub async fn cancel(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl W
     } else {
         cancel_reassignments(cluster, ongoing.into_keys().collect(), out).await?;
     }
+
     let original = original_log_dirs(cluster, plan).await?;
     if original.is_empty() {
         // Kafka's tool prints no line break here.
@@ -49,6 +52,7 @@ pub async fn cancel(args: &ReassignPartitionsArgs, plan: &Plan, out: &mut impl W
     } else {
         move_replicas(cluster, original, args.timeout(), out).await?;
     }
+
     if args.preserve_throttles {
         return Ok(());
     }
@@ -68,6 +72,7 @@ async fn cancel_reassignments(
         let lines = failures.join("\n");
         return fail(out, &format!("Error cancelling partition reassignment{s} for:\n{lines}"));
     }
+
     let s = plural(partitions.len());
     let names = joined(partitions.iter().map(named), ",");
     Ok(writeln!(out, "Successfully cancelled partition reassignment{s} for: {names}")?)
@@ -79,6 +84,7 @@ async fn original_log_dirs(cluster: &mut Cluster, plan: &Plan) -> Result<BTreeMa
     if replicas.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     cluster.metadata(Some(&[]), false).await.map_err(exception)?;
     let found = cluster.replica_log_dirs(&replicas).await.map_err(exception)?;
     let moving = found.into_iter().filter(|(_, found)| found.future.is_some());
@@ -94,6 +100,7 @@ async fn clear_throttles(cluster: &mut Cluster, plan: &Plan, out: &mut impl Writ
     for id in brokers {
         delete(cluster, ConfigResourceType::Broker, id.to_string(), &throttle::BROKER_CONFIGS).await?;
     }
+
     let topics: BTreeSet<String> = plan.topic_partitions().into_iter().map(|(topic, _)| topic).collect();
     let mut topics: Vec<String> = topics.into_iter().collect();
     sort_as_java_map(&mut topics, DEFAULT_CAPACITY, |topic| name_hash(topic));

@@ -107,7 +107,7 @@ impl ShareGroupsArgs {
                 FromGroup::parse(&self.reset, &Distances::default(), &self.topic).map(Action::Reset)
             }
             [false, false, false, true, false] => {
-                let topics = (!self.all_topics).then_some(&self.topic[..]);
+                let topics = if self.all_topics { None } else { Some(&self.topic[..]) };
                 self.reset.parse(&Distances::default(), topics, now_ms).map(Action::Reset)
             }
             [false, false, false, false, true] => Ok(Action::DeleteOffsets),
@@ -118,10 +118,12 @@ impl ShareGroupsArgs {
     }
 
     fn view(&self) -> View {
-        match (self.members, &self.state) {
-            (true, _) => View::Members,
-            (_, Some(_)) => View::State,
-            _ => View::Offsets,
+        if self.members {
+            View::Members
+        } else if self.state.is_some() {
+            View::State
+        } else {
+            View::Offsets
         }
     }
 
@@ -135,6 +137,7 @@ impl ShareGroupsArgs {
             ("verbose", self.verbose && !self.describe),
         ])?;
         self.general.check()?;
+
         if self.describe {
             self.check_describe()?;
         }
@@ -148,6 +151,7 @@ impl ShareGroupsArgs {
         if self.reset_offsets {
             self.check_reset()?;
         }
+
         flags::check_apart(("group", has_group), &[("all-groups", self.all_groups), ("list", self.list)])?;
         flags::check_apart(("topic", has_topic), &[("list", self.list), ("describe", self.describe)])
     }
@@ -168,6 +172,7 @@ impl ShareGroupsArgs {
         }
         self.reset.check_either()?;
         reject(self.group.is_empty(), "Option [reset-offsets] takes the option: [group]")?;
+
         let has_file = self.reset.positions.from_file.is_some();
         let scopes = [("topic", !self.topic.is_empty()), ("all-topics", self.all_topics), ("from-file", has_file)];
         reject(
@@ -175,6 +180,7 @@ impl ShareGroupsArgs {
             "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]",
         )?;
         flags::check_exclusive(&scopes)?;
+
         let distances = Distances::default();
         let scenarios = self.reset.with(&distances);
         reject(

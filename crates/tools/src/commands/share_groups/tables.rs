@@ -15,6 +15,7 @@ pub fn offsets(group: &str, offsets: &Offsets, verbose: bool) -> Vec<String> {
     if offsets.is_empty() {
         return vec![format!("Share group '{group}' has no offset information.")];
     }
+
     let columns = [
         Column::growing("GROUP", DEFAULT_WIDTH),
         Column::growing("TOPIC", DEFAULT_WIDTH),
@@ -47,6 +48,7 @@ pub fn members(group: &DescribedGroup, verbose: bool) -> Vec<String> {
     if group.members.is_empty() {
         return Vec::new();
     }
+
     let columns = [
         Column::growing("GROUP", DEFAULT_WIDTH),
         Column::growing("CONSUMER-ID", DEFAULT_WIDTH),

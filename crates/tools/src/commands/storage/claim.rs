@@ -30,6 +30,7 @@ pub struct ClaimArgs {
 pub fn run(args: &ClaimArgs, out: &mut impl Write) -> Result<(), Failure> {
     let request = RestoreTierRequest { claims_store: true, validate_only: !args.execute, ..Default::default() };
     let response = block_on(async { Ok(send(&connect(&args.brokers).await?, &request).await?) })?;
+
     let url = response.url;
     let text = match (response.was_barred, args.execute) {
         (was_barred, executed) if args.form.output == Output::Json => {

@@ -94,6 +94,7 @@ pub fn run(host: &Host, args: &DownloadArgs, out: &mut impl Write) -> Result<(),
         (None, None) => return block_on(check::run(&args.brokers, args.form, out)),
     };
     let config = with_overrides(properties, &args.overrides)?;
+
     let mut table = Table::new(&["Topic", "Partition", "StartOffset", "DownloadedBytes"]);
     block_on(async {
         let download = Download::open(host, &config)?;
@@ -102,16 +103,21 @@ pub fn run(host: &Host, args: &DownloadArgs, out: &mut impl Write) -> Result<(),
         }
         Ok(())
     })?;
+
     write!(out, "{}", table.show(args.form.output))?;
     Ok(args.form.remark("Start this broker. After the last broker, run `yeoul storage download --check`.")?)
 }
 
 fn with_overrides(mut properties: Properties, pairs: &[String]) -> Result<BrokerConfig, Failure> {
-    pairs.iter().try_for_each(|pair| properties.set_pair(pair)).map_err(Failure::failed)?;
+    for pair in pairs {
+        properties.set_pair(pair).map_err(Failure::failed)?;
+    }
     let log_dirs = config_of(&properties)?.node.log_dirs;
+
     // As in `yeoul server`, a single node needs no setting for its default store, and only the URL for another one.
     let default = log_dirs.iter().map(|dir| dir.join(Tier::DEFAULT_FOLDER)).find(|folder| folder.exists());
-    if let Some(url) = properties.get(Tier::URL).map(str::to_owned).or(default.map(|it| it.display().to_string())) {
+    let url = properties.get(Tier::URL).map(str::to_owned).or(default.map(|it| it.display().to_string()));
+    if let Some(url) = url {
         properties.set(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "true");
         properties.set(Tier::URL, url);
     }
@@ -122,7 +128,8 @@ fn with_overrides(mut properties: Properties, pairs: &[String]) -> Result<Broker
 fn inspect<T>(host: &Host, path: &Path, read: impl FnOnce(&LogDir) -> T) -> Result<T, Failure> {
     let (log_dir, _) = LogDir::open(host.clone(), path, LogDirOptions::default()).map_err(Failure::failed)?;
     let found = read(&log_dir);
-    log_dir.close().map(|()| found).map_err(Failure::failed)
+    log_dir.close().map_err(Failure::failed)?;
+    Ok(found)
 }
 
 impl<'a> Download<'a> {
@@ -132,9 +139,11 @@ impl<'a> Download<'a> {
         let found =
             loaded.map_err(Failure::failed)?.directories.into_iter().find(|it| it.path == node.metadata_log_dir);
         let directory = found.ok_or_else(|| Failure::failed("the directory of the metadata log is unreadable"))?;
+
         let settings = QuorumSettings::of(config, directory.directory_id);
         let read = |log_dir: &LogDir| Survivor::load(host.clone(), log_dir, settings).map(|it| it.image().clone());
         let image = inspect(host, &directory.path, read)?.map_err(Failure::failed)?;
+
         let no_url = || Failure::failed("this node has no tier. Add --override rsm.config.url=URL");
         let store = store::open_read_only(config.tier.url.as_deref().ok_or_else(no_url)?, &config.tier.options)?;
         Ok(Download { host, store, cluster_id: directory.cluster_id, image, bytes: Cell::new(0) })
@@ -143,9 +152,11 @@ impl<'a> Download<'a> {
     async fn fill(&self, path: &Path, table: &mut Table) -> Result<(), Failure> {
         let replicas = inspect(self.host, path, |log_dir| self.replicas(log_dir))?;
         let _lock = storage::lock(self.host, path).map_err(Failure::failed)?;
-        for replica in replicas.iter() {
+        // Check all replicas before any is changed.
+        for replica in &replicas {
             self.check(replica)?;
         }
+
         for replica in &replicas {
             let TopicIdPartition { topic, partition, .. } = &replica.id;
             if replica.offsets.start > replica.pointer.start && replica.pointer.start < replica.pointer.end {
@@ -158,8 +169,12 @@ impl<'a> Download<'a> {
     }
 
     fn replicas(&self, log_dir: &LogDir) -> Vec<Replica> {
-        let logs = log_dir.logs().into_iter().filter(|_| !log_dir.is_of_witness());
-        let replicas = logs.filter_map(|log| {
+        let logs = log_dir.logs();
+        if log_dir.is_of_witness() {
+            return Vec::new();
+        }
+
+        let replicas = logs.into_iter().filter_map(|log| {
             let id = log.id().clone();
             let tiers = &self.image.tiers;
             let folder = Folder::new(&self.cluster_id, id.topic_id, tiers.generation(id.topic_id)?, id.partition);
@@ -167,6 +182,7 @@ impl<'a> Download<'a> {
             let epoch = log.epochs().iter().rfind(|it| it.start_offset < pointer.end).map(|it| it.epoch);
             Some(Replica { id, folder, pointer, offsets: log.local_log_start_offset()..log.log_end_offset(), epoch })
         });
+
         let mut replicas: Vec<_> = replicas.collect();
         replicas.sort_by_key(|it| (it.id.topic.clone(), it.id.partition));
         replicas
@@ -180,8 +196,10 @@ impl<'a> Download<'a> {
                  `yeoul storage download --check` then prints the commands that stop the uploads"
             )));
         }
+
         let meets_tier = (offsets.start..=offsets.end).contains(&pointer.end);
-        if pointer.start < pointer.end && !(meets_tier && epoch.is_none_or(|epoch| epoch == pointer.last_epoch)) {
+        let has_same_epoch = epoch.is_none_or(|epoch| epoch == pointer.last_epoch);
+        if pointer.start < pointer.end && !(meets_tier && has_same_epoch) {
             return Err(Failure::Failed(format!(
                 "the log of {topic}-{partition} does not continue its tier. Start the broker, wait until it is in sync, and try again"
             )));
@@ -198,6 +216,7 @@ impl<'a> Download<'a> {
         let erased = erased_records(&self.image, id.topic_id, id.partition);
         let begun = History::begin(Arc::clone(&self.host.disk), path, id, offsets.clone());
         let (mut history, end) = begun.map_err(Failure::failed)?;
+
         for object in tier::objects_from(&manifest, pointer.start).iter().filter(|it| it.base_offset < end) {
             let index: TierIndex = load(&*self.store, &folder.index_key(object)).await?;
             history.roll(object.base_offset).map_err(Failure::failed)?;
@@ -210,6 +229,7 @@ impl<'a> Download<'a> {
                 }
             }
         }
+
         history.finish(pointer.start).map_err(Failure::failed)
     }
 }

@@ -69,19 +69,23 @@ const SECOND_QUORUM: &str = "warning: with --standalone, this node starts a quor
 pub fn run(host: &Host, args: &FormatArgs, out: &mut impl Write) -> Result<(), Failure> {
     let config = read_config(&args.file.config)?;
     let formatting = formatting(args, &config, &*host.random)?;
+
     let mut work = Work::new("formatting log directories");
     let done = work.busy_step(|| quorum::format(host, &formatting, args.ignore_formatted));
     let done = done.map_err(|error| {
+        if !is_formatted(&error) {
+            return Failure::failed(error);
+        }
+
         let file = args.file.config.display();
-        let hint = if is_formatted(&error) {
-            let in_cluster = "\nhint: to join a cluster with another ID, delete the log directories and their records, and format again";
-            let other = if config.node.voters.len() > 1 || !config.node.roles.controller { in_cluster } else { "" };
-            format!("\nhint: the log directories are already formatted. Start the broker: yeoul server {file}{other}")
-        } else {
-            String::new()
-        };
+        let in_cluster =
+            "\nhint: to join a cluster with another ID, delete the log directories and their records, and format again";
+        let other = if config.node.voters.len() > 1 || !config.node.roles.controller { in_cluster } else { "" };
+        let hint =
+            format!("\nhint: the log directories are already formatted. Start the broker: yeoul server {file}{other}");
         Failure::failed(format_args!("{error}{hint}"))
     })?;
+
     for line in lines(&done) {
         writeln!(out, "{line}")?;
     }
@@ -104,6 +108,7 @@ fn formatting(args: &FormatArgs, config: &BrokerConfig, random: &dyn Random) -> 
     if !args.add_scram.is_empty() && version < FIRST_WITH_SCRAM {
         return Err(Failure::failed("SCRAM is only supported in metadata.version 3.5-IV2 or later."));
     }
+
     Ok(Formatting {
         metadata_version,
         features,
@@ -143,6 +148,7 @@ fn voters(args: &FormatArgs, config: &BrokerConfig) -> Result<VoterSet, Failure>
     if args.standalone && !config.node.roles.controller {
         return Err(Failure::failed("You can only use --standalone on a controller."));
     }
+
     let has_flag = args.standalone || args.no_initial_controllers || args.initial_controllers.is_some();
     if config.node.roles.controller && !has_voters && !has_flag {
         return Err(Failure::failed(
@@ -150,6 +156,7 @@ fn voters(args: &FormatArgs, config: &BrokerConfig) -> Result<VoterSet, Failure>
              --standalone, --initial-controllers, or --no-initial-controllers.",
         ));
     }
+
     Ok(match &args.initial_controllers {
         Some(text) => VoterSet::Initial(parse_voters(text, &listener_name(config))?),
         None if args.standalone => VoterSet::Standalone(endpoints(config)),
@@ -180,6 +187,7 @@ fn lines(done: &Formatted) -> Vec<String> {
     if done.formatted.is_empty() {
         return vec!["All of the log directories are already formatted.".to_owned()];
     }
+
     let version = done.records.iter().find_map(metadata_level).unwrap_or(0);
     let name = MetadataVersion(version).name().unwrap_or_default();
     let record = |record| format!("ApiMessageAndVersion({} at version 0)", to_java_string(record));
@@ -188,6 +196,7 @@ fn lines(done: &Formatted) -> Vec<String> {
         "Bootstrap metadata: BootstrapMetadata(records=[{}], metadataVersionLevel={version}, source=format command)",
         records.join(", ")
     );
+
     let mut directories: Vec<_> =
         done.formatted.iter().map(|directory| (directory.path.display().to_string(), directory.kind)).collect();
     sort_as_java_map(&mut directories, DEFAULT_CAPACITY, |(path, _)| name_hash(path));

@@ -38,15 +38,13 @@ pub fn run(host: &Host, config: &BrokerConfig, output: Output, out: &mut impl Wr
         .collect();
     let unrecovered: Vec<&Path> =
         found.iter().map(|(path, _)| path.as_path()).filter(|path| needs_recovery(host, path)).collect();
+
     let (report, problems) = report(&found);
     match output {
         Output::Text => write!(out, "{report}{}", recovery_advice(&unrecovered))?,
         Output::Json => write!(out, "{}", table(&found, &unrecovered).show(output))?,
     }
-    match problems {
-        0 => Ok(()),
-        _ => Err(Failure::Reported),
-    }
+    if problems > 0 { Err(Failure::Reported) } else { Ok(()) }
 }
 
 fn look(host: &Host, path: &Path) -> DirectoryState {
@@ -82,6 +80,7 @@ fn report(found: &[(PathBuf, DirectoryState)]) -> (String, usize) {
     let properties: Vec<&MetaProperties> = found.iter().filter_map(|(_, found)| formatted(found)).collect();
     let mut problems: Vec<String> = found.iter().filter_map(|(path, found)| problem(path, found)).collect();
     problems.extend(mismatches(&properties));
+
     let mut text = section("Found log directory:", "Found log directories:", &there);
     if let Some(first) = properties.first() {
         text.push_str(&format!("Found metadata: {}\n\n", metadata(first)));
@@ -133,10 +132,12 @@ fn mismatches(all: &[&MetaProperties]) -> Vec<String> {
     let Some((first, others)) = all.split_first() else { return Vec::new() };
     let mismatch = |other: &&MetaProperties| {
         let of = |kind| format!("Mismatched {kind} IDs between storage directories.");
-        match (first.cluster_id == other.cluster_id, first.node_id == other.node_id) {
-            (false, _) => Some(of("cluster")),
-            (_, false) => Some(of("node")),
-            _ => None,
+        if first.cluster_id != other.cluster_id {
+            Some(of("cluster"))
+        } else if first.node_id != other.node_id {
+            Some(of("node"))
+        } else {
+            None
         }
     };
     others.iter().filter_map(mismatch).collect()

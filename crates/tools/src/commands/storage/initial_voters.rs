@@ -15,10 +15,11 @@ pub fn parse_voters(text: &str, listener: &str) -> Result<Vec<InitialVoter>, Fai
         }
         voters.push(voter);
     }
-    match voters.is_empty() {
-        true => Err(Failure::failed("No voters given.")),
-        false => Ok(voters),
+
+    if voters.is_empty() {
+        return Err(Failure::failed("No voters given."));
     }
+    Ok(voters)
 }
 
 fn parse_voter(text: &str, listener: &str) -> Result<InitialVoter, String> {
@@ -28,10 +29,12 @@ fn parse_voter(text: &str, listener: &str) -> Result<InitialVoter, String> {
     if id < 0 {
         return Err(format!("Invalid negative node id {id} in dynamic voter string."));
     }
+
     let (host, rest) = split_host(rest)?;
     let (port, directory) = rest.split_once(':').ok_or("No colon following port could be found.")?;
     let number: i32 = port.parse().map_err(|_| unparsed("port"))?;
     let port = u16::try_from(number).map_err(|_| format!("Invalid port {number} in dynamic voter string."))?;
+
     let directory_id: Uuid = directory.parse().map_err(|_| unparsed("directory ID"))?;
     let endpoint = Endpoint { name: listener.to_owned(), host: host.to_owned(), port };
     Ok(InitialVoter { id, directory_id, endpoint })

@@ -64,6 +64,7 @@ pub fn purge(args: &PurgeArgs, out: &mut impl Write) -> Result<(), Failure> {
         let cluster = connect(&args.brokers).await?;
         let copies =
             select(list(&cluster).await?, &args.topic, args.topic_id.as_deref(), &list_command(&args.brokers))?;
+
         for (_, kept) in &copies {
             send(&cluster, &RestoreTierRequest { validate_only: !args.execute, ..purge_request(kept) }).await?;
         }
@@ -72,6 +73,7 @@ pub fn purge(args: &PurgeArgs, out: &mut impl Write) -> Result<(), Failure> {
         }
         Ok(copies)
     })?;
+
     write!(out, "{}", table(&copies, args.execute).show(args.form.output))?;
     if !args.execute {
         args.form.remark("Nothing was changed. To delete these copies for good, add --execute.")?;
@@ -90,9 +92,12 @@ fn purge_request(kept: &KeptTopic) -> RestoreTierRequest {
 
 async fn await_deletion(cluster: &Cluster, purged: &[Listed]) -> Result<(), Failure> {
     let is_purged = |(_, kept): &Listed| purged.iter().any(|(_, it)| it.new_topic_id == kept.new_topic_id);
-    let deleted = retry(cluster, async |cluster| match list(cluster).await?.iter().any(is_purged) {
-        true => Err(ClientError::Refused { code: ErrorCode::RequestTimedOut, message: None }),
-        false => Ok(()),
+    let deleted = retry(cluster, async |cluster| {
+        // `retry` repeats the request after this error.
+        if list(cluster).await?.iter().any(is_purged) {
+            return Err(ClientError::Refused { code: ErrorCode::RequestTimedOut, message: None });
+        }
+        Ok(())
     });
     deleted.await.map_err(|error| {
         Failure::Failed(format!(
@@ -106,6 +111,7 @@ async fn await_deletion(cluster: &Cluster, purged: &[Listed]) -> Result<(), Fail
 pub(super) async fn list(cluster: &Cluster) -> Result<Vec<Listed>, ClientError> {
     let response = send(cluster, &RestoreTierRequest { lists_kept: true, ..Default::default() }).await?;
     let mut copies = Vec::from_iter(response.kept.into_iter().filter_map(|it| Some((it.topic_id, it.kept?))));
+
     // A purged copy has a second entry for the folder of an unfinished restore.
     copies.sort_by_key(|(id, kept)| (kept.name.clone(), kept.deleted_ms, kept.new_topic_id, *id == kept.new_topic_id));
     copies.dedup_by_key(|(_, kept)| kept.new_topic_id);
@@ -138,10 +144,12 @@ pub(super) fn select(
 pub(super) fn table(copies: &[Listed], are_gone: bool) -> Table {
     let mut table = Table::new(&["Topic", "TopicId", "Deleted", "KeptUntil", "State", "NewTopicId"]);
     for (old_id, kept) in copies {
-        let state = match kept.is_purged {
-            _ if are_gone => "purged",
-            true => "purging",
-            false => "kept",
+        let state = if are_gone {
+            "purged"
+        } else if kept.is_purged {
+            "purging"
+        } else {
+            "kept"
         };
         let [deleted, deadline] = [kept.deleted_ms, kept.deadline_ms].map(|ms| json!(utc(ms)));
         let [old_id, new_id] = [*old_id, kept.new_topic_id].map(|id| json!(id.to_string()));

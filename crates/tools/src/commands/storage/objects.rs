@@ -80,11 +80,16 @@ pub(super) fn read_chunks(
         let start = chunk.position as u64;
         tokio::spawn(async move {
             let bytes = store.get_range(&key, start..start.saturating_add(chunk.bytes as u64)).await?;
-            tier::verify_chunk(&chunk, &bytes).map(|()| bytes).map_err(|error| Fault::damage(&key, error))
+            tier::verify_chunk(&chunk, &bytes).map_err(|error| Fault::damage(&key, error))?;
+            Ok::<_, Fault>(bytes)
         })
     });
+
     let reads = stream::iter(reads).buffered(READS_AHEAD);
-    reads.map(move |read| without(erased, key, read.map_err(|error| StoreError::Failed(error.to_string()))??))
+    reads.map(move |joined| {
+        let read = joined.map_err(|error| StoreError::Failed(error.to_string()))?;
+        without(erased, key, read?)
+    })
 }
 
 pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> ErasedRecords {

@@ -52,10 +52,12 @@ pub fn run(host: &Host, args: &RecoverArgs, out: &mut impl Write) -> Result<(), 
         Some(file) => directories(&read_config(file)?),
         None => args.log_dir.clone(),
     };
+
     // Check all directories before any is changed.
     for path in paths.iter() {
         check(path)?;
     }
+
     let mut table = Table::new(&[
         "LogDir",
         "Clean",
@@ -78,9 +80,11 @@ pub fn run(host: &Host, args: &RecoverArgs, out: &mut impl Write) -> Result<(), 
             Output::Json => table.add(row(path, &report)),
         }
     }
+
     if matches!(args.form.output, Output::Json) {
         write!(out, "{}", table.show(Output::Json))?;
     }
+
     if unopened_logs > 0 {
         let logs = counted(unopened_logs, "log");
         return Err(Failure::Failed(format!(
@@ -128,6 +132,7 @@ fn line(path: &Path, report: &RecoveryReport) -> String {
     if report.clean {
         return format!("{path}: clean, {logs}");
     }
+
     let RecoveryReport { replayed_batches, replayed_bytes, truncated_bytes, took, .. } = report;
     let batches = if *replayed_batches == 1 { "batch" } else { "batches" };
     let saved: Vec<String> =

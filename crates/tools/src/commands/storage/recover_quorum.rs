@@ -57,31 +57,34 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
     if args.execute && !config.node.roles.controller {
         return Err(Failure::failed(NO_CONTROLLER));
     }
+
     let survivor = Work::new("reading the metadata log").busy_step(|| recover(host, &config, args.execute))?;
     let id = config.node.id;
     let topics = survivor.image().topics.len();
     let has_store = survivor.image().tiers.id().is_some();
     let Survivor { last_epoch, end_offset, voters, new_epoch, .. } = survivor;
+
     if args.form.output == Output::Json {
         let mut table = Table::new(&["NodeId", "LastEpoch", "EndOffset", "Voters", "Topics", "Executed"]);
         table.add([json!(id), json!(last_epoch), json!(end_offset), json!(voters), json!(topics), json!(args.execute)]);
         return Ok(write!(out, "{}", table.show(Output::Json))?);
     }
+
     writeln!(
         out,
         "Metadata log of node {id}: last epoch {last_epoch}, end offset {end_offset}, voters {voters:?}, topics: {topics}"
     )?;
-    match args.execute {
-        true => writeln!(
-            out,
-            "Node {id} is now the only voter of a dynamic quorum, in epoch {new_epoch}.\n\
-             Start it and the brokers. Then start each other controller with `yeoul server --replace`."
-        )?,
-        false => {
-            writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n\n{STEPS}")?
-        }
+    if !args.execute {
+        writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n\n{STEPS}")?;
+        return Ok(());
     }
-    if args.execute && has_store {
+
+    writeln!(
+        out,
+        "Node {id} is now the only voter of a dynamic quorum, in epoch {new_epoch}.\n\
+         Start it and the brokers. Then start each other controller with `yeoul server --replace`."
+    )?;
+    if has_store {
         writeln!(out, "{CLAIM}")?;
     }
     Ok(())
@@ -93,6 +96,7 @@ fn recover(host: &Host, config: &BrokerConfig, executes: bool) -> Result<Survivo
     let loaded = quorum::load_directories(host, &[], path, node_id).map_err(Failure::failed)?;
     let directory_id = loaded.directories.first().map(|directory| directory.directory_id).unwrap_or_default();
     let (log_dir, _) = LogDir::open(host.clone(), path, LogDirOptions::default()).map_err(Failure::failed)?;
+
     let recovered =
         Survivor::load(host.clone(), &log_dir, QuorumSettings::of(config, directory_id)).and_then(|survivor| {
             if executes {
@@ -100,6 +104,9 @@ fn recover(host: &Host, config: &BrokerConfig, executes: bool) -> Result<Survivo
             }
             Ok(survivor)
         });
+    // Close the directory after a failed recovery too, but report the recovery's error first.
     let closed = log_dir.close().map_err(Failure::failed);
-    recovered.map_err(Failure::failed).and_then(|survivor| closed.map(|()| survivor))
+    let survivor = recovered.map_err(Failure::failed)?;
+    closed?;
+    Ok(survivor)
 }

@@ -36,11 +36,13 @@ impl Credential {
         let Some(mechanism) = ScramMechanism::from_name(mechanism.trim()) else {
             return failed(format!("The add-scram mechanism {mechanism} is not supported."));
         };
+
         let mut parts = Parts::parse(rest.trim())?;
         let Some(name) = parts.take("name") else { return failed("You must supply 'name' to add-scram") };
         let salt = parts.take("salt").map(|text| decode("salt", &text)).transpose()?;
         let iterations = parts.take("iterations");
         let iterations = iterations.map_or(Ok(ITERATIONS_MIN), |text| parse_iterations(mechanism, &text))?;
+
         let salted = parts.take("saltedpassword");
         let secret = match (parts.take("password"), salted) {
             (Some(password), _) if password.is_empty() => return failed("The password must not be empty."),
@@ -53,6 +55,7 @@ impl Credential {
                 return failed("You must supply one of 'password' or 'saltedpassword' to add-scram");
             }
         };
+
         parts.check_empty()?;
         Ok(Credential { mechanism, name, iterations, salt, secret })
     }
@@ -65,6 +68,7 @@ impl Credential {
             Secret::Password(password) => self.mechanism.salted_password(password.as_bytes(), &salt, rounds),
             Secret::Salted(salted) => salted,
         };
+
         UserScramCredentialRecord {
             name: self.name,
             mechanism: self.mechanism.code(),
@@ -111,6 +115,7 @@ impl Parts {
         let Some(inner) = inner.strip_suffix(']') else {
             return failed("Expected configuration string to end with ]");
         };
+
         let mut parts = Parts(Vec::new());
         for entry in inner.split(',') {
             let Some((key, value)) = entry.split_once('=') else {
@@ -129,10 +134,10 @@ impl Parts {
 
     fn check_empty(self) -> Result<(), Failure> {
         let keys: Vec<String> = self.0.into_iter().map(|(key, _)| key).collect();
-        match keys.is_empty() {
-            true => Ok(()),
-            false => failed(format!("Unknown SCRAM configurations: {}", keys.join(", "))),
+        if keys.is_empty() {
+            return Ok(());
         }
+        failed(format!("Unknown SCRAM configurations: {}", keys.join(", ")))
     }
 }
 

@@ -15,12 +15,18 @@ pub fn announcements(inputs: &[String], intermediates: &[String], existing: &[St
     } else if inputs.is_empty() {
         lines.push("No input or intermediate topics specified. Skipping seek.".to_owned());
     }
+
     for (title, topics) in [("Reset-offsets for input", inputs), ("Seek-to-end for intermediate", intermediates)] {
-        lines.extend((!topics.is_empty()).then(|| format!("{title} topics [{}]", topics.join(", "))));
+        if !topics.is_empty() {
+            lines.push(format!("{title} topics [{}]", topics.join(", ")));
+        }
     }
+
     for (kind, label, topics) in [("input", "Topic: ", inputs), ("intermediate", "Topic:", intermediates)] {
         let mut missing = topics.iter().filter(|topic| !existing.contains(topic)).peekable();
-        lines.extend(missing.peek().map(|_| format!("Following {kind} topics are not found, skipping them")));
+        if missing.peek().is_some() {
+            lines.push(format!("Following {kind} topics are not found, skipping them"));
+        }
         lines.extend(missing.map(|topic| format!("{label}{topic}")));
     }
     lines
@@ -39,6 +45,7 @@ pub fn wanted(
         Goal::AllPartitions(scenario) => return Ok(partitions.into_iter().map(|it| (it, *scenario)).collect()),
         Goal::File(file) => file.of_group(group, true).unwrap_or_default().iter().cloned().collect(),
     };
+
     let from_file = |partition: TopicPartition| match lines.remove(&partition) {
         Some(offset) => Ok((partition, Scenario::ToOffset(offset))),
         None => {
@@ -46,6 +53,7 @@ pub fn wanted(
         }
     };
     let wanted = partitions.into_iter().map(from_file).collect::<Result<_, _>>()?;
+
     match lines.into_keys().next() {
         Some((topic, partition)) => {
             Err(format!("The partition {topic}-{partition} of --from-file is not in --input-topics."))
@@ -70,6 +78,7 @@ pub fn determine(
         warnings.push((partition_hash(&partition.0, partition.1), warning));
         offsets.push((partition, offset));
     }
+
     // For these rules, Kafka's tool checks the offsets in a map of another size.
     let is_resized = matches!(goal, Goal::AllPartitions(Scenario::ToOffset(_) | Scenario::ShiftBy(_)));
     sort_as_java_map(&mut warnings, if is_resized { offsets.len() } else { DEFAULT_CAPACITY }, |(hash, _)| *hash);
@@ -98,10 +107,12 @@ fn position(
 
 /// Kafka's tool also warns about an offset that equals a limit.
 fn limit_warning(offset: i64, known: PartitionOffsets) -> Option<String> {
-    let (limit, relation) = match offset {
-        _ if offset >= known.latest => (known.latest, "higher than latest"),
-        _ if offset <= known.earliest => (known.earliest, "lower than earliest"),
-        _ => return None,
+    let (limit, relation) = if offset >= known.latest {
+        (known.latest, "higher than latest")
+    } else if offset <= known.earliest {
+        (known.earliest, "lower than earliest")
+    } else {
+        return None;
     };
     Some(format!("New offset ({offset}) is {relation} offset. Value will be set to {limit}"))
 }

@@ -107,7 +107,7 @@ impl StreamsGroupsArgs {
     /// combinations of flags with Kafka's messages.
     pub fn action(&self, now_ms: i64) -> Result<Action, Failure> {
         self.check()?;
-        let topics = (!self.all_input_topics).then_some(&self.input_topic[..]);
+        let topics = if self.all_input_topics { None } else { Some(&self.input_topic[..]) };
         match [self.list, self.describe, self.delete, self.reset_offsets, self.delete_offsets] {
             [true, false, false, false, false] => {
                 listing::check_states(self.state.as_deref(), GroupKind::Streams.states()).map_err(Failure::Usage)?;
@@ -128,11 +128,14 @@ impl StreamsGroupsArgs {
     }
 
     fn view(&self) -> View {
-        match (self.topology, self.members, &self.state) {
-            (true, ..) => View::Topology,
-            (_, true, _) => View::Members,
-            (.., Some(_)) => View::State,
-            _ => View::Offsets,
+        if self.topology {
+            View::Topology
+        } else if self.members {
+            View::Members
+        } else if self.state.is_some() {
+            View::State
+        } else {
+            View::Offsets
         }
     }
 
@@ -151,6 +154,7 @@ impl StreamsGroupsArgs {
         self.general.check()?;
         self.check_actions()?;
         self.check_internal_topics()?;
+
         let has_mode = self.reset.dry_run || self.reset.execute;
         reject(has_mode && !self.reset_offsets, "Only Option [reset-offsets] accepts [execute] or [dry-run]")?;
         flags::check_apart(("group", !self.group.is_empty()), &[("all-groups", self.all_groups), ("list", self.list)])?;
@@ -209,6 +213,7 @@ impl StreamsGroupsArgs {
                 "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
             );
         }
+
         reject(
             !self.reset_offsets && !self.delete,
             "Option [delete-all-internal-topics] takes one of these options: [delete], [reset-offsets]",

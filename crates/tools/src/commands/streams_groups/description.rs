@@ -19,7 +19,11 @@ const SINK: i8 = 3;
 /// Kafka's message if the response has no description.
 pub fn text(group: &DescribedGroup) -> Result<String, String> {
     let id = &group.group_id;
-    group.topology_description.as_ref().map(topology).ok_or_else(|| match group.topology_description_status {
+    if let Some(description) = &group.topology_description {
+        return Ok(topology(description));
+    }
+
+    Err(match group.topology_description_status {
         NOT_STORED => format!("No topology description is stored for streams group '{id}'."),
         FETCH_FAILED => format!(
             "The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."

@@ -176,6 +176,10 @@ pub fn state_json(group: &DescribedGroup, coordinator: &Coordinator, rebalance: 
 
 /// Formats the results for the deleted groups that had internal topics.
 pub fn deleted_topics(results: &[GroupResult]) -> Vec<String> {
+    if results.is_empty() {
+        return Vec::new();
+    }
+
     let failure = |(id, error): &GroupResult| {
         Some(format!("* Internal topics of the streams group '{id}' could not be deleted due to: {}", error.as_ref()?))
     };
@@ -183,9 +187,9 @@ pub fn deleted_topics(results: &[GroupResult]) -> Vec<String> {
     if !failures.is_empty() {
         return [vec!["Deletion of some associated internal topics failed:".to_owned()], failures].concat();
     }
+
     let ids = results.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>().join("', '");
-    let success = format!("Deletion of associated internal topics of the streams groups ('{ids}') was successful.");
-    if results.is_empty() { Vec::new() } else { vec![success] }
+    vec![format!("Deletion of associated internal topics of the streams groups ('{ids}') was successful.")]
 }
 
 #[cfg(test)]

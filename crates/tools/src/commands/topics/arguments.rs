@@ -149,6 +149,7 @@ impl TopicsArgs {
         if !self.delete_config.is_empty() {
             say(format_args!("{DELETE_CONFIG_WARNING}"));
         }
+
         let [action] = self.actions()[..] else { return usage(ONE_ACTION) };
         if self.brokers.bootstrap_server.is_empty() {
             return usage("--bootstrap-server must be specified");
@@ -165,6 +166,7 @@ impl TopicsArgs {
         if action == "alter" && self.partitions.is_none() {
             return usage("Missing required argument \"[partitions]\"");
         }
+
         match self.first_conflict(action) {
             Some((option, other)) => usage(&format!("Option \"[{option}]\" can't be used with option \"[{other}]\"")),
             None => Ok(()),
@@ -199,6 +201,7 @@ impl TopicsArgs {
             ("if-not-exists", self.if_not_exists, &["create"]),
             ("exclude-internal", self.exclude_internal, &["list", "describe"]),
         ];
+
         let conflict = allowed.iter().find(|(_, is_set, actions)| *is_set && !actions.contains(&action));
         let conflict = conflict.map(|(option, ..)| (*option, action));
         conflict.or_else(|| self.conflict_of_numbers()).or_else(|| self.conflict_of_selections())
@@ -217,11 +220,15 @@ impl TopicsArgs {
     }
 
     fn conflict_of_numbers(&self) -> Option<(&'static str, &'static str)> {
-        let list = "replica-assignment";
-        let with_partitions = self.create && self.partitions.is_some();
-        let other = if with_partitions { "partitions" } else { "replication-factor" };
-        let is_conflict = with_partitions || self.replication_factor.is_some();
-        (self.replica_assignment.is_some() && is_conflict).then_some((list, other))
+        if self.replica_assignment.is_none() {
+            None
+        } else if self.create && self.partitions.is_some() {
+            Some(("replica-assignment", "partitions"))
+        } else if self.replication_factor.is_some() {
+            Some(("replica-assignment", "replication-factor"))
+        } else {
+            None
+        }
     }
 
     /// Returns the requested action, or an error that Kafka's tool reports before it connects to the cluster.
@@ -243,15 +250,14 @@ impl TopicsArgs {
         if self.partitions.is_some_and(|count| count < 1) {
             return Err(failed("The partitions must be greater than 0"));
         }
-        let replicas = |count| i16::try_from(count).ok().filter(|count| *count >= 1);
-        let replication_factor = match self.replication_factor {
-            Some(count) => Some(
-                replicas(count)
-                    .ok_or_else(|| failed("The replication factor must be between 1 and 32767 inclusive"))?,
-            ),
-            None => None,
+
+        let replicas = |count| {
+            let count = i16::try_from(count).ok().filter(|count| *count >= 1);
+            count.ok_or_else(|| failed("The replication factor must be between 1 and 32767 inclusive"))
         };
+        let replication_factor = self.replication_factor.map(replicas).transpose()?;
         let assignment = self.replica_assignment.as_deref().map(parse_assignment).transpose()?;
+
         Ok(Creation {
             topic: self.topic.clone().unwrap_or_default(),
             partitions: self.partitions,
@@ -268,7 +274,7 @@ impl TopicsArgs {
 
     /// Returns the ID of the topic to describe. Like Kafka's tool, it ignores the flag for other actions.
     pub fn described_id(&self) -> Option<Uuid> {
-        self.topic_id.filter(|_| self.describe)
+        if self.describe { self.topic_id } else { None }
     }
 
     /// Returns the filter of `--describe`.

@@ -53,8 +53,8 @@ impl Selection {
 
     /// Returns the partitions of the topic that pass the filters.
     fn partitions<'a>(self, topic: &'a Topic, live: &'a [i32]) -> impl Iterator<Item = &'a DescribedPartition> {
-        let partitions = topic.described.partitions.iter().filter(move |_| !self.with_overrides);
-        partitions.filter(move |partition| self.includes(topic, partition, live))
+        let partitions = if self.with_overrides { &[][..] } else { &topic.described.partitions[..] };
+        partitions.iter().filter(move |partition| self.includes(topic, partition, live))
     }
 
     fn includes(self, topic: &Topic, partition: &DescribedPartition, live: &[i32]) -> bool {
@@ -82,17 +82,19 @@ pub fn lines(topic: &Topic, selection: Selection, live: &[i32]) -> Vec<String> {
 pub fn json(topic: &Topic, selection: Selection, live: &[i32]) -> Option<Value> {
     let DescribedTopic { name, topic_id, partitions: all } = &topic.described;
     let partitions: Vec<Value> = selection.partitions(topic, live).map(partition_json).collect();
+    if !selection.has_header(topic) && partitions.is_empty() {
+        return None;
+    }
+
     let configs: Map<String, Value> = topic.configs.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
-    (selection.has_header(topic) || !partitions.is_empty()).then(|| {
-        json!({
-            "topic": name,
-            "topicId": (!topic_id.is_zero()).then(|| topic_id.to_string()),
-            "partitionCount": all.len(),
-            "replicationFactor": all.first().map_or(0, |partition| topic.replication_factor(partition)),
-            "configs": configs,
-            "partitions": (!selection.with_overrides).then_some(partitions),
-        })
-    })
+    Some(json!({
+        "topic": name,
+        "topicId": (!topic_id.is_zero()).then(|| topic_id.to_string()),
+        "partitionCount": all.len(),
+        "replicationFactor": all.first().map_or(0, |partition| topic.replication_factor(partition)),
+        "configs": configs,
+        "partitions": (!selection.with_overrides).then_some(partitions),
+    }))
 }
 
 fn partition_json(partition: &DescribedPartition) -> Value {

@@ -18,12 +18,11 @@ use crate::terminal::units::{parse_hours, span};
 
 /// Parses a duration such as `90s` or `11m`, and returns milliseconds.
 pub fn parse_delay(text: &str) -> Result<i64, String> {
-    match parse_hours(text)? {
-        hours if hours > 24.0 => {
-            Err("the limit is 24h, because no group reads the new partitions during the delay".to_owned())
-        }
-        hours => Ok((hours * 3_600_000.0).round() as i64),
+    let hours = parse_hours(text)?;
+    if hours > 24.0 {
+        return Err("the limit is 24h, because no group reads the new partitions during the delay".to_owned());
     }
+    Ok((hours * 3_600_000.0).round() as i64)
 }
 
 /// A growth that keeps the order of keys.
@@ -53,6 +52,7 @@ pub async fn grow(
         }
     }
     refuse_streams_inputs(cluster, topics).await?;
+
     let mut rows = Vec::new();
     for topic in topics {
         let name = &topic.name;
@@ -62,21 +62,24 @@ pub async fn grow(
                 "Topic {name} has grown, but another controller took over and did not keep the order of keys."
             )));
         }
+
         rows.push(json!({"topic": name, "oldPartitions": old, "partitions": count, "delayMs": delay_ms}));
         if output == Output::Text {
             let verb = if is_preview { "would grow" } else { "has grown" };
             writeln!(out, "Topic {name} {verb} from {old} to {count} partitions.")?;
         }
     }
-    Ok(match output {
-        Output::Json => writeln!(out, "{}", Value::from(rows)),
-        Output::Text if rows.is_empty() => Ok(()),
+
+    match output {
+        Output::Json => writeln!(out, "{}", Value::from(rows))?,
+        Output::Text if rows.is_empty() => {}
         Output::Text => writeln!(
             out,
             "Groups get the new partitions after {}, when they have read the older records of the keys that move.",
             span(delay_ms as f64 / 1000.0)
-        ),
-    }?)
+        )?,
+    }
+    Ok(())
 }
 
 /// Warns after a growth without `--keep-key-order`.
@@ -134,6 +137,7 @@ async fn streams_inputs(
         }
         _ => return Ok(Vec::new()),
     };
+
     inputs.extend(cluster.group_offsets(id).await?.into_keys().map(|(topic, _)| topic));
     Ok(inputs)
 }

@@ -80,6 +80,7 @@ pub async fn find(cluster: &mut Cluster, args: &HangingArgs) -> Result<String, F
         let timeout_ms = i64::from(args.max_transaction_timeout) * MS_A_MINUTE;
         open.extend(overdue(found, now_ms(), timeout_ms));
     }
+
     let hanging = if open.is_empty() { open } else { unknown_to_coordinators(cluster, open).await? };
     Ok(table(&hanging, now_ms()).show(args.form.output))
 }
@@ -89,10 +90,12 @@ async fn partitions(cluster: &mut Cluster, args: &HangingArgs) -> Result<Vec<Top
     if let (Some(topic), Some(partition)) = (&args.topic, args.partition) {
         return Ok(vec![(topic.clone(), partition)]);
     }
+
     let topics = match &args.topic {
         Some(topic) => vec![topic.clone()],
         None => topics(cluster).await?,
     };
+
     let mut partitions = Vec::new();
     for topics in topics.chunks(BATCH_SIZE) {
         let described = cluster.describe_topics(topics).await;
@@ -122,6 +125,7 @@ fn overdue(
     let mut found: Vec<(TopicPartition, Vec<DescribedProducer>)> = found.into_iter().collect();
     let count = found.len();
     sort_as_java_map(&mut found, count, |((topic, partition), _)| partition_hash(topic, *partition));
+
     let is_overdue = |producer: &DescribedProducer| {
         transaction_start(producer).is_some() && now_ms.saturating_sub(producer.last_timestamp) > timeout_ms
     };
@@ -145,10 +149,13 @@ async fn unknown_to_coordinators(
         .await
         .map_err(|error| failed(&format!("list transactions for {} producers", producers.len()), &error.to_string()))?;
     let listed: Vec<_> = listed.into_values().flatten().collect();
+
     let mut known = BTreeMap::new();
     for transaction in &listed {
         match cluster.describe_transaction(&transaction.transactional_id).await {
-            Ok(described) => drop(known.insert(transaction.producer_id, described.partitions)),
+            Ok(described) => {
+                known.insert(transaction.producer_id, described.partitions);
+            }
             Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {}
             Err(error) => {
                 let operation = format!("describe {} transactions", listed.len());
@@ -156,6 +163,7 @@ async fn unknown_to_coordinators(
             }
         }
     }
+
     Ok(without_known(open, &known))
 }
 

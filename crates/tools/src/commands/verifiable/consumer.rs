@@ -86,17 +86,20 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     let topics = Topics::Named(vec![plan.topic.clone()]);
     let consumer = Consumer::subscribe(cluster, plan.consumer.clone(), plan.group.clone(), topics);
     print_event("startup_complete", NoFields {})?;
+
     let close_timeout = plan.close_timeout;
     let mut reader = Reader { consumer, plan, consumed: 0 };
     let end = tokio::select! {
         end = reader.read() => end,
         code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
     };
+
     // Kafka's tool also prints this event after a regular end, but later.
     let was_interrupted = end.is_err();
     if was_interrupted {
         print_event("shutdown_requested", NoFields {})?;
     }
+
     let assigned = reader.consumer.assignment();
     if !assigned.is_empty() {
         print_event("partitions_revoked", names(&assigned))?;
@@ -104,6 +107,7 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     if let Ok(Err(error)) = timeout(close_timeout, reader.consumer.close()).await {
         tracing::warn!("the consumer could not leave its group: {error}");
     }
+
     print_event("shutdown_complete", NoFields {})?;
     if !was_interrupted {
         print_event("shutdown_requested", NoFields {})?;
@@ -131,6 +135,7 @@ impl Reader {
                     return Ok(());
                 }
             };
+
             self.drop_excess(&mut records);
             if !records.is_empty() {
                 self.consumed += records.len() as u64;
@@ -176,6 +181,7 @@ impl Reader {
         if self.plan.group.auto_commit_interval.is_some() {
             return Ok(());
         }
+
         let done = self.consumer.commit().await;
         let offsets = runs(records).into_iter().map(Offset::after).collect();
         let error = done.err().map(|error| error.to_string());

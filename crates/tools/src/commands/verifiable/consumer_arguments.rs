@@ -85,10 +85,14 @@ impl VerifiableConsumerArgs {
         settings.flag(GROUP_INSTANCE_ID, self.group_instance_id.as_ref(), None);
         let is_classic = self.group_protocol == "classic";
         settings.flag(GROUP_PROTOCOL, Some(&self.group_protocol), None);
-        settings.flag(GROUP_REMOTE_ASSIGNOR, self.group_remote_assignor.filter(|_| !is_classic), None);
-        settings.flag(PARTITION_ASSIGNMENT_STRATEGY, is_classic.then_some(self.assignment_strategy), None);
+        if is_classic {
+            settings.flag(PARTITION_ASSIGNMENT_STRATEGY, Some(self.assignment_strategy), None);
+        } else {
+            settings.flag(GROUP_REMOTE_ASSIGNOR, self.group_remote_assignor, None);
+        }
         settings.flag(ENABLE_AUTO_COMMIT, Some(self.enable_autocommit), None);
         settings.flag(AUTO_OFFSET_RESET, Some(self.reset_policy), None);
+
         let reset = reset_policy(&settings)?.unwrap_or(Start::Earliest);
         Ok(Plan {
             client: settings.client("yeoul-verifiable-consumer", DEFAULT_API_TIMEOUT_MS)?,

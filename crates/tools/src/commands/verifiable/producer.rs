@@ -97,6 +97,7 @@ pub fn run(args: VerifiableProducerArgs) -> Result<(), Failure> {
         settings.flag(ENABLE_IDEMPOTENCE, None::<bool>, Some("false"));
     }
     check_no_transactions(&settings, &args.topic)?;
+
     let client = settings.client("yeoul-verifiable-producer", MAX_BLOCK_MS)?;
     block_on(produce(args, client, producer_options(&settings)?))
 }
@@ -106,6 +107,7 @@ async fn produce(args: VerifiableProducerArgs, client: ClientOptions, options: P
     exit_on_second_signal(options.delivery_timeout.max(client.retry_for))?;
     let producer = Producer::new(connect_in_background(&args.bootstrap_server, client).await?, options);
     print_event("startup_complete", NoFields {})?;
+
     let begin = Instant::now();
     let (pending, results) = mpsc::channel(PENDING_MAX);
     let printer = tokio::spawn(print_results(args.topic.clone(), results));
@@ -116,9 +118,11 @@ async fn produce(args: VerifiableProducerArgs, client: ClientOptions, options: P
         // The output was closed.
         () = pending.closed() => Ok(()),
     };
+
     drop(pending);
     producer.close().await;
     let acked = printer.await.map_err(Failure::failed)??;
+
     print_event("shutdown_complete", NoFields {})?;
     let seconds = begin.elapsed().as_secs_f64();
     let avg_throughput = acked as f64 / seconds.max(f64::EPSILON);
@@ -145,6 +149,7 @@ async fn send(
         if let Some(after) = due(*sent, args.throughput) {
             sleep_until(begin + after).await;
         }
+
         let (key, value) = args.key_and_value(*sent);
         let record = ProducerRecord {
             topic: topic.clone(),
@@ -153,6 +158,7 @@ async fn send(
             timestamp: args.timestamp(begin.elapsed(), now_ms()),
             ..ProducerRecord::default()
         };
+
         *sent += 1;
         let receipt = producer.send(record).await;
         if pending.send(Pending { key, value, receipt }).await.is_err() {
@@ -184,7 +190,8 @@ impl VerifiableProducerArgs {
 async fn print_results(topic: String, mut pending: mpsc::Receiver<Pending>) -> Result<u64, Failure> {
     let mut acked = 0;
     while let Some(Pending { key, value, receipt }) = pending.recv().await {
-        acked += u64::from(print_result(&topic, key.as_deref(), &value, receipt.result().await)?);
+        let was_acknowledged = print_result(&topic, key.as_deref(), &value, receipt.result().await)?;
+        acked += u64::from(was_acknowledged);
     }
     Ok(acked)
 }

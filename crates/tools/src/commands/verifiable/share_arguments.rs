@@ -103,6 +103,7 @@ impl VerifiableShareConsumerArgs {
         if text.is_empty() {
             return Ok(None);
         }
+
         let pattern = AcknowledgePattern::parse(text)?;
         if self.acknowledgement_mode == AcknowledgementMode::Auto {
             return Err("--ack-pattern requires --acknowledgement-mode to be 'sync' or 'async', not 'auto'".to_owned());

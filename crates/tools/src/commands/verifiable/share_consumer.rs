@@ -85,12 +85,14 @@ async fn consume(plan: Plan) -> Result<(), Failure> {
     exit_on_second_signal(CLOSE_TIMEOUT)?;
     let cluster = connect_in_background(&plan.servers, plan.client.clone()).await?;
     print_event("startup_complete", NoFields {})?;
+
     let mut reader = Reader { plan, acknowledged: 0 };
     let mut consumer = None;
     let end = tokio::select! {
         end = reader.read(cluster, &mut consumer) => end,
         code = interrupt.exit_code() => Err(Failure::Interrupted(code)),
     };
+
     // Kafka's tool also prints this event after a regular end, but later.
     let was_interrupted = end.is_err();
     if was_interrupted {
@@ -122,6 +124,7 @@ impl Reader {
             }
             print_event("offset_reset_strategy_set", json!({"offsetResetStrategy": strategy}))?;
         }
+
         let Plan { consumer, share, topic, .. } = &self.plan;
         let consumer = joined.insert(ShareConsumer::subscribe(cluster, consumer.clone(), share, vec![topic.clone()]));
         while self.needs_more() {
@@ -147,6 +150,7 @@ impl Reader {
             }
         }
         print_event("records_consumed", Consumed { count: records.len(), partitions: by_partition(records) })?;
+
         // In this mode only a further poll accepts the records, as in Kafka's tool.
         if self.plan.mode == AcknowledgementMode::Auto && !self.needs_more() {
             return Ok(());
@@ -155,6 +159,7 @@ impl Reader {
             let kind = self.plan.pattern.as_mut().map(|pattern| pattern.next(record.partition, record.offset));
             consumer.acknowledge(record, kind.unwrap_or(AcknowledgeType::Accept));
         }
+
         match self.plan.mode {
             AcknowledgementMode::Auto => {}
             AcknowledgementMode::Async => consumer.start_commit(),
@@ -166,7 +171,9 @@ impl Reader {
     fn print_outcomes(&mut self, outcomes: Vec<AcknowledgeOutcome>) -> io::Result<()> {
         for outcome in outcomes {
             let event = acknowledged(&outcome, self.plan.pattern.is_some());
-            self.acknowledged += if event.success { event.count as u64 } else { 0 };
+            if event.success {
+                self.acknowledged += event.count as u64;
+            }
             print_event("offsets_acknowledged", event)?;
         }
         Ok(())

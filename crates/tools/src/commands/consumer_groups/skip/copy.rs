@@ -58,6 +58,7 @@ impl SaveTopic {
                 "the group reads this topic, so it would get the records again. Choose another --save-to.",
             ));
         }
+
         let (settings, missing) = match Settings::of(cluster, name).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 let partitions = skip.partitions.or(i32::try_from(ranges.len()).ok());
@@ -67,6 +68,7 @@ impl SaveTopic {
             }
             settings => (settings.map_err(|error| unfit(&error.to_string()))?, None),
         };
+
         if settings.text("cleanup.policy").contains("compact") {
             return Err(unfit(
                 "compaction would delete all but the last record of each key. Choose another --save-to.",
@@ -75,15 +77,18 @@ impl SaveTopic {
         if settings.text("retention.bytes").parse::<i64>().is_ok_and(|bytes| bytes >= 0) {
             return Err(unfit("its retention.bytes could delete them. Choose another --save-to."));
         }
+
         let retention_ms = settings.text("retention.ms").parse::<i64>().ok();
         let keeps_timestamps = settings.text("message.timestamp.type") != "LogAppendTime";
+        let timestamp_min_ms = match retention_ms {
+            Some(ms) if ms >= 0 && keeps_timestamps => Some(now_ms().saturating_sub(ms)),
+            _ => None,
+        };
         Ok(SaveTopic {
             name: name.into(),
             missing,
             message_bytes_max: settings.message_bytes_max(),
-            timestamp_min_ms: retention_ms
-                .filter(|ms| *ms >= 0 && keeps_timestamps)
-                .map(|ms| now_ms().saturating_sub(ms)),
+            timestamp_min_ms,
             alter: format!("yeoul configs{} --alter --topic {name} --add-config", general.broker_flags()),
         })
     }
@@ -99,10 +104,12 @@ impl SaveTopic {
             registered
                 .map_err(|error| Failure::Failed(format!("Cannot save the records in {}: {error}", self.name)))?;
         }
+
         let producer = Producer::new(cluster.duplicate().await?, self.producer_options());
         let total = ranges.iter().map(|range| range.records).sum::<u64>();
         let mut work = Work::of("saving records", usize::try_from(total).unwrap_or(usize::MAX));
         let mut receipts = VecDeque::<Receipt>::new();
+
         // After a growth, the older records of a key are in a partition with a lower number.
         // So the copy finishes each range first.
         for range in ranges {
@@ -121,6 +128,7 @@ impl SaveTopic {
                 }
             }
         }
+
         work.wait(producer.flush()).await;
         for receipt in &receipts {
             self.confirm(receipt).await?;
@@ -210,6 +218,7 @@ async fn like_sources(cluster: &mut Cluster, sources: BTreeSet<&str>) -> Result<
             in_sync_min = in_sync_min.max(settings.text("min.insync.replicas").parse::<usize>().ok());
         }
     }
+
     let bytes = raised(message_bytes_max).to_string();
     let unlimited = i64::MAX.to_string();
     let settings = [

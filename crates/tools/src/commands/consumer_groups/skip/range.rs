@@ -57,6 +57,7 @@ impl Range {
                 log.end
             )));
         }
+
         // An offset before the log's start would make the members apply auto.offset.reset.
         let start = committed.unwrap_or(log.start).max(log.start);
         let end = end.max(log.start);
@@ -99,10 +100,14 @@ impl Range {
                 ));
             }
         };
+
         let last = reached.min(self.end) - 1;
-        (start <= last).then(|| {
-            format!("Warning: the group has processed the offsets {start} to {last} of {name} during the skip. The copy has them too.")
-        })
+        if last < start {
+            return None;
+        }
+        Some(format!(
+            "Warning: the group has processed the offsets {start} to {last} of {name} during the skip. The copy has them too."
+        ))
     }
 }
 
@@ -116,6 +121,7 @@ pub fn select(
     if let Some((topic, _)) = chosen.iter().find(|(topic, _)| !topics.contains(topic)) {
         return Err(Failure::Failed(format!("The group has neither offsets nor members for the topic {topic}.")));
     }
+
     let selected: BTreeSet<_> =
         if chosen.is_empty() { read.into_iter().cloned().collect() } else { chosen.into_iter().collect() };
     match selected.first() {
@@ -136,9 +142,14 @@ pub fn exposed(
     committed: &BTreeMap<TopicPartition, i64>,
     ranges: &[Range],
 ) -> BTreeSet<TopicPartition> {
+    // Without a skip, there is no rebalance.
+    if ranges.is_empty() {
+        return BTreeSet::new();
+    }
+
     let skipped: BTreeSet<_> = ranges.iter().map(|range| &range.partition).collect();
     let classic = group.members.iter().filter(|member| group.epochs.is_none() || member.is_upgraded == Some(false));
-    let assigned = classic.flat_map(|member| &member.assigned).filter(|_| !ranges.is_empty());
+    let assigned = classic.flat_map(|member| &member.assigned);
     assigned.filter(|it| !committed.contains_key(*it) && !skipped.contains(it)).cloned().collect()
 }
 
@@ -152,6 +163,7 @@ pub fn first_offsets(exposed: Vec<Log>, force: bool) -> Result<Vec<(TopicPartiti
     if force || unknown.is_empty() {
         return Ok(empty.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect());
     }
+
     let names: Vec<_> = unknown.iter().take(LISTED_MAX).map(|(partition, _)| name(partition)).collect();
     Err(Failure::Failed(format!(
         "The group has no offset in {}. A skip causes a rebalance, after which members with auto.offset.reset=latest miss the unread \
@@ -167,6 +179,7 @@ pub fn obstacle(group: &DescribedGroup, waiting: &BTreeSet<TopicPartition>) -> S
     let owners = owners.map(|member| format!("{} (client {} at {})", member.member_id, member.client_id, member.host));
     let owners = owners.take(LISTED_MAX).collect::<Vec<_>>().join(", ").replace(char::is_control, "\u{fffd}");
     let partitions = waiting.iter().take(LISTED_MAX).map(name).collect::<Vec<_>>().join(", ");
+
     if owners.is_empty() {
         return format!(
             "The skip of {partitions} waits for a rebalance, or for a transaction with offsets of the group."

@@ -22,12 +22,13 @@ const READ_ONLY: &str = "remote.log.copy.disable=true,local.retention.ms=-2,loca
 
 pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> Result<(), Failure> {
     let mut cluster = connect(brokers).await?;
-    let mut commands = String::new();
     let topics = cluster.topics().await?;
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone().unwrap_or_default()).collect();
     let settings = cluster.topic_configs(&names).await?;
+
     let mut table = Table::new(&["Topic", "Partition", "Broker", "OffsetsOnlyInTier"]);
     let mut is_complete = true;
+    let mut commands = String::new();
     for ((topic, name), settings) in topics.iter().zip(&names).zip(settings) {
         let is_on = |key| settings.iter().any(|it| it.name == key && it.value.as_deref() == Some("true"));
         if !is_on(REMOTE_STORAGE_ENABLE.name) {
@@ -38,6 +39,7 @@ pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> 
                 &format!("\n  yeoul configs{} --alter --topic {name} --add-config {READ_ONLY}", brokers.flags());
             continue;
         }
+
         let replicas = topic
             .partitions
             .iter()
@@ -50,19 +52,21 @@ pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> 
             table.add([json!(name), json!(partition), json!(broker), json!(lacking)]);
         }
     }
+
     if !commands.is_empty() {
         return Err(Failure::Failed(format!(
             "some topics still upload. Run these commands, and check again:{commands}"
         )));
     }
+
     write!(out, "{}", table.show(form.output))?;
-    match is_complete {
-        true => Ok(form.remark("Each replica has all its records. You can switch tiering off.")?),
-        false => Err(Failure::failed(
+    if !is_complete {
+        return Err(Failure::failed(
             "some brokers still need the tier. For one after the other: stop it, run `yeoul storage download` with its \
              `--config FILE` or `--data DIR`, and start it. Then check again",
-        )),
+        ));
     }
+    Ok(form.remark("Each replica has all its records. You can switch tiering off.")?)
 }
 
 async fn lacking_offsets(
@@ -76,12 +80,15 @@ async fn lacking_offsets(
         let partitions = vec![ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
-        let found =
-            cluster.node(node).await?.call(&request).await?.topics.into_iter().flat_map(|it| it.partitions).next();
+
+        let response = cluster.node(node).await?.call(&request).await?;
+        let found = response.topics.into_iter().flat_map(|it| it.partitions).next();
         match found.map_or((ErrorCode::UnknownServerError, -1), |it| (it.error_code.into(), it.offset)) {
             (ErrorCode::None, offset) => Ok(offset),
             (code, _) => Err(ClientError::Refused { code, message: None }),
         }
     };
-    Ok(offset(broker, EARLIEST_LOCAL).await?.saturating_sub(offset(leader, EARLIEST).await?).max(0))
+    let local_start = offset(broker, EARLIEST_LOCAL).await?;
+    let log_start = offset(leader, EARLIEST).await?;
+    Ok(local_start.saturating_sub(log_start).max(0))
 }
