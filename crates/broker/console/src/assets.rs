@@ -35,11 +35,13 @@ pub(crate) fn url(path: &str) -> Url {
 /// Returns the asset at a path.
 pub(crate) fn answer(path: &str, query: &str, headers: &HeaderMap) -> Option<Response> {
     let (_, media_type, content) = ASSETS.into_iter().find(|(known, ..)| *known == path)?;
+
     let tag = format!("\"{}\"", *REVISION);
     let answer = match header_text(headers, "if-none-match") {
         Some(tags) if tags.contains(&tag) => response(StatusCode::NOT_MODIFIED, media_type, ""),
         _ => response(StatusCode::OK, media_type, content),
     };
+
     let caching = if query == url(path).query() { "public, max-age=31536000, immutable" } else { "no-cache" };
     Some(with_header(with_header(answer, header::ETAG, &tag), header::CACHE_CONTROL, caching))
 }

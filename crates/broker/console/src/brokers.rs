@@ -42,18 +42,21 @@ struct BrokerRow {
 
 async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     let sample = cx.sample().await?;
+
     let row = |broker: &Broker| BrokerRow {
         address: cx.address_of(broker.id),
         history: sample.broker_lines(broker),
         broker: broker.clone(),
     };
     let problems = sample.problems.iter().filter(|problem| problem.subject() == Subject::Brokers);
+    let controllers = sample.contact.quorum.controllers();
+
     Ok(BrokerList {
         freshness: Freshness::of(&sample),
         brokers: sample.brokers.iter().map(row).collect(),
         witness: sample.witness.clone(),
         problems: problems.map(|problem| DescribedProblem::new(&cx, problem)).collect(),
-        controllers: Some(sample.contact.quorum.controllers().to_vec()).filter(|all| !all.is_empty()),
+        controllers: if controllers.is_empty() { None } else { Some(controllers.to_vec()) },
     })
 }
 
@@ -153,6 +156,7 @@ fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
     let is_detailed = cx.may_describe_cluster();
     let is_broker = |controller: &Controller| list.brokers.iter().any(|row| row.broker.id == controller.id);
     let controllers = list.controllers.as_deref().filter(|all| all.len() > 1 && all.iter().any(is_broker));
+
     let columns = [
         Some(Column::text(t!(cx, "Broker"))),
         Some(Column::text(t!(cx, "State"))),
@@ -164,6 +168,7 @@ fn broker_table(cx: &Context, list: &BrokerList) -> Markup {
         Some(Column::number(t!(cx, "Consumed")).wide_only()),
         is_detailed.then(|| Column::number(t!(cx, "Connections")).wide_only()),
     ];
+
     let rows = html! {
         @for BrokerRow { broker, address, .. } in &list.brokers {
             @let process = broker.process.as_ref();
@@ -228,6 +233,7 @@ pub(crate) fn disk_table(cx: &Locale, id: &str, disks: &[&Disk], has_sizes: bool
         has_sizes.then(|| Column::number(t!(cx, "Grows a day")).wide_only()),
         Some(Column::number(t!(cx, "Full"))),
     ];
+
     let rows = html! {
         @for disk in disks {
             @let (tone, outlook) = outlook(cx, disk);

@@ -79,11 +79,13 @@ pub(crate) async fn newest(cx: &Context, count: usize) -> Vec<DescribedChange> {
 
 async fn matching(cx: &Context, query: &Query, omits_throttles: bool) -> ChangeList {
     let Changes { mut list, since_ms, silent_brokers, is_loading } = cx.inspector().changes(cx.viewer()).await;
-    let omitted_throttles = list.extract_if(.., |change| omits_throttles && is_throttle(change)).count();
+    let omitted_throttles = if omits_throttles { list.extract_if(.., |change| is_throttle(change)).count() } else { 0 };
+
     let filter = query.q.as_deref().unwrap_or_default().trim();
     let matches =
         |row: &DescribedChange| contains(&row.text, filter) || row.user().is_some_and(|user| contains(user, filter));
     let changes: Vec<_> = list.into_iter().map(|change| DescribedChange::new(cx, change)).filter(matches).collect();
+
     ChangeList {
         paging: Paging::new(changes.len(), query.from, query.limit),
         changes,
@@ -106,13 +108,16 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
         let changes = matching(&cx, &query, false).await.changes;
         return Ok(attachment("changes.csv", "text/csv; charset=utf-8", csv(&cx, &changes)));
     }
+
     let filter = query.q.clone();
-    Ok(render(&cx, &gather(cx.clone(), query).await?, filter.as_deref()).respond(&cx))
+    let list = gather(cx.clone(), query).await?;
+    Ok(render(&cx, &list, filter.as_deref()).respond(&cx))
 }
 
 fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
     let columns = [t!(cx, "Time ({zone})", zone = cx.zone()), t!(cx, "Change"), t!(cx, "By")].map(Column::text);
     let links = Links::of(cx);
+
     let rows = html! {
         @for row in &list.changes {
             tr {
@@ -122,6 +127,7 @@ fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
             }
         }
     };
+
     let body = html! {
         div.head { h1 { (t!(cx, "Changes")) } " " a.button href=(urls::erasures()) { (t!(cx, "Erasures")) } }
         section {
@@ -345,13 +351,15 @@ fn value_text(cx: &Locale, key: &str, value: Option<&str>) -> Markup {
 }
 
 fn csv(cx: &Locale, changes: &[DescribedChange]) -> String {
-    let line = |row: &DescribedChange| {
+    let mut file = "time,change,by,topic,group\r\n".to_owned();
+    for row in changes {
         let time = cx.iso(row.change.time_ms);
         let event = &row.change.event;
         let fields = [Some(time.as_str()), Some(&row.text), row.user(), event.topic(), event.group()];
-        fields.map(|field| crate::csv::field(field.unwrap_or_default())).join(",") + "\r\n"
-    };
-    changes.iter().map(line).fold("time,change,by,topic,group\r\n".to_owned(), |file, line| file + &line)
+        file += &fields.map(|field| crate::csv::field(field.unwrap_or_default())).join(",");
+        file += "\r\n";
+    }
+    file
 }
 
 #[cfg(test)]

@@ -180,6 +180,7 @@ impl Context {
         if let Some(sample) = self.loaded_sample() {
             return Ok(Arc::clone(sample));
         }
+
         let sample = match &self.0.permissions {
             Some(permissions) => self.inspector().sample(permissions).await,
             None => None,
@@ -225,6 +226,7 @@ impl Context {
         let command =
             Command::new(self, "acls").flag("--add").option("--allow-principal", self.viewer().principal.as_str());
         let command = command.option("--operation", &operation);
+
         let (code, command, message) = match kind {
             ResourceType::Topic => (
                 ErrorCode::TopicAuthorizationFailed,
@@ -290,11 +292,11 @@ impl Context {
 
     /// Returns the words that connect a command to this cluster.
     pub(crate) fn connection(&self) -> Vec<String> {
-        let settings = ["--command-config", "client.properties"].into_iter().filter(|_| self.clients_need_settings());
-        ["--bootstrap-server".to_owned(), self.bootstrap_server()]
-            .into_iter()
-            .chain(settings.map(str::to_owned))
-            .collect()
+        let mut words = vec!["--bootstrap-server".to_owned(), self.bootstrap_server()];
+        if self.clients_need_settings() {
+            words.extend(["--command-config", "client.properties"].map(str::to_owned));
+        }
+        words
     }
 
     /// Whether clients need settings for TLS or a login to reach [`Context::bootstrap_server`].

@@ -16,12 +16,12 @@ pub(crate) fn field(text: &str) -> String {
 
 /// Guards each field of a file whose lines end with a line feed.
 pub(crate) fn guarded(file: &[u8]) -> Vec<u8> {
-    let mut result = Vec::with_capacity(file.len());
     let mut is_quoted = false;
     let ends_field = |byte: &u8| {
         is_quoted ^= *byte == b'"';
         !is_quoted && matches!(byte, b',' | b'\n')
     };
+    let mut result = Vec::with_capacity(file.len());
     for field in file.split_inclusive(ends_field) {
         let (quote, rest) = field.split_at(usize::from(field.starts_with(b"\"")));
         let guard = guard(String::from_utf8_lossy(rest).trim_end_matches([',', '\n']));

@@ -27,10 +27,14 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response 
     if head.method == Method::HEAD {
         head.method = Method::GET;
     }
+
     let asset = assets::answer(head.uri.path(), head.uri.query().unwrap_or_default(), &head.headers);
-    if let Some(asset) = asset.filter(|_| head.method == Method::GET) {
+    if let Some(asset) = asset
+        && head.method == Method::GET
+    {
         return protect(asset);
     }
+
     let Some(peer) = head.extensions.remove::<HttpPeer>() else {
         return protect(response(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -38,6 +42,7 @@ pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response 
             "The request has no peer address.\n",
         ));
     };
+
     let mut cx = Context::new(console, head, peer);
     let result = serve(&mut cx, body).await;
     protect(result.unwrap_or_else(|error| failure(&cx, &error)))
@@ -49,11 +54,14 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     }
     check_origin(cx)?;
     login::identify(cx).await?;
+
     let console = Arc::clone(cx.console());
     let path = cx.head().uri.path().to_owned();
     let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&path);
     let routes = console.routes.matching(path);
     let route = routes.iter().find(|route| route.method == cx.head().method);
+
+    // Demand the login first, so that a stranger cannot tell which paths exist.
     if !cx.is_admitted() && route.is_none_or(|route| route.access != Access::Public) {
         return login::demand(cx);
     }
@@ -61,12 +69,15 @@ async fn serve(cx: &mut Context, body: Body) -> Result<Response> {
     if route.access == Access::Change {
         cx.require_changes()?;
     }
+
     check_input_place(cx, route, &body)?;
     let body = checked_body(cx, route, body).await?;
+
     if route.access == Access::Read && route.method == Method::GET && !cx.is_api() {
         // The navigation shows the problems on each page. A page that needs no figures works without them.
         cx.sample().await.ok();
     }
+
     let parameters = parameters(cx, route, path).await?;
     cx.set_parameters(parameters);
     (route.call)(cx.clone(), body).await
@@ -118,11 +129,13 @@ fn not_serving(cx: &Context) -> Option<Response> {
         (State::Stopping, _) => (t!(cx, "Stopping"), t!(cx, "The broker is shutting down.")),
         (State::Serving, _) => return None,
     };
+
     let is_refused = matches!(mode, LoginMode::Unavailable(_));
     let error = if is_refused { Error::forbidden(message) } else { Error::unavailable(message) };
     if cx.is_api() {
         return Some(failure(cx, &error));
     }
+
     let body = html! { h1 { (title) } p role="status" { (error.message) } };
     let page = Page::new(Section::Outside, title, body).status(error.status).respond(cx);
     let reloads = !is_refused && matches!(state, State::Starting) && cx.head().method == Method::GET;
@@ -132,9 +145,11 @@ fn not_serving(cx: &Context) -> Option<Response> {
 fn unmatched(cx: &Context, routes: &[&Route]) -> Result<Response> {
     if routes.is_empty() && cx.is_api() {
         return Err(Error::not_found(t!(cx, "The API has no such path. `/api/v1` lists all operations.")));
-    } else if routes.is_empty() {
+    }
+    if routes.is_empty() {
         return Err(Error::not_found(t!(cx, "There is no page at this address. [Open the overview](url).", url = "/")));
     }
+
     let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
     let error =
         Error::new(StatusCode::METHOD_NOT_ALLOWED, t!(cx, "This address accepts only {methods}.", methods = methods));
@@ -146,6 +161,7 @@ fn check_input_place(cx: &Context, route: &Route, body: &Body) -> Result<()> {
     if !cx.is_api() || route.access != Access::Change {
         return Ok(());
     }
+
     let query = cx.head().uri.query().unwrap_or_default();
     let pairs: Vec<(String, String)> = serde_urlencoded::from_str(query).map_err(|error| malformed(cx, &error))?;
     let message = if has_body(&route.method) && !pairs.is_empty() {
@@ -174,12 +190,14 @@ async fn checked_body(cx: &Context, route: &Route, body: Body) -> Result<Bytes> 
         let message = t!(cx, "Send the body with `Content-Type: application/json`.");
         return Err(Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
     }
+
     let limit = if route.access == Access::Public { PUBLIC_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
     let chunks = Body::new(Limited::new(body, limit)).into_data_stream();
     let body = net::join_chunks(chunks).await.map_err(|_| {
         let message = t!(cx, "The request is incomplete or larger than {size}.", size = cx.bytes(limit));
         Error::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })?;
+
     let is_ours =
         |sent: Token| !cx.token().is_empty() && bool::from(sent.token.as_bytes().ct_eq(cx.token().as_bytes()));
     if cx.is_api() || route.access == Access::Public || serde_urlencoded::from_bytes(&body).is_ok_and(is_ours) {

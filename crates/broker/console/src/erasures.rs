@@ -53,10 +53,11 @@ async fn list(cx: Context, query: Query) -> Result<ErasureList> {
     let mut all = Vec::new();
     while let Some(request) = pages.request() {
         let mut response = describe(&cx, request).await?;
-        all.extend(response.erasures.drain(..).map(|it| (it.request.time_ms, it.request.erasure_id)));
+        all.extend(response.erasures.drain(..).map(|erasure| (erasure.request.time_ms, erasure.request.erasure_id)));
         pages.accept(response);
     }
     all.sort_unstable();
+
     let paging = Paging::new(all.len(), query.from, query.limit);
     let mut erasures = Vec::new();
     for (_, id) in all.into_iter().rev().take(paging.to).skip(paging.from - 1) {
@@ -81,6 +82,7 @@ fn list_page(cx: &Context, list: &ErasureList) -> Page {
         Column::text(t!(cx, "By")).wide_only(),
         Column::text(t!(cx, "Reason")).wide_only(),
     ];
+
     let rows = html! {
         @for ErasureReceipt(receipt) in &list.erasures {
             tr {
@@ -98,6 +100,7 @@ fn list_page(cx: &Context, list: &ErasureList) -> Page {
             }
         }
     };
+
     let body = html! {
         h1 { (t!(cx, "Erasures")) }
         section {

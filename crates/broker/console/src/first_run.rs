@@ -62,6 +62,7 @@ struct FirstMessage {
 async fn submit(cx: Context, message: FirstMessage) -> Result<Response> {
     let topic = message.topic.trim();
     let Err(error) = produce(&cx, topic, &message.value).await else { return Ok(redirect(urls::topic(topic))) };
+
     let error = if error.field == Some("name") { error.field("topic") } else { error };
     let title = t!(cx, "Produce your first message");
     let body = html! { h1 { (title) } (ui::form_error(Some(&error))) (form(&cx, &message, Some(&error))) };
@@ -72,14 +73,18 @@ async fn submit(cx: Context, message: FirstMessage) -> Result<Response> {
 async fn produce(cx: &Context, topic: &str, value: &str) -> Result<()> {
     cx.require(Operation::Write, ResourceType::Topic, topic)?;
     let find = || cx.inspector().image().topics.by_name(topic).cloned();
+
     if find().is_none() {
+        // Another client can create the topic at the same time.
         match create_with_defaults(cx, topic).await {
             Err(error) if error.kafka_error != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
             _ => {}
         }
     }
+
     let unknown = || Error::unavailable(t!(cx, "This broker does not know the new topic yet. Try again."));
-    produce_text(cx, &find().ok_or_else(unknown)?, value.to_owned()).await
+    let target = find().ok_or_else(unknown)?;
+    produce_text(cx, &target, value.to_owned()).await
 }
 
 fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Markup {
@@ -174,6 +179,7 @@ fn programs(cx: &Context) -> Markup {
     let steps = |producer: Markup, consumer: Markup| html! { p { (t!(cx, "Produce")) } (producer) p { (t!(cx, "Consume")) } (consumer) };
     let producer = format!("echo hello | {}", Command::new(cx, "console-producer").option("--topic", TOPIC));
     let properties = cx.inspector().bootstrap_listener().and_then(|listener| client_properties(listener.protocol));
+
     html! {
         section {
             h2 { (t!(cx, "Use your own program")) }

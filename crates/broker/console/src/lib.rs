@@ -82,6 +82,7 @@ fn routes() -> Routes {
         login::routes,
         openapi::routes,
     ];
+
     for add in areas.iter() {
         add(&mut routes);
     }

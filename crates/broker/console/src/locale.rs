@@ -113,7 +113,10 @@ impl Locale {
     }
 
     fn local(&self, ms: i64) -> Option<DateTime<FixedOffset>> {
-        let time = DateTime::from_timestamp_millis(ms).filter(|_| (0..TIME_MS_MAX).contains(&ms))?;
+        if !(0..TIME_MS_MAX).contains(&ms) {
+            return None;
+        }
+        let time = DateTime::from_timestamp_millis(ms)?;
         Some(time.with_timezone(&self.offset()))
     }
 
@@ -121,6 +124,7 @@ impl Locale {
     /// A time without a date appears as a number.
     pub(crate) fn time_text(&self, ms: i64, precision: Precision) -> String {
         let (Some(time), Some(now)) = (self.local(ms), self.local(self.now_ms)) else { return ms.to_string() };
+
         let date = match (self.language, time.year() == now.year()) {
             _ if time.date_naive() == now.date_naive() => "",
             (Language::English, true) => "%-d %b ",
@@ -133,6 +137,7 @@ impl Locale {
             Precision::Second => "%H:%M:%S",
             Precision::Millisecond => "%H:%M:%S%.3f",
         };
+
         format!("{}{}", time.format(date), time.format(clock))
     }
 
@@ -159,7 +164,8 @@ impl Locale {
         let local =
             |format| NaiveDateTime::parse_from_str(text, format).ok()?.and_local_timezone(self.offset()).single();
         let zoned = DateTime::parse_from_rfc3339(text).ok();
-        Some(zoned.or_else(|| local("%Y-%m-%dT%H:%M:%S%.f")).or_else(|| local("%Y-%m-%dT%H:%M"))?.timestamp_millis())
+        let time = zoned.or_else(|| local("%Y-%m-%dT%H:%M:%S%.f")).or_else(|| local("%Y-%m-%dT%H:%M"))?;
+        Some(time.timestamp_millis())
     }
 
     /// Returns a figure, or the word `unknown`.

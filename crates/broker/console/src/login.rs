@@ -24,7 +24,9 @@ pub(crate) async fn identify(cx: &mut Context) -> Result<()> {
     let address = cx.peer().address;
     if !cx.has_login() {
         cx.admit(Viewer::anonymous(address), cx.console().anonymous_token.clone());
-    } else if let Some(value) = header_text(&cx.head().headers, "authorization").filter(|_| cx.is_api()) {
+    } else if cx.is_api()
+        && let Some(value) = header_text(&cx.head().headers, "authorization")
+    {
         let viewer = basic_viewer(cx, value).await?;
         cx.admit(viewer, String::new());
     } else if let Some(session) = session(cx) {
@@ -38,6 +40,7 @@ async fn basic_viewer(cx: &Context, header: &str) -> Result<Viewer> {
     if let Some(viewer) = accepted.viewer(cx.inspector(), header, cx.peer().address) {
         return Ok(viewer);
     }
+
     let (user, password) = basic_login(header).ok_or_else(|| login_needed(cx))?;
     let credential = check_password(cx, &user, password).await?;
     accepted.remember(header, credential.clone());
@@ -49,6 +52,7 @@ pub(crate) fn demand(cx: &Context) -> Result<Response> {
     if cx.is_api() {
         return Err(login_needed(cx));
     }
+
     let returns = cx.head().method == Method::GET && cx.here() != urls::overview();
     Ok(redirect(if returns { Url::new(LOGIN).with("next", cx.here()) } else { Url::new(LOGIN) }))
 }
@@ -132,13 +136,16 @@ async fn sign_in(cx: Context, LoginForm { name, password, next }: LoginForm) -> 
     if !cx.has_login() {
         return Ok(redirect(local_target(&next)));
     }
+
     let credential = match check_password(&cx, &name, password.into_bytes()).await {
         Ok(credential) => credential,
         Err(error) => return Ok(page(&cx, &name, &next, Some(&error))),
     };
+
     let random = &*cx.inspector().host().random;
     let id = random_secret(random);
     let token = random_secret(random);
+
     end_session(&cx);
     cx.console().sessions.lock().start(&id, Session { user: name, credential, token, started_ms: uptime_ms(&cx) });
     Ok(with_cookie(&cx, redirect(local_target(&next)), &cookie_name(&cx), &id, SESSION_MS))

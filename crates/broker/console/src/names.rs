@@ -11,6 +11,7 @@ pub(crate) fn visible(text: &str) -> Cow<'_, str> {
     if !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
+
     let mut escaped = String::new();
     for character in text.chars() {
         if is_escaped(character) { escaped.extend(character.escape_default()) } else { escaped.push(character) }

@@ -95,11 +95,13 @@ fn document(routes: &Routes) -> Value {
     // Inputs are inlined, because a type can have different schemas as an input and as an output.
     let mut inputs = settings.clone().with(|settings| settings.inline_subschemas = true).into_generator();
     let mut outputs = settings.for_serialize().into_generator();
+
     let mut paths = BTreeMap::<&str, Map<_, _>>::new();
     for (route, description) in described(routes) {
         let operation = operation(route, description, (description.input)(&mut inputs), &mut outputs);
         paths.entry(&route.path).or_default().insert(route.method.as_str().to_lowercase(), operation);
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -126,8 +128,10 @@ fn operation(route: &Route, description: &Description, input: Schema, outputs: &
         Content::Json(derive) => as_json(derive(outputs)),
         Content::Other(media_type) => json!({ media_type: {} }),
     };
+
     let in_path = |key| json!({ "name": key, "in": "path", "required": true, "description": NAME_RULE, "schema": { "type": "string" } });
     let mut parameters: Vec<_> = route.path.split('/').filter_map(parameter_key).map(in_path).collect();
+
     let mut operation = json!({
         "operationId": description.doc.0,
         "summary": description.doc.1,
@@ -136,10 +140,12 @@ fn operation(route: &Route, description: &Description, input: Schema, outputs: &
             "default": { "description": "The request failed.", "content": as_json(outputs.subschema_for::<ErrorBody>()) },
         },
     });
+
     for (status, meaning) in description.failures {
         let content = as_json(outputs.subschema_for::<ErrorBody>());
         operation["responses"][status.to_string()] = json!({ "description": meaning, "content": content });
     }
+
     if has_body(&route.method) {
         operation["requestBody"] = json!({ "required": true, "content": as_json(input) });
     } else {

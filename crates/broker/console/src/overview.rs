@@ -98,10 +98,12 @@ struct RecentTopic {
 
 async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
     let sample = cx.sample().await?;
+
     let behind: Vec<&Group> =
         sample.groups.iter().map(Arc::as_ref).filter(|group| group.progress.lag.is_behind()).collect();
     let topics: Vec<&Topic> = sample.topics.iter().map(Arc::as_ref).filter(|topic| !topic.is_internal).collect();
     let critical_problems = sample.problems.iter().filter(|problem| problem.severity() == Severity::Critical).count();
+
     Ok(Overview {
         freshness: Freshness::of(&sample),
         cluster_name: cx.cluster_name(),
@@ -174,9 +176,11 @@ fn render(cx: &Context, view: &Overview) -> Page {
     if topics + groups + problem_count == 0 && cx.may_describe_cluster() {
         return first_run::welcome(cx, brokers);
     }
+
     let messages: u64 = view.recent_topics.iter().filter_map(|topic| topic.messages).sum();
     let is_trial = brokers == 1 && groups == 0 && topics <= TOPICS_MAX && messages <= TRIAL_MESSAGES_MAX;
     let title = health(cx, critical_problems, warnings, view.freshness.is_complete() && view.clients_work.is_some());
+
     let body = html! {
         div role="status" { h1 #health data-live { (title) } }
         (problems::list(cx, view.problems.iter().map(|problem| &problem.facts)))
@@ -238,12 +242,14 @@ fn heading(text: Markup, url: Url, link: Markup) -> Markup {
 
 fn figures(cx: &Context, view: &Overview) -> Markup {
     let Totals { traffic, health, connections, produce_latency_ms } = view.totals;
+
     let messages = match traffic {
         Some(traffic) => t!(cx, "{rate} messages/s", rate = cx.rate(traffic.messages_per_second)),
         None if health.stalled > 0 => html! {},
         None => t!(cx, "Rates need two samples."),
     };
     let connections = connections.map(|count| tn!(cx, count, "{n} connection", "{n} connections"));
+
     let (latency, requests) = match produce_latency_ms {
         Some(ms) if ms < 1000.0 => {
             (t!(cx, "under {time}", time = format!("{} ms", ms.ceil())), t!(cx, "99 % of requests"))
@@ -251,6 +257,7 @@ fn figures(cx: &Context, view: &Overview) -> Markup {
         Some(ms) => (t!(cx, "under {time}", time = cx.duration(ms as i64 + 999)), t!(cx, "99 % of requests")),
         None => (cx.unknown(), t!(cx, "no recent requests")),
     };
+
     let in_sync = if health.in_sync == health.partitions {
         t!(cx, "All")
     } else {
@@ -261,6 +268,7 @@ fn figures(cx: &Context, view: &Overview) -> Markup {
     } else {
         tn!(cx, health.partitions, "of {n} partition", "of {n} partitions")
     };
+
     let produced = cx.known(traffic.map(|traffic| cx.byte_rate(traffic.produced_bytes_per_second)));
     let consumed = cx.known(traffic.map(|traffic| cx.byte_rate(traffic.consumed_bytes_per_second)));
     html! {
@@ -295,6 +303,7 @@ fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
         Column::text(t!(cx, "Forecast")),
         Column::text(t!(cx, "Cause")).wide_only(),
     ];
+
     let rows = html! {
         @for GroupBehind { group, progress, problem, cause, .. } in groups {
             tr id=(ui::row_id("group", group)) {
@@ -304,6 +313,7 @@ fn groups_section(cx: &Context, groups: &[GroupBehind]) -> Markup {
             }
         }
     };
+
     html! {
         section {
             (heading(t!(cx, "Groups more than 1 minute behind"), urls::groups(), t!(cx, "All groups")))
@@ -319,6 +329,7 @@ fn topics_section(cx: &Context, topics: &[RecentTopic]) -> Markup {
         Column::text(t!(cx, "Newest message")),
         Column::number(t!(cx, "Groups")).wide_only(),
     ];
+
     let rows = html! {
         @for row in topics {
             tr id=(ui::row_id("topic", &row.topic)) {
@@ -333,12 +344,14 @@ fn topics_section(cx: &Context, topics: &[RecentTopic]) -> Markup {
             }
         }
     };
+
     let may_create = cx.allows(Operation::Create, ResourceType::Cluster, authorizer::CLUSTER_NAME) && !cx.is_readonly();
     let (url, link) = if may_create && topics.len() < TOPICS_MAX {
         (urls::new_topic(), t!(cx, "Create topic"))
     } else {
         (urls::topics(), t!(cx, "All topics"))
     };
+
     html! {
         section {
             (heading(t!(cx, "Topics"), url, link))

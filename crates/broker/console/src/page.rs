@@ -107,9 +107,11 @@ impl Page {
         // The page for a foreign host name must reveal nothing.
         let is_named = cx.is_admitted() || self.section == Section::Outside;
         let cluster = if is_named { cx.cluster_name() } else { "Yeoul".to_owned() };
+
         let brand = html! {
             svg viewBox="0 0 20 20" aria-hidden="true" { @for wave in WAVES { path d=(wave) {} } } " " (name(&cluster))
         };
+
         html! {
             (DOCTYPE)
             html lang=(cx.language.tag()) data-theme=[cx.preferences().theme] {
@@ -151,6 +153,7 @@ fn navigation(cx: &Context, current: Section) -> Markup {
         (Section::Access, urls::users(), t!(cx, "Access"), None),
         (Section::Costs, urls::plan(), t!(cx, "Plan"), None),
     ];
+
     html! {
         nav #navigation aria-label=(t!(cx, "Main")) data-live {
             @for (section, url, label, subject) in links {
@@ -210,6 +213,7 @@ fn missing_figures(cx: &Context, silent: &SilentBroker) -> Markup {
             partitions = partitions
         );
     }
+
     let groups = tn!(cx, silent.groups, "{n} group", "{n} groups");
     t!(
         cx,

@@ -74,6 +74,7 @@ async fn show(cx: Context, outcome: Outcome) -> Result<Response> {
     let browser = Locale { offset_minutes: chosen.browser_offset_minutes, ..*cx }.zone();
     let themes = [("system", t!(cx, "As in the system")), ("light", t!(cx, "Light")), ("dark", t!(cx, "Dark"))];
     let zones = [("browser", t!(cx, "{zone}, as in this browser", zone = browser)), (UTC, html! { "UTC" })];
+
     let fields = html! {
         label {
             (t!(cx, "Language")) " "
@@ -87,6 +88,7 @@ async fn show(cx: Context, outcome: Outcome) -> Result<Response> {
         (ui::select(t!(cx, "Times in"), "zone", if chosen.prefers_utc { UTC } else { "browser" }, zones))
         button.main { (t!(cx, "Save preferences")) }
     };
+
     let body = html! {
         h1 { (t!(cx, "Preferences")) }
         @if outcome.saved.is_some() { p.note role="status" { (t!(cx, "This browser now uses your preferences.")) } }
@@ -109,9 +111,14 @@ async fn save(cx: Context, choices: Choices) -> Result<Response> {
         ("theme", theme(&choices.theme)),
         ("zone", choices.zone.eq_ignore_ascii_case(UTC).then_some(UTC)),
     ];
-    Ok(cookies.into_iter().fold(redirect(Url::new(PATH).with("saved", "yes")), |response, (name, value)| {
-        with_cookie(&cx, response, name, value.unwrap_or_default(), value.map_or(0, |_| 365 * DAY_MS))
-    }))
+
+    let mut response = redirect(Url::new(PATH).with("saved", "yes"));
+    for (name, value) in cookies {
+        // The age 0 deletes the cookie.
+        let age_ms = if value.is_some() { 365 * DAY_MS } else { 0 };
+        response = with_cookie(&cx, response, name, value.unwrap_or_default(), age_ms);
+    }
+    Ok(response)
 }
 
 #[cfg(test)]

@@ -69,6 +69,7 @@ impl Route {
         if from_end.chain(from_start).any(|(expected, found)| expected != found) {
             return None;
         }
+
         let mut segments = path.split('/');
         let mut parameters = Vec::new();
         for expected in self.path.split('/') {

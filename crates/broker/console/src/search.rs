@@ -72,6 +72,7 @@ fn find<'a, T>(
         .filter_map(|(index, (name, item))| Some(((position(name, text)?, name.len(), index), name, item)));
     let found = if text.is_empty() { Vec::new() } else { ranked.collect() };
     let (best, paging) = Paging::cut(found, None, Some(RESULTS_MAX), |a, b| a.0.cmp(&b.0));
+
     let result = |(_, name, item): (_, &str, T)| {
         let (url, note) = describe(item);
         Match { name: name.to_owned(), page: url.map(|url| url.to_string()), note: plain(&note) }
@@ -124,10 +125,12 @@ fn render(cx: &Context, results: &SearchResults) -> Page {
         (t!(cx, "Settings"), &results.settings, None),
     ];
     let total: usize = kinds.iter().map(|(_, matches, _)| matches.total).sum();
+
     let title = match text {
         "" => t!(cx, "Search"),
         _ => tn!(cx, total, "{n} result for “{text}”", "{n} results for “{text}”", text = name(text)),
     };
+
     let body = html! {
         h1 { (title) }
         @if total == 0 { p { (t!(cx, "Search for a part of the name of a topic, a group, a broker or a setting. To search messages, open their topic.")) } }
@@ -155,7 +158,11 @@ fn item(found: &Match, text: &str) -> Markup {
 /// Marks the text in a name, unless the name needs escapes or must be cut.
 fn marked(whole: &str, text: &str) -> Markup {
     let shown = name(whole);
-    let Some(start) = position(whole, text).filter(|_| shown.0 == whole.render().0) else { return shown };
+    let Some(start) = position(whole, text) else { return shown };
+    if shown.0 != whole.render().0 {
+        return shown;
+    }
+
     let end = start + text.len();
     html! { (whole[..start]) mark { (whole[start..end]) } (whole[end..]) }
 }

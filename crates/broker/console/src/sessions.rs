@@ -58,8 +58,12 @@ impl<C: Clone> Sessions<C> {
 
     fn make_room(&mut self, limit: usize, counts: impl Fn(&Session<C>) -> bool) {
         let counted = || self.0.iter().filter(|(_, session)| counts(session));
+        if counted().count() < limit {
+            return;
+        }
+
         let oldest = counted().min_by_key(|(_, session)| session.started_ms).map(|(key, _)| *key);
-        if let Some(oldest) = oldest.filter(|_| counted().count() >= limit) {
+        if let Some(oldest) = oldest {
             self.0.remove(&oldest);
         }
     }

@@ -79,10 +79,13 @@ fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
     while let Some(start) = sentence.find(['{', '`', '*', '[']) {
         let (text, marked) = sentence.split_at(start);
         text.render_to(html);
-        sentence = fill_mark(marked, arguments, html).unwrap_or_else(|| {
-            marked[..1].render_to(html);
-            &marked[1..]
-        });
+        sentence = match fill_mark(marked, arguments, html) {
+            Some(rest) => rest,
+            None => {
+                marked[..1].render_to(html);
+                &marked[1..]
+            }
+        };
     }
     sentence.render_to(html);
 }
@@ -92,10 +95,12 @@ fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
 fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> Option<&'a str> {
     let between = |open: &str, close: &str| marked.strip_prefix(open)?.split_once(close);
     let argument = |name: &str| Some(arguments.iter().find(|(key, _)| *key == name)?.1.render().0);
+
     if let Some((name, rest)) = between("{", "}") {
         html.push_str(&visible(&argument(name)?));
         return Some(rest);
     }
+
     let (tag, attributes, content, rest) = if let Some((label, rest)) = between("[", "](") {
         let (name, rest) = rest.split_once(')')?;
         ("a", format!(" href=\"{}\"", argument(name)?), label, rest)
@@ -105,6 +110,7 @@ fn fill_mark<'a>(marked: &'a str, arguments: &Arguments, html: &mut String) -> O
         let (content, rest) = between("**", "**")?;
         ("b", String::new(), content, rest)
     };
+
     html.push_str(&format!("<{tag}{attributes}>"));
     fill(content, arguments, html);
     html.push_str(&format!("</{tag}>"));
@@ -116,6 +122,7 @@ pub(crate) fn plain(markup: &Markup) -> String {
     let mut parts = markup.0.split('<');
     let first = parts.next().unwrap_or_default().to_owned();
     let text = parts.fold(first, |text, part| text + part.split_once('>').map_or("", |(_, after)| after));
+    // `&amp;` is last. Otherwise `&amp;lt;` would become `<`.
     text.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&")
 }
 

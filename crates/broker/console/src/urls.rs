@@ -85,7 +85,10 @@ impl fmt::Display for Url {
         if !self.query.is_empty() {
             write!(formatter, "?{}", self.query())?;
         }
-        self.fragment.iter().try_for_each(|id| write!(formatter, "#{id}"))
+        if let Some(id) = &self.fragment {
+            write!(formatter, "#{id}")?;
+        }
+        Ok(())
     }
 }
 

@@ -71,6 +71,7 @@ fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
     let is_named = |resource| acl.resource == resource && acl.name != WILDCARD;
     let fits_topic = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
     let operations = acl.resource.operations();
+
     let (field, text) = if !acl.principal.strip_prefix("User:").is_some_and(is_name) {
         ("principal", t!(cx, "Write the principal as `User:NAME`, or `User:*` for all users."))
     } else if !is_name(acl.name) || (acl.name == WILDCARD && acl.pattern == PatternType::Prefixed) {
@@ -105,6 +106,7 @@ fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
     let config = cx.inspector().config();
     let image = cx.inspector().image();
     let viewer = cx.viewer();
+
     let Some(rules) = &config.authorization else {
         let text = t!(cx, "This broker has no authorizer. Set `authorizer.class.name` first.");
         return Err(Error::kafka(ErrorCode::SecurityDisabled, text));
@@ -114,13 +116,16 @@ fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
     } else if !exists(&image, acl) {
         return Err(Error::not_found(t!(cx, "There is no such ACL. [Show all ACLs](url).", url = urls::acls())));
     }
+
     let acls = image.security.acl_index();
     let allows_without_acls = rules.allows_without_acls;
     let subject = Subject { acls, allows_without_acls, principal: &viewer.principal, address: viewer.address.ip() };
     let found = side_effects(subject, rules.super_users.contains(&viewer.principal), action, acl);
+    let warnings = found.iter().map(|effect| warning(cx, *effect));
+
     Ok(Outcome {
         applied: false,
-        effects: [(Tone::Plain, meaning(cx, acl))].into_iter().chain(found.iter().map(|it| warning(cx, *it))).collect(),
+        effects: [(Tone::Plain, meaning(cx, acl))].into_iter().chain(warnings).collect(),
         locks_out: found.contains(&SideEffect::LocksOut),
         command: if has_command(acl) { command(cx, action, acl).to_string() } else { String::new() },
     })
@@ -131,6 +136,7 @@ fn meaning(cx: &Context, acl: &Acl) -> Markup {
     let operation = format!("{:?}", acl.operation);
     let target = resource(cx, acl);
     let host = name(acl.host);
+
     if acl.permission == Permission::Deny {
         t!(
             cx,
@@ -172,6 +178,7 @@ fn warning(cx: &Context, effect: SideEffect) -> (Tone, Markup) {
             "Nodes that are no super users need `ClusterAction` on the cluster. Without it, the cluster stops working."
         ),
     };
+
     let is_mild = matches!(effect, SideEffect::RestrictsViewer | SideEffect::RestrictsNodes);
     (if is_mild { Tone::Warning } else { Tone::Critical }, text)
 }
@@ -185,12 +192,14 @@ fn has_command(acl: &Acl) -> bool {
 
 fn command(cx: &Context, action: Action, acl: &Acl) -> Command {
     let effect = acl.permission.name().to_lowercase();
+
     let mut command = Command::new(cx, "acls").flag(if action == Action::Create { "--add" } else { "--remove" });
     command = command.option(&format!("--{effect}-principal"), acl.principal);
     if acl.host != WILDCARD {
         command = command.option(&format!("--{effect}-host"), acl.host);
     }
     command = command.option("--operation", format!("{:?}", acl.operation));
+
     command = match acl.resource {
         ResourceType::Cluster => command.flag("--cluster"),
         ResourceType::User => command.option("--user-principal", acl.name),
@@ -205,11 +214,13 @@ async fn execute(cx: Context, action: Action, input: Input) -> Result<Outcome> {
     if input.dry_run {
         return Ok(outcome);
     }
+
     outcome.check_lockout(&cx, input.accept_lockout)?;
     match action {
         Action::Create => create(&cx, &acl).await?,
         Action::Delete => delete(&cx, &acl).await?,
     }
+
     until_published(&cx, |image| exists(image, &acl) == (action == Action::Create)).await;
     Ok(Outcome { applied: true, ..outcome })
 }
@@ -224,6 +235,7 @@ async fn create(cx: &Context, acl: &Acl<'_>) -> Result<()> {
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
     }];
+
     let result = only(cx, send(cx, &CreateAclsRequest { creations }).await?.results)?;
     check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())
 }
@@ -238,16 +250,21 @@ async fn delete(cx: &Context, acl: &Acl<'_>) -> Result<()> {
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
     }];
+
     let result = only(cx, send(cx, &DeleteAclsRequest { filters }).await?.filter_results)?;
     let failed = t!(cx, "The change failed.");
     check(&failed, result.error_code, result.error_message.as_deref())?;
-    result.matching_acls.iter().try_for_each(|it| check(&failed, it.error_code, it.error_message.as_deref()))
+    for deleted in &result.matching_acls {
+        check(&failed, deleted.error_code, deleted.error_message.as_deref())?;
+    }
+    Ok(())
 }
 
 /// The form has the address of its preview, so it applies the ACL that the viewer has seen.
 async fn confirm(cx: Context, action: Action, Consent { accept_lockout }: Consent) -> Result<Response> {
     let input = Input { dry_run: false, accept_lockout, ..cx.query::<Input>()? };
-    execute(cx, action, input).await.map(|_| redirect(urls::acls()))
+    execute(cx, action, input).await?;
+    Ok(redirect(urls::acls()))
 }
 
 async fn show_deletion(cx: Context, input: Input) -> Result<Response> {
@@ -274,6 +291,7 @@ fn form(cx: &Context, input: &Input, error: Option<&Error>) -> Markup {
     let chosen = |value: &Option<String>, default: &str| value.as_deref().unwrap_or(default).to_uppercase();
     let permissions = [("ALLOW", t!(cx, "Allow")), ("DENY", t!(cx, "Deny"))];
     let patterns = [("LITERAL", t!(cx, "exact name")), ("PREFIXED", t!(cx, "prefix"))];
+
     html! {
         form.fields.tall action=(urls::acls().join("new")) {
             p { (t!(cx, "A producer needs `Write` on its topic. A consumer needs `Read` on its topic, and `Read` on its group.")) }

@@ -28,6 +28,7 @@ pub(super) enum SideEffect {
 pub(super) fn side_effects(before: Subject, is_super_user: bool, action: Action, acl: &Acl) -> Vec<SideEffect> {
     let acls = changed(before.acls, action, acl);
     let after = Subject { acls: &acls, ..before };
+
     let name = example(acl);
     let [was_open, is_open] = [before, after].map(|subject| lacks_acls(subject, acl.resource, &name));
     let closes = was_open && !is_open;
@@ -35,6 +36,7 @@ pub(super) fn side_effects(before: Subject, is_super_user: bool, action: Action,
     let loses = before.operations(acl.resource, &name) & !after.operations(acl.resource, &name) != 0;
     let withdraws = (action == Action::Create) == (acl.permission == Permission::Deny) && !is_open;
     let hits_nodes = closes || (withdraws && matches!(acl.operation, Operation::All | Operation::ClusterAction));
+
     let effects = [
         closes.then_some(SideEffect::Closes),
         (is_open && !was_open).then_some(SideEffect::Opens),

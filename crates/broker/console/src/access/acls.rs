@@ -59,9 +59,11 @@ fn concerns(acl: &Acl, text: &str) -> bool {
 
 fn matching<'a>(cx: &Context, image: &'a metadata::Image, query: &ListQuery) -> Result<(Vec<Acl<'a>>, Paging)> {
     require(cx, &[on_cluster(Operation::Describe)])?;
-    let all =
-        has_authorizer(cx).then(|| image.security.acls()).into_iter().flatten().map(|record| Acl::from(&**record));
-    let found: Vec<_> = all.filter(|acl| concerns(acl, query.text())).collect();
+    let mut found = Vec::new();
+    if has_authorizer(cx) {
+        let all = image.security.acls().map(|record| Acl::from(&**record));
+        found.extend(all.filter(|acl| concerns(acl, query.text())));
+    }
     Ok(Paging::cut(found, query.from, query.limit, |a, b| (a.principal, a).cmp(&(b.principal, b))))
 }
 
@@ -75,11 +77,13 @@ async fn show(cx: Context, query: ListQuery) -> Result<Response> {
     if !has_authorizer(&cx) {
         return Ok(list_page(&cx, &urls::acls(), html! {}, Ok(disabled(&cx))));
     }
+
     let image = cx.inspector().image();
     let content = matching(&cx, &image, &query).map(|(acls, paging)| html! {
         (query.render(&cx, &paging, table(&cx, &acls), t!(cx, "There are no ACLs yet. An ACL allows or denies an operation to a user.")))
         p.more { (default_rule(&cx)) }
     });
+
     let create = html! { a.button href=(urls::acls().join("new")) { (t!(cx, "Create ACL")) } };
     Ok(list_page(&cx, &urls::acls(), ui::change(&cx, &ALTER, create), content))
 }

@@ -92,6 +92,7 @@ fn list_page(cx: &Context, current: &Url, action: Markup, content: Result<Markup
     let tabs = [(t!(cx, "Users"), urls::users()), (t!(cx, "ACLs"), urls::acls()), (t!(cx, "Quotas"), urls::quotas())];
     let tabs = tabs.map(|(label, url)| Tab { label, is_current: url == *current, url, count: None });
     let title = html! { @for tab in tabs.iter().filter(|tab| tab.is_current) { (tab.label) } };
+
     let status = content.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK);
     let body = html! {
         div.head { h1 { (title) } (action) }

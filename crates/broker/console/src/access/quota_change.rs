@@ -66,8 +66,10 @@ async fn execute(cx: Context, QuotaChange { entity, values, dry_run }: QuotaChan
     for key in values.keys() {
         choice(&cx, "values", Some(key), &Vec::from_iter(keys(&entity)))?;
     }
+
     let effects = effects(&cx, &entity, &values);
     let command = command(&cx, &entity, &values).to_string();
+
     let request = AlterClientQuotasRequest { entries: vec![entry(&entity, &values)], validate_only: dry_run };
     let result = only(&cx, send(&cx, &request).await?.entries)?;
     check(&t!(cx, "The change failed."), result.error_code, result.error_message.as_deref())?;
@@ -101,38 +103,50 @@ fn effects(cx: &Context, entity: &Entity, values: &Values) -> Vec<(Tone, Markup)
             html! { code { (name(key)) } ": " (text(current(&image, entity, key))) " → " b { (text(*value)) } },
         )
     });
+
     let own_name = Some(cx.viewer().principal.name().to_owned());
     let may_hit_viewer = entity.values().all(Option::is_none) || entity.get("user") == Some(&own_name);
     let has_mistake = entity.values().flatten().any(|text| is_mistaken(text));
     let is_low = values.get("consumer_byte_rate").copied().flatten().is_some_and(|rate| rate < CONSUMER_BYTE_RATE_MIN);
+
     let warnings = [
         may_hit_viewer.then(|| t!(cx, "This quota can also slow your own clients. Super users are not exempt.")),
         has_mistake.then(|| t!(cx, "This name probably matches no client. A quota needs an exact name, without `User:`. For all names, select the default.")),
         is_low.then(|| t!(cx, "Below 105 kB/s, a consumer cannot pass a batch of 1 MB.")),
     ];
-    let warnings = warnings.into_iter().flatten().filter(|_| values.values().any(Option::is_some));
-    changes.chain(warnings.map(|text| (Tone::Warning, text))).collect()
+    let warnings = warnings.into_iter().flatten().map(|text| (Tone::Warning, text));
+
+    // The removal of a limit slows no client.
+    let sets_limit = values.values().any(Option::is_some);
+    if sets_limit { changes.chain(warnings).collect() } else { changes.collect() }
 }
 
 fn command(cx: &Context, entity: &Entity, values: &Values) -> Command {
-    let command = entity.iter().rev().fold(Command::new(cx, "configs").flag("--alter"), |command, (kind, name)| {
+    let mut command = Command::new(cx, "configs").flag("--alter");
+    for (kind, name) in entity.iter().rev() {
         let option = format!("--{}", kind.trim_end_matches("-id"));
-        match name {
+        command = match name {
             Some(name) => command.option(&option, name),
             None => command.flag(&format!("{option}-defaults")),
-        }
-    });
+        };
+    }
+
     let added = Vec::from_iter(values.iter().filter_map(|(key, value)| value.map(|value| format!("{key}={value}"))));
     let removed = Vec::from_iter(values.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone()));
-    let lists =
-        [("--add-config", added), ("--delete-config", removed)].into_iter().filter(|(_, list)| !list.is_empty());
-    lists.fold(command, |command, (option, list)| command.option(option, list.join(",")))
+    for (option, list) in [("--add-config", added), ("--delete-config", removed)] {
+        if !list.is_empty() {
+            command = command.option(option, list.join(","));
+        }
+    }
+    command
 }
 
 fn entity_of(cx: &Context, fields: &Fields) -> Result<Entity> {
     let named = KINDS.into_iter().filter_map(|kind| Some((kind.to_owned(), Some(fields.get(kind)?.clone()))));
     let defaults = KINDS.into_iter().filter(|kind| fields.contains_key(&format!("default-{kind}")));
     let parts = Vec::from_iter(named.chain(defaults.map(|kind| (kind.to_owned(), None))));
+
+    // The map is smaller than the list if a part has both a name and its default.
     let count = parts.len();
     let entity = Entity::from_iter(parts);
     if count == 0 || count > entity.len() || (count > 1 && entity.contains_key("ip")) {
@@ -159,6 +173,7 @@ async fn preview(cx: &Context, entity: &Entity, fields: &Fields, button: Markup)
     cx.require_changes()?;
     let mut values = keys(entity).map(|key| value_of(cx, fields, key)).collect::<Result<Values>>()?;
     values.retain(|key, value| current(&cx.inspector().image(), entity, key) != *value);
+
     let controls = html! { @for (key, value) in &values { input type="hidden" name=(key) value=[*value]; } (button) };
     let outcome = execute(cx.clone(), QuotaChange { entity: entity.clone(), values, dry_run: true }).await?;
     Ok(outcome.preview(cx, controls, &urls::quotas()))
@@ -170,7 +185,8 @@ async fn confirm(cx: Context, fields: Fields) -> Result<Response> {
         .filter(|key| fields.contains_key(*key))
         .map(|key| value_of(&cx, &fields, key))
         .collect::<Result<Values>>()?;
-    execute(cx, QuotaChange { entity, values, dry_run: false }).await.map(|_| redirect(urls::quotas()))
+    execute(cx, QuotaChange { entity, values, dry_run: false }).await?;
+    Ok(redirect(urls::quotas()))
 }
 
 async fn show_entity(cx: Context, fields: Fields) -> Result<Response> {
@@ -201,11 +217,13 @@ async fn show_change(cx: Context, fields: Fields) -> Result<Response> {
         Ok(entity) => entity,
         Err(error) => return Ok(entity_page(&cx, &fields, Some(&error))),
     };
+
     let entered = fields.contains_key("preview").then_some(&fields);
     let shown = match entered {
         Some(fields) => preview(&cx, &entity, fields, html! { button.main { (t!(cx, "Set quotas")) } }).await,
         None => Ok(html! {}),
     };
+
     let error = shown.as_ref().err();
     let content = html! { (limits_form(&cx, &entity, entered, error)) @if let Ok(shown) = &shown { (shown) } };
     Ok(change_page(&cx, t!(cx, "Quotas: {entity}", entity = entity_text(&cx, &entity)), &ALTER_CONFIGS, error, content))

@@ -36,6 +36,7 @@ struct Quotas {
 
 async fn gather(cx: Context, query: ListQuery) -> Result<QuotaList> {
     require(&cx, &[on_cluster(Operation::DescribeConfigs)])?;
+
     let image = cx.inspector().image();
     // A default can apply to each name, so no filter hides it.
     let matches = |entity: &QuotaEntity| {
@@ -45,6 +46,7 @@ async fn gather(cx: Context, query: ListQuery) -> Result<QuotaList> {
         entity: entity.iter().cloned().collect(),
         values: values.map(|(key, value)| (key.to_owned(), value)).collect(),
     });
+
     let (quotas, paging) = Paging::cut(Vec::from_iter(found), query.from, query.limit, |a, b| a.entity.cmp(&b.entity));
     Ok(QuotaList { quotas, paging })
 }
@@ -62,6 +64,7 @@ fn table(cx: &Context, all: &[Quotas]) -> Markup {
     let offers_changes = may_change(cx, &ALTER_CONFIGS);
     let labels = [t!(cx, "Applies to"), t!(cx, "Limits")].into_iter();
     let labels = labels.chain(offers_changes.then(|| html! { span.sr { (t!(cx, "Actions")) } }));
+
     let rows = html! {
         @for Quotas { entity, values } in all { tr {
             th scope="row" { (entity_text(cx, entity)) }

@@ -67,22 +67,27 @@ struct Form {
 
 impl Form {
     fn password(&self, cx: &Context) -> Result<String> {
-        let differs = || Error::invalid(t!(cx, "The two passwords differ. Enter them again.")).field("repeated");
-        (self.password == self.repeated).then(|| self.password.clone()).ok_or_else(differs)
+        if self.password != self.repeated {
+            return Err(Error::invalid(t!(cx, "The two passwords differ. Enter them again.")).field("repeated"));
+        }
+        Ok(self.password.clone())
     }
 }
 
 /// Returns the credentials of the user in the address.
 fn existing(cx: &Context) -> Result<Credentials> {
     require(cx, &ALTER)?;
-    Some(credentials(&cx.inspector().image(), cx.name())).filter(|all| !all.is_empty()).ok_or_else(|| {
-        Error::not_found(t!(
+
+    let all = credentials(&cx.inspector().image(), cx.name());
+    if all.is_empty() {
+        return Err(Error::not_found(t!(
             cx,
             "There is no user named “{user}”. [Show all users](url).",
             user = name(cx.name()),
             url = urls::users()
-        ))
-    })
+        )));
+    }
+    Ok(all)
 }
 
 /// A new user gets the mechanisms of the listeners. If they have none yet, it gets all.
@@ -153,6 +158,7 @@ fn deletion_effects(cx: &Context, credentials: &Credentials) -> Outcome {
         node_warning(cx),
         Some((Tone::Plain, t!(cx, "Its ACLs, quotas, delegation tokens and open connections remain."))),
     ];
+
     let lines =
         credentials.iter().map(|(it, _)| command(cx, cx.name()).option("--delete-config", it.name()).to_string());
     let command = Vec::from_iter(lines).join("\n");
@@ -182,6 +188,7 @@ async fn alter_all(
         }
         Ok(())
     });
+
     task.await.map_err(|error| unanswered(cx, error))?
 }
 
@@ -199,6 +206,7 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         return Err(Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"));
     }
+
     let mut requests = Vec::new();
     let mut salts = Vec::new();
     for &(mechanism, iterations) in credentials {
@@ -216,12 +224,15 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
                 salted_password,
             }
         });
+
         let upsertion = hashing.await.map_err(|error| unanswered(cx, error))?;
         salts.push((mechanism.code(), upsertion.salt.clone()));
         requests
             .push((mechanism, AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() }));
     }
+
     alter_all(cx, user, requests).await?;
+    // The salt is new, so it shows that the image has this password.
     for (code, salt) in salts {
         until_published(cx, |image| image.security.scram(code, user).is_some_and(|it| it.salt == salt)).await;
     }
@@ -230,6 +241,7 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
 
 async fn create(cx: Context, input: NewUser) -> Result<Outcome> {
     require(&cx, &ALTER)?;
+
     let user = input.name.trim();
     // An ACL for a user named `*` would apply to all users.
     let misleads = user.starts_with("User:") || user.contains('*') || user.contains(is_hidden);
@@ -245,6 +257,7 @@ async fn create(cx: Context, input: NewUser) -> Result<Outcome> {
             t!(cx, "This user exists already. [Change its password](url).", url = urls::user(user).join("password"));
         return Err(Error::conflict(text).field("name"));
     }
+
     store(&cx, user, &input.password, &initial(&cx)).await?;
     Ok(Outcome { applied: true, ..creation_effects(&cx, user) })
 }
@@ -261,11 +274,13 @@ async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
     if input.dry_run {
         return Ok(outcome);
     }
+
     outcome.check_lockout(&cx, input.accept_lockout)?;
     let requests = all.into_iter().map(|(mechanism, _)| {
         let deletions = vec![ScramCredentialDeletion { name: cx.name().to_owned(), mechanism: mechanism.code() }];
         (mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })
     });
+
     alter_all(&cx, cx.name(), requests.collect()).await?;
     until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
     Ok(Outcome { applied: true, ..outcome })
@@ -297,7 +312,10 @@ async fn show_creation(cx: Context, _: NoInput) -> Result<Response> {
 async fn submit_creation(cx: Context, form: Form) -> Result<Response> {
     let attempt =
         async { create(cx.clone(), NewUser { name: form.name.clone(), password: form.password(&cx)? }).await };
-    Ok(attempt.await.map_or_else(|error| creation_page(&cx, &form.name, Some(&error)), |_| redirect(urls::users())))
+    match attempt.await {
+        Ok(_) => Ok(redirect(urls::users())),
+        Err(error) => Ok(creation_page(&cx, &form.name, Some(&error))),
+    }
 }
 
 fn password_title(cx: &Context) -> Markup {
@@ -329,5 +347,6 @@ async fn show_deletion(cx: Context, _: NoInput) -> Result<Response> {
 }
 
 async fn submit_deletion(cx: Context, Consent { accept_lockout }: Consent) -> Result<Response> {
-    delete(cx, UserDeletion { dry_run: false, accept_lockout }).await.map(|_| redirect(urls::users()))
+    delete(cx, UserDeletion { dry_run: false, accept_lockout }).await?;
+    Ok(redirect(urls::users()))
 }

@@ -45,10 +45,12 @@ pub(super) fn is_super_user(cx: &Context, user: &str) -> Option<bool> {
 
 async fn gather(cx: Context, query: ListQuery) -> Result<UserList> {
     require(&cx, &[on_cluster(Operation::Describe)])?;
+
     let image = cx.inspector().image();
     let all: BTreeSet<&str> = image.security.scram_credentials().map(|it| it.name.as_str()).collect();
     let matching: Vec<&str> = all.into_iter().filter(|user| contains(user, query.text())).collect();
     let (names, paging) = Paging::cut(matching, query.from, query.limit, Ord::cmp);
+
     let described = |user: &str| User {
         name: user.to_owned(),
         mechanisms: credentials(&image, user).iter().map(|(mechanism, _)| mechanism.name()).collect(),

@@ -43,8 +43,10 @@ impl Form {
             zones: self.zones.unwrap_or(default.zones),
             ..default
         };
-        self.events_per_day
-            .map_or(typed, |events| typed.at(plan::rate_of_events(events as f64, self.event_bytes() as f64)))
+        match self.events_per_day {
+            Some(events) => typed.at(plan::rate_of_events(events as f64, self.event_bytes() as f64)),
+            None => typed,
+        }
     }
 
     fn event_bytes(&self) -> u64 {
@@ -60,6 +62,7 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
         Some(market) => Plan::new(workload, market).map_err(|range| out_of_range(&cx, range)),
         None => Err(Error::invalid(t!(cx, "There are no prices for this region. Select another region."))),
     };
+
     let title = t!(cx, "On premises or in a cloud?");
     let error = plan.as_ref().err();
     let traffic = cx.sample().await.ok().and_then(|sample| sample.totals.traffic);
@@ -98,6 +101,7 @@ fn form(cx: &Context, input: &Form, prices: &Prices, region: &str, error: Option
     };
     let seoul = prices.market("seoul").map(|market| market.region);
     let label = |region: &str| html! { (region) @if seoul == Some(region) { " (" (t!(cx, "Seoul")) ")" } };
+
     html! {
         form.fields.numbers action=(urls::plan()) {
             (number(t!(cx, "Write, MiB/s"), "write", workload.write, "any"))
@@ -151,6 +155,7 @@ fn estimates(cx: &Context, plan: &Plan) -> Markup {
         Column::text(t!(cx, "First limit")).wide_only(),
         Column::number(t!(cx, "Monthly cost")),
     ];
+
     let rows = html! {
         @for estimate in &plan.estimates {
             tr {
@@ -162,6 +167,7 @@ fn estimates(cx: &Context, plan: &Plan) -> Markup {
             }
         }
     };
+
     html! {
         section {
             @if let Some(estimate) = plan.cheapest() { h2 { (t!(cx, "Lowest known total: {choice}", choice = title(cx, estimate))) } }
@@ -204,6 +210,7 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
     let first = (write.log10().ceil() as i32 - DECADES).max(-1);
     let rate = |step: i32| 10_f64.powf(f64::from(first) + f64::from(step) / f64::from(POINTS_PER_DECADE));
     let mark = Some(write).filter(|write| *write >= rate(0));
+
     let curve = |estimate: &Estimate| {
         let points =
             (0..=DECADES * POINTS_PER_DECADE).map(rate).map(|rate| Some((rate, plan.total_at(estimate.choice, rate)?)));
@@ -214,6 +221,7 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
         })
     };
     let curves = Vec::from_iter(plan.estimates.iter().filter_map(curve));
+
     let label = t!(cx, "Monthly cost by write rate, in MiB/s");
     let tick = |rate: f64| if rate < 1.0 { format!("{rate:.1}") } else { cx.rate(rate) };
     html! {
@@ -237,6 +245,7 @@ fn sources(cx: &Context, plan: &Plan) -> Markup {
         read.abs(),
         plan.market.region
     );
+
     let columns = [
         Column::text(t!(cx, "Price")),
         Column::number("USD"),
@@ -258,6 +267,7 @@ fn sources(cx: &Context, plan: &Plan) -> Markup {
             }
         }
     };
+
     html! {
         section {
             h2 { (t!(cx, "Prices and assumptions")) }

@@ -101,7 +101,11 @@ fn url(group: &str, page: &Page) -> Url {
         Page::DeleteGroup => urls::group(group).join("delete"),
         Page::Settings(topic) => urls::topic(topic).join("settings"),
         Page::Messages(topic, partition, offset) => {
-            offset.iter().fold(urls::topic(topic).with("partition", partition), |url, at| url.with("offset", at))
+            let url = urls::topic(topic).with("partition", partition);
+            match offset {
+                Some(offset) => url.with("offset", offset),
+                None => url,
+            }
         }
     }
 }

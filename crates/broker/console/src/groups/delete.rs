@@ -87,6 +87,7 @@ pub(super) async fn execute(cx: Context, query: DeleteGroupQuery) -> Result<Grou
     cx.require(Operation::Delete, ResourceType::Group, cx.name())?;
     let effects = effects(&cx).await?;
     check(&cx, effects.members, &effects.offsets_digest, query.offsets_digest.as_deref())?;
+
     if !query.dry_run {
         requests::delete(&cx).await?;
     }
@@ -97,6 +98,7 @@ pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response>
     cx.require(Operation::Delete, ResourceType::Group, cx.name())?;
     let (_, members, committed) = describe(&cx).await?;
     check(&cx, members, &digest(&committed), Some(&form.offsets_digest))?;
+
     requests::delete(&cx).await?;
     let text = t!(cx, "The group was deleted. [Show all groups](url)", url = urls::groups());
     Ok(page(&cx, name(cx.name()), html! { p.note role="status" { (text) } }).respond(&cx))

@@ -100,7 +100,7 @@ impl GroupPartitionRow {
             client_id: member.map(|member| member.client_id.clone()),
             member_id: member.map(|member| member.member_id.clone()),
             member_count: topic.members_of(read).count(),
-            loss: progress::loss_tone(topic.progress.forecast, problem).filter(|_| read.lag.is_behind()),
+            loss: if read.lag.is_behind() { progress::loss_tone(topic.progress.forecast, problem) } else { None },
         }
     }
 }
@@ -113,6 +113,8 @@ pub(super) async fn find(cx: &Context) -> Result<(Arc<Sample>, Arc<Group>)> {
         let group = Arc::clone(&sample.groups[index]);
         return Ok((sample, group));
     }
+
+    // This fails if the group does not exist. Otherwise, the group is newer than the sample.
     requests::membership(cx).await?;
     Err(Error::unavailable(t!(cx, "The group is new. Its figures appear in a few seconds.")))
 }
@@ -120,11 +122,14 @@ pub(super) async fn find(cx: &Context) -> Result<(Arc<Sample>, Arc<Group>)> {
 pub(super) async fn gather(cx: Context, query: GroupQuery) -> Result<GroupDetails> {
     let (sample, group) = find(&cx).await?;
     let problem = sample.problems.iter().find(|problem| problem.group() == Some(&group.id));
+
     let sorting = Sorting::choose(query.sort, query.order, &SORTS);
     let (partitions, paging) =
         Paging::cut(group.partitions().collect(), query.from, query.limit, |a, b| compare(&sorting, *a, *b));
+
     // A member can seem idle because the viewer may not describe its topics.
     let sees_all_topics = !cx.inspector().permissions(cx.viewer()).is_restricted();
+
     Ok(GroupDetails {
         id: group.id.clone(),
         group_type: group.group_type,
@@ -222,11 +227,13 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
         (None, _) => t!(cx, "number of messages unknown"),
         (Some(count), _) => tn!(cx, count, "{n} message", "{n} messages"),
     };
+
     let last_hour = known(last_hour_ms.map(|ms| html! { (cx.signed_duration(ms)) }));
     let consumed = known(consumed_per_second.map(|rate| t!(cx, "{rate}/s", rate = cx.rate(rate))));
     let produced = produced_per_second.map(|rate| t!(cx, "of {rate} produced a second", rate = cx.rate(rate)));
     // Two programs with equal settings look like two instances, so the console never knows that there is only one.
     let applications = view.collision.as_ref().filter(|it| it.is_warning).map(|_| t!(cx, "at least 2 applications"));
+
     html! {
         (ui::figure(t!(cx, "Lag"), progress::lag(cx, lag), Some(behind), None))
         (ui::figure(t!(cx, "Last hour"), last_hour, Some(progress::forecast(cx, forecast)), None))
@@ -239,12 +246,14 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
     let [first, .., last] = &view.history[..] else {
         return html! { p.quiet { (t!(cx, "The chart appears when the broker has measured the lag twice.")) } };
     };
+
     let duration = |ms: f64| cx.duration(ms as i64);
     let largest = view.history.iter().map(|point| point.value).fold(0.0, f64::max);
     if largest == 0.0 {
         let since = cx.time(first.at_ms, Precision::Minute);
         return html! { p.quiet { (t!(cx, "The broker has measured no lag since {time}.", time = since)) } };
     }
+
     let label = t!(
         cx,
         "The lag was {first} at {time} and is {last} now. The largest lag was {largest}.",
@@ -253,6 +262,7 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
         last = duration(last.value),
         largest = duration(largest)
     );
+
     let loss = match (&view.problem, view.progress.forecast) {
         (Some(Problem::LosesMessages { retention_ms: Some(retention_ms), .. }), Forecast::LosesMessages { in_ms }) => {
             Some((in_ms, *retention_ms as f64))
@@ -261,6 +271,7 @@ fn chart(cx: &Context, view: &GroupDetails) -> Markup {
     };
     let loss = loss.filter(|(_, retention_ms)| largest >= retention_ms * RETENTION_SHARE_MIN);
     let limit = loss.map(|(_, ms)| (ms, t!(cx, "{duration}: messages are deleted", duration = duration(ms))));
+
     let chart = Chart {
         label: plain(&label),
         points: view.history.iter().map(|point| (point.at_ms, Some(point.value))).collect(),
@@ -282,6 +293,7 @@ fn partitions(cx: &Context, view: &GroupDetails) -> Markup {
             .wide_only(),
         Column::text(t!(cx, "Member")),
     ];
+
     let rows = html! { @for row in &view.partitions { (partition_row(cx, row, view.topics.len() > 1)) } };
     html! {
         h2 {
@@ -305,7 +317,8 @@ fn partition_row(cx: &Context, row: &GroupPartitionRow, has_several_topics: bool
     let id = if has_several_topics { format!("{}-{}", row.topic, read.partition) } else { read.partition.to_string() };
     // The next message is often the reason for a stalled partition.
     let offset = read.start_offset.or(read.committed_offset);
-    let next_message = offset.filter(|_| read.messages_behind > Some(0));
+    let next_message = if read.messages_behind > Some(0) { offset } else { None };
+
     html! {
         tr id=(ui::row_id("partition", &id)) {
             th scope="row" { @if has_several_topics { (ui::topic_link(&row.topic)) " " } span { (read.partition) } }

@@ -177,11 +177,13 @@ pub(super) async fn gather(cx: Context, query: GroupsQuery) -> Result<GroupList>
     let counts = GroupCounts::of(&groups);
     let show = query.show.unwrap_or(if cx.is_api() { Show::All } else { counts.first_selection() });
     groups.retain(|group| show.includes(group));
+
     let sorting = Sorting::choose(query.sort, query.order, &SORTS);
     let (groups, paging) =
         Paging::cut(groups, query.from, query.limit, |a, b| compare(&sorting, (a, &a.progress), (b, &b.progress)));
     let problems = sample.problems_by_group();
     let groups = groups.into_iter().map(|group| GroupRow::new(group, group.progress, &problems)).collect();
+
     Ok(GroupList {
         total: sample.groups.len(),
         q,
@@ -245,6 +247,7 @@ fn table(cx: &Context, view: &GroupList) -> Markup {
         Column::number(t!(cx, "Messages behind")).wide_only().sort("messages", Order::Descending),
         Column::number(t!(cx, "Members")).wide_only().sort("members", Order::Descending),
     ];
+
     let cells = |row: &GroupRow| {
         html! {
             (progress::messages_cell(cx, row.progress.messages_behind, row.progress.lag))

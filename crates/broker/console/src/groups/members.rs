@@ -44,12 +44,14 @@ impl GroupMembers {
         let shown = group.members.iter().zip(0u32..).take(paging.to).skip(paging.from - 1);
         let assigned = |member: &Member| AssignedMember { member: member.clone(), assignment: BTreeMap::new() };
         let mut members: BTreeMap<_, _> = shown.map(|(member, index)| (index, assigned(member))).collect();
+
         for (topic, read) in group.partitions() {
             for index in topic.members_of(read) {
                 let Some(member) = members.get_mut(&index) else { continue };
                 member.assignment.entry(topic.topic.clone()).or_default().push(read.partition);
             }
         }
+
         GroupMembers { paging, members: members.into_values().collect(), has_several_topics: group.topics.len() > 1 }
     }
 

@@ -55,13 +55,15 @@ fn distance(from: i64, to: i64) -> u64 {
 /// Encodes changes for a form: for each topic its name and three numbers for each partition.
 /// Forms do not escape these separators.
 pub(super) fn encode(effects: &[OffsetEffect]) -> String {
-    let numbers = |OffsetEffect { change, .. }: &OffsetEffect| {
-        format!(" {} {} {}", change.partition, change.current_offset.unwrap_or(-1), change.new_offset)
-    };
-    let topics = effects.chunk_by(|a, b| a.change.topic == b.change.topic);
-    let topics =
-        topics.map(|effects| effects[0].change.topic.clone() + &effects.iter().map(numbers).collect::<String>());
-    topics.collect::<Vec<_>>().join("*")
+    let mut topics = Vec::new();
+    for of_topic in effects.chunk_by(|a, b| a.change.topic == b.change.topic) {
+        let mut text = of_topic[0].change.topic.clone();
+        for OffsetEffect { change, .. } in of_topic {
+            text += &format!(" {} {} {}", change.partition, change.current_offset.unwrap_or(-1), change.new_offset);
+        }
+        topics.push(text);
+    }
+    topics.join("*")
 }
 
 /// Decodes the result of [`encode`].

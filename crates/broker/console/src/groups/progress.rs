@@ -46,7 +46,7 @@ pub(crate) fn forecast(cx: &Context, forecast: Forecast) -> Markup {
 /// Returns the colour of a loss of messages, which must agree with the colour of the group's problem.
 pub(super) fn loss_tone(forecast: Forecast, problem: Option<&Problem>) -> Option<Tone> {
     let is_loss = matches!(forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. });
-    problem.filter(|_| is_loss).map(|problem| problem.severity().into())
+    if is_loss { problem.map(|problem| problem.severity().into()) } else { None }
 }
 
 /// Returns a cell for a number. `is_wide_only` hides it on a phone.
@@ -81,6 +81,7 @@ pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Opt
         (Lag::Unknown { reason: why }, _) if is_calm => reason(cx, why),
         (_, other) => forecast(cx, other),
     };
+
     html! {
         (lag_cell(cx, progress.lag, loss))
         (detail_cell(progress.last_hour_ms, |ms| cx.signed_duration(ms)))
@@ -101,8 +102,11 @@ pub(super) fn partition_ranges(numbers: &[i32]) -> String {
         [first, _, _, .., last] => format!("{first}–{last}"),
         few => few.iter().map(i32::to_string).collect::<Vec<_>>().join(", "),
     };
+
     let mut parts: Vec<String> = runs.by_ref().take(RANGES_MAX).map(text).collect();
-    parts.extend(runs.next().map(|_| "…".to_owned()));
+    if runs.next().is_some() {
+        parts.push("…".to_owned());
+    }
     parts.join(", ")
 }
 

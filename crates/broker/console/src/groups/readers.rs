@@ -44,10 +44,12 @@ struct TopicGroup {
 pub(super) async fn gather(cx: Context, query: TopicGroupsQuery) -> Result<TopicGroups> {
     let topic = topics::header(&cx).await?;
     let sample = cx.sample().await?;
+
     let sorting = Sorting::choose(query.sort, query.order, &list::SORTS);
     let (readers, paging) = Paging::cut(sample.readers(cx.name()).collect(), query.from, query.limit, |a, b| {
         list::compare(&sorting, (a.0, &a.1.progress), (b.0, &b.1.progress))
     });
+
     let problems = sample.problems_by_group();
     let groups = readers.into_iter().map(|(group, read)| TopicGroup {
         row: GroupRow::new(group, read.progress, &problems),
@@ -62,6 +64,7 @@ pub(super) fn render(cx: &Context, view: &TopicGroups) -> Page {
         Column::text(t!(cx, "Reads from")).wide_only(),
         Column::number(t!(cx, "Consumed/s")).wide_only().sort("consumed", Order::Descending),
     ];
+
     let rows = html! { @for group in &view.groups { (group.row.render(cx, cells(cx, group))) } };
     let body = html! {
         section #readers data-live {

@@ -29,7 +29,9 @@ pub(super) const LATEST: i64 = -1;
 
 async fn ask_coordinator<R: Request>(cx: &Context, request: &R) -> Result<R::Response> {
     // No group exists without this topic, and a page must not create it.
-    cx.inspector().image().topics.by_name("__consumer_offsets").ok_or_else(|| not_found(cx))?;
+    if cx.inspector().image().topics.by_name("__consumer_offsets").is_none() {
+        return Err(not_found(cx));
+    }
     cx.inspector().send_to_coordinator(cx.viewer(), cx.name(), request).await.map_err(|error| unanswered(cx, &error))
 }
 
@@ -72,11 +74,13 @@ fn check(cx: &Context, code: Option<i16>) -> Result<()> {
 /// Returns the type of the group and the number of its members. Fails if the group does not exist.
 pub(super) async fn membership(cx: &Context) -> Result<(GroupType, usize)> {
     let ids = || vec![cx.name().to_owned()];
+
     let classic =
         ask_coordinator(cx, &DescribeGroupsRequest { groups: ids(), ..Default::default() }).await?.groups.pop();
     if let Some(count) = member_count(cx, classic.map(|group| (group.error_code, group.members.len())))? {
         return Ok((GroupType::Classic, count));
     }
+
     // Each request finds only the groups of its own type.
     let consumer =
         ask_if_supported(cx, &ConsumerGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
@@ -84,10 +88,12 @@ pub(super) async fn membership(cx: &Context) -> Result<(GroupType, usize)> {
     {
         return Ok((GroupType::Consumer, count));
     }
+
     let share = ask_if_supported(cx, &ShareGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
     if let Some(count) = member_count(cx, share.groups.first().map(|group| (group.error_code, group.members.len())))? {
         return Ok((GroupType::Share, count));
     }
+
     let streams = ask_if_supported(cx, &StreamsGroupDescribeRequest { group_ids: ids(), ..Default::default() }).await?;
     let count = member_count(cx, streams.groups.first().map(|group| (group.error_code, group.members.len())))?;
     Ok((GroupType::Streams, count.ok_or_else(|| not_found(cx))?))
@@ -103,9 +109,13 @@ async fn ask_if_supported<R: Request<Response: Default>>(cx: &Context, request: 
 
 /// Checks the error code of a described group. Returns `None` if the group has another type.
 fn member_count(cx: &Context, described: Option<(i16, usize)>) -> Result<Option<usize>> {
-    let absent = [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion];
-    let described = described.filter(|(code, _)| !absent.contains(&ErrorCode::from(*code)));
-    described.map(|(code, count)| check(cx, Some(code)).map(|()| count)).transpose()
+    let Some((code, count)) = described else { return Ok(None) };
+    if matches!(ErrorCode::from(code), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) {
+        return Ok(None);
+    }
+
+    check(cx, Some(code))?;
+    Ok(Some(count))
 }
 
 /// Returns the start offsets of a share group in the topics that the viewer may describe.
@@ -113,6 +123,7 @@ pub(super) async fn start_offsets(cx: &Context) -> Result<Offsets> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: cx.name().to_owned(), topics: None };
     let group = ask_coordinator(cx, &DescribeShareGroupOffsetsRequest { groups: vec![group] }).await?.groups.pop();
     check(cx, group.as_ref().map(|group| group.error_code))?;
+
     let mut offsets = Offsets::new();
     for topic in group.into_iter().flat_map(|group| group.topics) {
         for found in topic.partitions {
@@ -120,8 +131,9 @@ pub(super) async fn start_offsets(cx: &Context) -> Result<Offsets> {
             if code.is_error() {
                 return Err(unknown_offset(cx, &topic.topic_name, found.partition_index, code));
             }
-            let partition = (topic.topic_name.clone(), found.partition_index);
-            offsets.extend((found.start_offset >= 0).then_some((partition, found.start_offset)));
+            if found.start_offset >= 0 {
+                offsets.insert((topic.topic_name.clone(), found.partition_index), found.start_offset);
+            }
         }
     }
     Ok(offsets)
@@ -144,6 +156,7 @@ async fn commits(cx: &Context) -> Result<BTreeMap<TopicPartition, (i64, bool)>> 
     let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
     let group = ask_coordinator(cx, &request).await?.groups.pop();
     check(cx, group.as_ref().map(|group| group.error_code))?;
+
     let mut offsets = BTreeMap::new();
     for topic in group.into_iter().flat_map(|group| group.topics) {
         for partition in topic.partitions.iter().filter(|partition| partition.committed_offset >= 0) {
@@ -174,7 +187,10 @@ fn commit_request(cx: &Context, offsets: &[(&str, i32, i64)]) -> OffsetCommitReq
 pub(super) async fn commit(cx: &Context, changes: &[OffsetChange]) -> Result<()> {
     let offsets: Vec<_> = changes.iter().map(|it| (it.topic.as_str(), it.partition, it.new_offset)).collect();
     let response = ask_coordinator(cx, &commit_request(cx, &offsets)).await?;
-    response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| check(cx, Some(it.error_code)))
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        check(cx, Some(partition.error_code))?;
+    }
+    Ok(())
 }
 
 /// Moves a running group forward. Returns false if the coordinator still waits for a member, and moves it afterwards.
@@ -187,6 +203,7 @@ pub(super) async fn skip(cx: &Context, offsets: &Offsets) -> Result<bool> {
         ..commit_request(cx, &offsets)
     };
     let response = ask_coordinator(cx, &request).await?;
+
     let mut has_moved = true;
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         match ErrorCode::from(partition.error_code) {
@@ -212,6 +229,7 @@ pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], time
         let partition = ListOffsetsPartition { partition_index: *number, timestamp, ..Default::default() };
         by_leader.entry(leader).or_default().entry(topic).or_default().push(partition);
     }
+
     let requests = by_leader.into_iter().map(|(leader, topics)| {
         let topics =
             topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
@@ -221,6 +239,7 @@ pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], time
     let sent: Vec<_> =
         requests.iter().map(|(leader, request)| cx.inspector().send(cx.viewer(), *leader, request)).collect();
     let responses = try_join_all(sent).await.map_err(|error| unanswered(cx, &error))?;
+
     let mut offsets = Offsets::new();
     for topic in responses.into_iter().flat_map(|response| response.topics) {
         for found in topic.partitions {
@@ -228,7 +247,9 @@ pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], time
             if code.is_error() {
                 return Err(unknown_offset(cx, &topic.name, found.partition_index, code));
             }
-            offsets.extend((found.offset >= 0).then(|| ((topic.name.clone(), found.partition_index), found.offset)));
+            if found.offset >= 0 {
+                offsets.insert((topic.name.clone(), found.partition_index), found.offset);
+            }
         }
     }
     Ok(offsets)

@@ -41,9 +41,11 @@ impl Form {
 /// Returns the members that are not known to meet the conditions.
 async fn rejected_members(cx: &Context, form: &Form) -> Result<Vec<Member>> {
     let (_, group) = find(cx).await?;
-    let wanted = Reservation::new(form.values()).filter(|it| !it.client_ids.is_empty() || !it.principals.is_empty());
-    let wanted = wanted
-        .ok_or_else(|| Error::invalid(t!(cx, "A reservation needs an owner, and a client id or a principal.")))?;
+    let wanted = Reservation::new(form.values());
+    let Some(wanted) = wanted.filter(|it| !it.client_ids.is_empty() || !it.principals.is_empty()) else {
+        return Err(Error::invalid(t!(cx, "A reservation needs an owner, and a client id or a principal.")));
+    };
+
     let is_rejected = |member: &&Member| {
         let principal = member.principal.as_deref().unwrap_or_default();
         wanted.mismatch(Some(&member.client_id), Some(principal), &member.host).is_some()
@@ -54,9 +56,11 @@ async fn rejected_members(cx: &Context, form: &Form) -> Result<Vec<Member>> {
 pub(super) async fn preview(cx: Context, form: Form) -> Result<Response> {
     let rejected = rejected_members(&cx, &form).await?;
     let url = urls::group(cx.name());
+
     let command = Command::new(&cx, "consumer-groups").flag("--reserve").flag("--adopt").option("--group", cx.name());
     let command = form.fields().fold(command, |command, (key, value)| command.option(&format!("--{key}"), value));
     let conditions = Vec::from_iter(form.fields().skip(1).map(|(key, value)| format!("{key}={value}"))).join(", ");
+
     let needed = [(Operation::AlterConfigs, ResourceType::Group, cx.name())];
     let fields = html! {
         @for (key, value) in form.fields() { input type="hidden" name=(key) value=(value); }
@@ -90,6 +94,7 @@ pub(super) async fn confirm(cx: Context, form: Form) -> Result<Response> {
             "Nothing was changed, because the reservation rejects more members than in the preview. Open a new preview."
         )));
     }
+
     let setting = |(key, value): (&str, Option<&str>)| AlterableConfig {
         name: key.to_owned(),
         config_operation: if value.is_some() { SET } else { DELETE },
@@ -98,9 +103,11 @@ pub(super) async fn confirm(cx: Context, form: Form) -> Result<Response> {
     let configs = Reservation::SETTINGS.into_iter().zip(form.values()).map(setting).collect();
     let resource_type = metadata::ResourceType::GROUP.0;
     let resources = vec![AlterConfigsResource { resource_type, resource_name: cx.name().to_owned(), configs }];
+
     let response = send(&cx, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
     let result = only(&cx, response.responses)?;
     check(&t!(cx, "The group was not reserved."), result.error_code, result.error_message.as_deref())?;
+
     let release = Command::new(&cx, "consumer-groups").flag("--release").option("--group", cx.name());
     let text = t!(cx, "The group is reserved. This command ends the reservation:");
     Ok(page(&cx, html! { div.note role="status" { p { (text) } (release.render(&cx)) } }))

@@ -122,6 +122,7 @@ pub(super) async fn preview(cx: Context, query: ResetQuery) -> Result<ResetPrevi
         Some(to) => make_plan(&cx, to, &query, &committed).await.map(Some),
         None => Ok(None),
     };
+    // The page shows an error beside its form. The API fails with it.
     let (plan, error) = match plan {
         Err(error) if !cx.is_api() => (None, Some(error)),
         plan => (plan?, None),
@@ -130,8 +131,10 @@ pub(super) async fn preview(cx: Context, query: ResetQuery) -> Result<ResetPrevi
 }
 
 pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response> {
-    let changes = plan::decode(&form.offsets);
-    let mut changes = changes.ok_or_else(|| Error::invalid(t!(cx, "The form is damaged. Select Preview again.")))?;
+    let Some(mut changes) = plan::decode(&form.offsets) else {
+        return Err(Error::invalid(t!(cx, "The form is damaged. Select Preview again.")));
+    };
+
     let (members, committed) = describe(&cx).await?;
     check_changes(&cx, members, &committed, &mut changes)?;
     requests::commit(&cx, &changes).await?;
@@ -140,6 +143,7 @@ pub(super) async fn confirm(cx: Context, form: Confirmation) -> Result<Response>
 
 pub(super) async fn execute(cx: Context, request: ResetRequest) -> Result<ResetResult> {
     let (members, committed) = describe(&cx).await?;
+
     let has_selection = request.topic.is_some() || request.partitions.is_some();
     let query = ResetQuery {
         topic: request.topic,
@@ -157,6 +161,7 @@ pub(super) async fn execute(cx: Context, request: ResetRequest) -> Result<ResetR
         (None, Some(changes)) if !has_selection && !changes.is_empty() => (changes, None),
         _ => return Err(Error::invalid(t!(cx, "Send either `to`, or only `offsets`.")).field("to")),
     };
+
     check_changes(&cx, members, &committed, &mut changes)?;
     if !request.dry_run {
         requests::commit(&cx, &changes).await?;
@@ -186,12 +191,14 @@ fn check_changes(cx: &Context, members: usize, committed: &Offsets, changes: &mu
         let numbers = of_topic.iter().map(|change| change.partition).collect();
         partitions_of(cx, &of_topic[0].topic, Some(numbers))?;
     }
+
     if changes.iter().any(|change| change.new_offset < 0) {
         return Err(Error::invalid(t!(cx, "An offset cannot be negative.")).field("offsets"));
     }
     if members > 0 {
         return Err(requests::has_members(cx));
     }
+
     let is_current = |it: &OffsetChange| committed.get(&(it.topic.clone(), it.partition)) == it.current_offset.as_ref();
     if !changes.iter().all(is_current) {
         let url = urls::group(cx.name()).join("reset");
@@ -208,11 +215,13 @@ fn check_changes(cx: &Context, members: usize, committed: &Offsets, changes: &mu
 async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets) -> Result<ResetPlan> {
     let target = parse_target(cx, to, query)?;
     let selected = select_partitions(cx, query, committed)?;
+
     // The end comes last, so that it is not before a message that arrives between the requests.
     let first = requests::offsets_at(cx, &selected, EARLIEST).await?;
     let at_time =
         if let Scenario::ToTime(ms) = target { requests::offsets_at(cx, &selected, ms).await? } else { Offsets::new() };
     let next = requests::offsets_at(cx, &selected, LATEST).await?;
+
     let effect = |key: &TopicPartition| {
         let [first, next, committed, at_time] = [&first, &next, committed, &at_time].map(|all| all.get(key).copied());
         let missing = || requests::unknown_offset(cx, &key.0, key.1, ErrorCode::OffsetNotAvailable);
@@ -228,6 +237,7 @@ async fn make_plan(cx: &Context, to: To, query: &ResetQuery, committed: &Offsets
         })
     };
     let partitions = selected.iter().map(effect).collect::<Result<Vec<_>>>()?;
+
     let sum = |of: fn(&OffsetEffect) -> u64| partitions.iter().map(of).fold(0, u64::saturating_add);
     let skipped = sum(|effect| effect.skipped);
     let repeated = sum(|effect| effect.repeated);
@@ -241,30 +251,42 @@ fn parse_target(cx: &Context, to: To, query: &ResetQuery) -> Result<Scenario> {
     match to {
         To::Oldest => Ok(Scenario::ToEarliest),
         To::Newest => Ok(Scenario::ToLatest),
-        To::Offset => (number(&query.offset).filter(|offset| *offset >= 0).map(Scenario::ToOffset))
-            .ok_or_else(|| Error::invalid(t!(cx, "Enter an offset of 0 or more.")).field("offset")),
-        To::Shift => number(&query.shift).map(Scenario::ShiftBy).ok_or_else(|| {
-            Error::invalid(t!(cx, "Enter a number of messages. A negative number moves back.")).field("shift")
-        }),
-        To::Time => {
+        To::Offset => match number(&query.offset) {
+            Some(offset @ 0..) => Ok(Scenario::ToOffset(offset)),
+            _ => Err(Error::invalid(t!(cx, "Enter an offset of 0 or more.")).field("offset")),
+        },
+        To::Shift => match number(&query.shift) {
+            Some(count) => Ok(Scenario::ShiftBy(count)),
+            None => {
+                Err(Error::invalid(t!(cx, "Enter a number of messages. A negative number moves back.")).field("shift"))
+            }
+        },
+        To::Time => match query.time.as_deref().and_then(|text| cx.parse_time(text)) {
             // ListOffsets gives negative timestamps other meanings.
-            let ms = query.time.as_deref().and_then(|text| cx.parse_time(text)).filter(|ms| *ms >= 0);
-            ms.map(Scenario::ToTime)
-                .ok_or_else(|| Error::invalid(t!(cx, "Enter a date and a time, from 1970 on.")).field("time"))
-        }
+            Some(ms @ 0..) => Ok(Scenario::ToTime(ms)),
+            _ => Err(Error::invalid(t!(cx, "Enter a date and a time, from 1970 on.")).field("time")),
+        },
     }
 }
 
 fn select_partitions(cx: &Context, query: &ResetQuery, committed: &Offsets) -> Result<Vec<TopicPartition>> {
     let invalid = |message, field| Err(Error::invalid(message).field(field));
-    let selected = match (&query.topic, query.partitions.as_deref().map(plan::parse_partitions)) {
-        (_, Some(None)) => {
-            return invalid(t!(cx, "Enter partition numbers with commas between them, such as 0, 2."), "partitions");
-        }
-        (Some(topic), numbers) => partitions_of(cx, topic, numbers.flatten())?,
+    let numbers = match query.partitions.as_deref() {
+        Some(text) => match plan::parse_partitions(text) {
+            Some(numbers) => Some(numbers),
+            None => {
+                return invalid(t!(cx, "Enter partition numbers with commas between them, such as 0, 2."), "partitions");
+            }
+        },
+        None => None,
+    };
+
+    let selected = match (&query.topic, numbers) {
+        (Some(topic), numbers) => partitions_of(cx, topic, numbers)?,
         (None, Some(_)) => return invalid(t!(cx, "Select the topic of these partitions."), "topic"),
         (None, None) => committed.keys().cloned().collect(),
     };
+
     match selected.len() {
         0 => invalid(t!(cx, "The group has no committed offsets. Enter a topic."), "topic"),
         1..=plan::PARTITIONS_MAX => Ok(selected),
@@ -278,6 +300,7 @@ fn partitions_of(cx: &Context, topic: &str, numbers: Option<Vec<i32>>) -> Result
     let image = cx.inspector().image();
     let missing = || Error::not_found(t!(cx, "There is no topic named “{topic}”.", topic = name(topic))).field("topic");
     let found = image.topics.by_name(topic).ok_or_else(missing)?;
+
     let numbers = numbers.unwrap_or_else(|| found.partitions().map(|(number, _)| number).collect());
     if numbers.iter().any(|number| found.partition(*number).is_none()) {
         let last = found.partition_count().saturating_sub(1);
@@ -285,6 +308,7 @@ fn partitions_of(cx: &Context, topic: &str, numbers: Option<Vec<i32>>) -> Result
             t!(cx, "Topic {topic} has partitions 0 to {last}. Enter some of these.", topic = name(topic), last = last);
         return Err(Error::invalid(message).field("partitions"));
     }
+
     Ok(numbers.into_iter().map(|number| (topic.to_owned(), number)).collect())
 }
 
@@ -302,6 +326,7 @@ fn command(cx: &Context, query: &ResetQuery, selected: &[TopicPartition], target
             command.option("--topic", format!("{topic}:{}", joined(&numbers)))
         }
     };
+
     let command = command.flag("--reset-offsets");
     let command = match target {
         Scenario::ToEarliest => command.flag("--to-earliest"),

@@ -38,6 +38,7 @@ fn form(cx: &Context, view: &ResetPreview) -> Markup {
     let error = view.error.as_ref();
     let input =
         |label, field, value: &Option<String>| ui::input(label, field, value.as_deref().unwrap_or_default(), error);
+
     let targets = [
         (To::Oldest, "oldest", t!(cx, "Oldest message")),
         (To::Time, "time", t!(cx, "Time")),
@@ -47,6 +48,7 @@ fn form(cx: &Context, view: &ResetPreview) -> Markup {
     ];
     let selected = targets.iter().find(|(to, ..)| Some(*to) == query.to).map_or("oldest", |(_, word, _)| word);
     let time = query.time.as_deref().and_then(|text| cx.parse_time(text)).map(|ms| cx.input_time(ms));
+
     html! {
         form.fields.reset action=(urls::group(cx.name()).join("reset")) {
             @if (1..=TOPIC_OPTIONS_MAX).contains(&view.topics.len()) { (topic_list(cx, view)) }
@@ -159,6 +161,7 @@ fn table(cx: &Context, plan: &ResetPlan, from: Option<usize>) -> Markup {
         Column::number(t!(cx, "New offset")).wide_only(),
         Column::number(t!(cx, "Effect")),
     ];
+
     let has_several_topics = topics(plan).nth(1).is_some();
     let paging = Paging::new(plan.partitions.len(), from, None);
     let rows = html! {

@@ -42,16 +42,19 @@ async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
     if committed.get(&skipped) != Some(&message.offset) {
         return Err(outdated());
     }
+
     let assigned = group.partitions().filter(|(_, read)| read.member.is_some());
     let read = assigned.map(|(topic, read)| (topic.topic.to_string(), read.partition));
     let uncommitted: Vec<TopicPartition> = read.filter(|partition| !committed.contains_key(partition)).collect();
     let asked: Vec<TopicPartition> = uncommitted.iter().chain([&skipped]).cloned().collect();
+
     let starts = requests::offsets_at(cx, &asked, EARLIEST).await?;
     let mut ends = requests::offsets_at(cx, &asked, LATEST).await?;
     let log = starts.get(&skipped).zip(ends.remove(&skipped));
     if !log.is_some_and(|(start, end)| (*start..end).contains(&message.offset)) {
         return Err(outdated());
     }
+
     if let Some((topic, partition)) = uncommitted.iter().find(|it| starts.get(*it) != ends.get(*it)) {
         return Err(Error::conflict(t!(
             cx,
@@ -61,12 +64,14 @@ async fn plan(cx: &Context, message: &Message) -> Result<Offsets> {
             url = url
         )));
     }
+
     Ok(ends.into_iter().chain([(skipped, message.offset + 1)]).collect())
 }
 
 pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
     plan(&cx, &message).await?;
     let has_metadata = requests::has_metadata(&cx, &[(message.topic.clone(), message.partition)]).await?;
+
     let url = urls::group(cx.name());
     let needed =
         [(Operation::Read, ResourceType::Group, cx.name()), (Operation::Read, ResourceType::Topic, &*message.topic)];
@@ -77,6 +82,7 @@ pub(super) async fn preview(cx: Context, message: Message) -> Result<Response> {
         button.delete { (t!(cx, "Skip 1 message")) }
         a href=(url) { (t!(cx, "Cancel")) }
     };
+
     let effect = t!(
         cx,
         "The group will not process [the message at offset {offset}](url) in partition {partition} of {topic}.",
@@ -108,6 +114,7 @@ pub(super) async fn confirm(cx: Context, message: Message) -> Result<Response> {
     for (topic, _) in offsets.keys() {
         cx.require(Operation::Read, ResourceType::Topic, topic)?;
     }
+
     let text = if requests::skip(&cx, &offsets).await? {
         t!(cx, "The group has skipped [the message](url).", url = message.url())
     } else {

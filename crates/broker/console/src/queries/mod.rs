@@ -115,6 +115,7 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
     };
     let guarded = move |file: Vec<u8>| if format == Export::Csv { crate::csv::guarded(&file) } else { file };
     let (content, tables) = execute(&cx, input.q, move |job| job.export(format).map(guarded)).await?;
+
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
     let small = if tables.iter().all(|table| table.oversized == 0) { "" } else { "-without-large-messages" };
@@ -124,11 +125,13 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
 
 /// Returns DuckDB's program, or an error with the command that installs it.
 fn duckdb(cx: &Context) -> Result<PathBuf> {
-    program::find().ok_or_else(|| {
-        let text =
-            t!(cx, "Queries need the program `duckdb` in the broker's `PATH`. Run this command as the broker's user:");
-        Error { command: Some(program::INSTALL.to_owned()), ..Error::new(StatusCode::NOT_IMPLEMENTED, text) }
-    })
+    if let Some(path) = program::find() {
+        return Ok(path);
+    }
+
+    let text =
+        t!(cx, "Queries need the program `duckdb` in the broker's `PATH`. Run this command as the broker's user:");
+    Err(Error { command: Some(program::INSTALL.to_owned()), ..Error::new(StatusCode::NOT_IMPLEMENTED, text) })
 }
 
 /// Reads the topics of a query, and passes the job to `finish` on a thread for blocking work.
@@ -146,16 +149,19 @@ async fn execute<T: Send + 'static>(
         let size = cx.bytes(QUERY_BYTES_MAX);
         return Err(Error::invalid(t!(cx, "Enter a query of at most {size}.", size = size)).field("q"));
     }
+
     let work = |run: Arc<Run>| async move {
         let planning = cx.clone();
         let running = cx.clone();
         let plan = run.block(cx, move |_| Plan::new(&planning, &text)).await?;
+
         let mut views = String::new();
         let mut inputs = Vec::new();
         let mut tables = Vec::new();
         for topic in &plan.topics {
             let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
             views += &view::create(&topic.name, &lines.rows, &lines.paths);
+
             let messages = lines.rows.count;
             let complete = lines.is_complete;
             let columns = view::columns(&lines.rows);
@@ -174,6 +180,7 @@ async fn execute<T: Send + 'static>(
             });
             inputs.extend(lines.paths);
         }
+
         views += &plan.placeholders;
         let query = move |run: &Run| {
             let directory = run.directory();
@@ -210,6 +217,7 @@ impl Plan {
             ))
             .field("q"));
         }
+
         let used = BTreeSet::from_iter(query.topics);
         if used.len() > TOPICS_MAX {
             return Err(Error::invalid(t!(cx, "A query can read at most {n} topics.", n = TOPICS_MAX)).field("q"));
@@ -218,6 +226,7 @@ impl Plan {
         for topic in used.iter() {
             cx.require(Operation::Read, ResourceType::Topic, topic)?;
         }
+
         let listed = visible.iter().filter(|topic| !is_internal(topic));
         let listed = listed.take(if query.lists_tables { LISTED_MAX } else { 0 });
         Ok(Plan {

@@ -24,9 +24,11 @@ pub(super) async fn show(cx: Context, Form { q: text, run }: Form) -> Result<Res
     if let Err(error) = duckdb(&cx) {
         return Ok(page(html! { div { (ui::error_text(&cx, &error)) } }).respond(&cx));
     }
+
     let must_run = !text.is_empty() && run != Some(false) && !may_be_foreign(&cx.head().headers);
     let outcome = if must_run { Some(preview(cx.clone(), Input { q: text.clone() }).await) } else { None };
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
+
     let body = html! {
         (form(&cx, &text, error))
         @match &outcome {
@@ -74,6 +76,7 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
         tn!(cx, answer.tables.iter().map(|table| table.messages).sum::<usize>(), "{n} message", "{n} messages");
     let rows = tn!(cx, answer.rows.len(), "{n} row", "{n} rows");
     let seconds = format!("{:.1}", answer.duration_ms as f64 / 1000.0);
+
     html! {
         section {
             h2 #result { (t!(cx, "Result")) }

@@ -46,10 +46,12 @@ impl Run {
     {
         let _permits = admit(cx).await?;
         let scratch = Scratch::create(PREFIX).map_err(|error| Error::unavailable(error.to_string()))?;
+
         let deadline = Instant::now() + DURATION_MAX;
         let files = 0.into();
         let is_cancelled = false.into();
         let run = Cancel(Arc::new(Run { scratch, files, is_cancelled, _permits }));
+
         Run::remove_abandoned();
         timeout_at(deadline.into(), work(Arc::clone(&run.0))).await.unwrap_or_else(|_| Err(Run::timed_out(cx)))
     }
@@ -111,11 +113,12 @@ async fn admit(cx: &Context) -> Result<(SemaphorePermit<'static>, Option<OwnedSe
     // Without a login, all viewers have the same principal.
     if cx.has_login() {
         let own = cx.console().queriers.lock().turn_of(cx.viewer().principal.as_str());
-        let own = timeout(PATIENCE, own.acquire_owned()).await.ok().and_then(Result::ok);
-        turn = Some(
-            own.ok_or_else(|| busy(t!(cx, "You already run a query. It ends within 30 seconds. Try again then.")))?,
-        );
+        let Ok(Ok(own)) = timeout(PATIENCE, own.acquire_owned()).await else {
+            return Err(busy(t!(cx, "You already run a query. It ends within 30 seconds. Try again then.")));
+        };
+        turn = Some(own);
     }
+
     match timeout(PATIENCE, QUERIES.acquire()).await {
         Ok(Ok(permit)) => Ok((permit, turn)),
         _ => Err(busy(t!(cx, "The broker already runs 2 queries. Each ends within 30 seconds. Try again then."))),

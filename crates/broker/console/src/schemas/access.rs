@@ -110,6 +110,8 @@ impl Registry {
             Err(error @ remote::Error::Unavailable(_)) => return Err(error),
             found => found.ok().and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default(),
         };
+
+        // A schema without a known subject needs the permission for all topics.
         let mut subjects = uses.iter().map(|it| &*it.subject).chain(uses.is_empty().then_some("*"));
         if subjects.any(|subject| may_describe(&self.cx, subject)) {
             return Ok(());
@@ -118,14 +120,14 @@ impl Registry {
     }
 
     async fn send(&self, target: &str) -> Result<String, remote::Error> {
-        self.outage.get().cloned().map_or(Ok(()), Err)?;
+        if let Some(outage) = self.outage.get() {
+            return Err(outage.clone());
+        }
+
         let deadline = self.deadline.min(Instant::now() + REQUEST_DURATION_MAX);
         let late = |_| Err(remote::Error::Unavailable("the schema registry does not answer in time".to_owned()));
-        match tokio::time::timeout_at(deadline.into(), self.route(target))
-            .await
-            .unwrap_or_else(late)
-            .map_err(with_own_settings)
-        {
+        let answer = tokio::time::timeout_at(deadline.into(), self.route(target)).await.unwrap_or_else(late);
+        match answer.map_err(with_own_settings) {
             Err(error @ remote::Error::Unavailable(_)) => Err(self.outage.get_or_init(|| error).clone()),
             answer => answer,
         }
@@ -165,6 +167,7 @@ impl Proxy for Registry {
             (Ok(json), Some(id)) => self.check_id(id).await.map(|()| json),
             (answer, _) => answer,
         };
+
         self.has_denied.fetch_or(matches!(answer, Err(remote::Error::Denied(_))), Ordering::Relaxed);
         answer
     }

@@ -81,6 +81,7 @@ impl Search<'_> {
                 }
             }
         }
+
         if self.awaited.iter().filter_map(|schemas| schemas.last()).any(|schema| schema.relation >= Relation::Similar) {
             ids.extend(self.in_related_subjects().await?);
         }
@@ -91,6 +92,7 @@ impl Search<'_> {
         let mut subjects: BTreeSet<String> = self.client.call("GET", "/subjects?deleted=true", None).await?;
         // Apicurio silently ends its list after 1,000 subjects.
         subjects.extend(subject::source_topics(self.topic).chain([self.topic]).map(|topic| Part::Key.subject(topic)));
+
         let mut ids = BTreeSet::new();
         for subject in subjects.iter().filter(|subject| self.relation_of(subject) >= Relation::Similar) {
             let listed = self.client.ids(subject).await?.into_iter().map(SchemaId::Number);
@@ -111,11 +113,13 @@ impl Search<'_> {
             if previous.len() > 1 && page.first() != previous.last() && page != previous {
                 return Err(Error::Unavailable("the registry's list of schemas is changing".to_owned()));
             }
+
             for version in &page {
                 let guid = version.guid.as_deref().and_then(parse_guid).map(SchemaId::Guid);
                 let listed = guid.into_iter().chain([SchemaId::Number(version.id)]);
                 ids.extend(listed.filter(|id| self.awaits(*id, &version.subject)));
             }
+
             // A registry can choose another size for its pages, or have none. So a short page does not end the list.
             if page.is_empty() || page.last() == previous.last() {
                 return Ok(ids);

@@ -121,8 +121,10 @@ impl Child {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
+
         let child = Child { process: Some(process), socket };
-        child.receive(START_DURATION_MAX).map(|_| child)
+        child.receive(START_DURATION_MAX)?;
+        Ok(child)
     }
 
     /// Fails with `WouldBlock` after the timeout, and with another kind if the child has ended.
@@ -139,8 +141,13 @@ impl Child {
             let (head, parts) = self.receive(timeout)?;
             Ok((serde_json::from_slice(&head)?, parts))
         };
-        // A late answer must not pass for the answer to the next question.
-        exchange().inspect_err(|_| drop(self.socket.shutdown(std::net::Shutdown::Both)))
+
+        let answer = exchange();
+        if answer.is_err() {
+            // A late answer must not pass for the answer to the next question.
+            let _ = self.socket.shutdown(std::net::Shutdown::Both);
+        }
+        answer
     }
 
     fn receive(&self, timeout: Duration) -> io::Result<(Vec<u8>, Parts)> {
@@ -179,12 +186,16 @@ fn read_message(input: &mut impl Read, mut bytes_left: usize) -> io::Result<(Vec
         let mut part = vec![0; length];
         input.read_exact(&mut part).map(|()| part)
     };
-    Ok((part()?, (0..count).map(|_| part()).collect::<io::Result<_>>()?))
+
+    let head = part()?;
+    let parts = (0..count).map(|_| part()).collect::<io::Result<_>>()?;
+    Ok((head, parts))
 }
 
 fn read_length(input: &mut impl Read) -> io::Result<usize> {
     let mut bytes = [0; size_of::<usize>()];
-    input.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
+    input.read_exact(&mut bytes)?;
+    Ok(usize::from_ne_bytes(bytes))
 }
 
 /// Answers the questions on standard input, which is a socket.
@@ -199,11 +210,13 @@ pub fn run_schema_child(arguments: &[OsString]) -> ExitCode {
 fn listen(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
     limit_process(memory_bytes_max, cpu_seconds_max)?;
     std::panic::set_hook(Box::new(|_| process::abort()));
+
     let output = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let (sender, questions) = channel();
     let work = move || process::exit(answer_all(&output, questions).is_err().into());
     let stack_bytes = STACK_BYTES.min(memory_bytes_max as usize / 3);
     std::thread::Builder::new().stack_size(stack_bytes).spawn::<_, ()>(work)?;
+
     isolate_thread();
     while read_message(&mut io::stdin().lock(), usize::MAX).is_ok_and(|message| sender.send(message).is_ok()) {}
     Ok(())
@@ -212,7 +225,9 @@ fn listen(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
 fn answer_all(output: &File, questions: Receiver<(Vec<u8>, Parts)>) -> io::Result<()> {
     isolate_thread();
     let mut worker = Worker { process: process::id(), ..Worker::default() };
+    // This empty message tells `Child::start` that the child runs.
     write_message(output, b"", &worker.parts)?;
+
     for (head, values) in questions {
         let head = worker.answer(serde_json::from_slice(&head)?, &values)?;
         write_message(output, &head, &std::mem::take(&mut worker.parts))?;
@@ -283,6 +298,7 @@ impl Worker {
         if document.source(0).len() > JSON_BYTES_MAX {
             return Err("the value has more than 8 MiB as JSON. Read it with `yeoul consume`".to_owned());
         }
+
         let marks = if matches!(output, Output::Value) { Vec::new() } else { document.marks() };
         self.parts.extend([document.source(0).into(), marks.into_iter().flat_map(u16::to_ne_bytes).collect()]);
         let [serial, variant] = schema.shape(bytes);

@@ -51,8 +51,11 @@ impl Field {
 
 /// Returns the content of a JSON string, if it is readable without the quotation marks.
 pub(crate) fn unquoted(json: &str) -> Option<String> {
-    let string = json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
-    string.filter(|it| !it.is_empty() && !it.contains(char::is_control))
+    if !json.starts_with('"') {
+        return None;
+    }
+    let string: String = serde_json::from_str(json).ok()?;
+    if string.is_empty() || string.contains(char::is_control) { None } else { Some(string) }
 }
 
 /// The schema of a key or a value, with the JSON or the English reason why it has none. `None` without a schema.
@@ -79,7 +82,8 @@ impl Typed for Value {
     fn example(&self, _: &[u8], out: &mut Payload) -> Result<(), String> {
         let (child, id, bytes) = &self.origin;
         let examples = decode(child, vec![(*id, Output::Example)], vec![bytes.into()]);
-        examples.ok().and_then(|mut examples| examples.pop()).ok_or("there is no example")??.decode(&[], out)
+        let example = examples.ok().and_then(|mut examples| examples.pop()).ok_or("there is no example")??;
+        example.decode(&[], out)
     }
 
     fn outline(&self, _: &[u8]) -> Result<Option<Outline>, String> {
@@ -99,6 +103,7 @@ fn decode(
     values: Vec<Cow<[u8]>>,
 ) -> io::Result<Vec<Result<Value, String>>> {
     let (shapes, parts) = child.ask::<Shapes>(&Question::Decode(entries.clone()), &values, QUESTION_DURATION_MAX)?;
+
     let mut parts = parts.into_iter();
     let outcomes = shapes.map_err(io::Error::other)?.into_iter().zip(entries).zip(values);
     let outcomes = outcomes.map(|((shape, (id, _)), bytes)| {
@@ -161,7 +166,8 @@ impl Decoding {
     /// Returns the worker, if it has a child that others can use.
     pub(super) fn release(&mut self) -> Option<Worker> {
         self.worker.ready.clear();
-        Some(std::mem::take(&mut self.worker)).filter(|worker| worker.child.is_some() && !worker.has_crashed)
+        let worker = std::mem::take(&mut self.worker);
+        if worker.child.is_some() && !worker.has_crashed { Some(worker) } else { None }
     }
 
     pub(super) fn key_decoder(&mut self) -> &mut Decoder<(Origin, Source)> {
@@ -213,27 +219,40 @@ impl Decoding {
                 if self.failures.len() < SCHEMAS_MAX {
                     self.failures.insert(frame.id, why.clone());
                 }
-                frame.is_plausible().then_some(Err(why))?
+                if !frame.is_plausible() {
+                    return None;
+                }
+                Err(why)
             }
         };
-        self.undecoded = self.undecoded.take().or_else(|| value.as_ref().err().cloned());
+
+        if self.undecoded.is_none() {
+            self.undecoded = value.as_ref().err().cloned();
+        }
         Some(Field { id: frame.id, value })
     }
 
     fn read(&mut self, frame: &Frame, frames: &[Option<Frame>], index: usize) -> Result<Decoded<Value>, String> {
-        self.failures.get(&frame.id).cloned().map_or(Ok(()), Err)?;
+        if let Some(why) = self.failures.get(&frame.id) {
+            return Err(why.clone());
+        }
         if Instant::now() > self.deadline {
             return Err("the time for this request is up".to_owned());
         }
+
         let decoder = &mut self.decoders[index % 2];
-        let mut failure = None;
         if decoder.lacks(frame) {
             Handle::current().block_on(decoder.fetch(frame)).map_err(|error| error.to_string())?;
         }
+
+        let mut failure = None;
         let decoded = decoder.read(frame, |source, _| {
             self.worker.value(frame.id, source, frames, index).inspect_err(|why| failure = Some(why.clone()))?
         });
-        failure.map_or(Ok(decoded), Err)
+        match failure {
+            Some(why) => Err(why),
+            None => Ok(decoded),
+        }
     }
 }
 
@@ -266,12 +285,14 @@ impl Worker {
         if let Some(outcome) = self.ready.remove(&index).or_else(|| self.invalid.get(&id).cloned().map(Err)) {
             return Ok(outcome);
         }
+
         if self.permit.is_none() {
             // On a small broker, a decoder takes the place of the large child.
             let permits = if decoders_max(host::memory_bytes()) == 0 { &OWN_CHILDREN } else { &*DECODERS };
             let waited = Handle::current().block_on(tokio::time::timeout(QUESTION_DURATION_MAX, permits.acquire()));
             self.permit = waited.or(Err("other requests use the broker's memory for decoding. Try again"))?.ok();
         }
+
         let crashed = || format!("schema {id} needs too much time or memory. Use `yeoul consume`");
         let child = self.take_child().map_err(|error| not_started(&error))?;
         self.load(&child, id, source).map_err(|_| crashed())?;
@@ -280,6 +301,7 @@ impl Worker {
             drop(child);
             return if was_alone { Err(crashed()) } else { self.value(id, source, frames, index) };
         }
+
         self.child = Some(child);
         self.ready.remove(&index).or_else(|| self.invalid.get(&id).cloned().map(Err)).ok_or_else(crashed)
     }
@@ -301,6 +323,7 @@ impl Worker {
         {
             return Ok(child);
         }
+
         (self.loaded, self.loaded_bytes, self.invalid) = Default::default();
         Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX).map(Arc::new)
     }
@@ -323,16 +346,21 @@ impl Worker {
         let mut entries = Vec::new();
         let mut values = Vec::new();
         let mut bytes = 0;
+
         let is_usable = |id: SchemaId| self.loaded.contains_key(&id) && !self.invalid.contains_key(&id);
-        for (index, frame) in frames.iter().enumerate().skip(first).take(if self.has_crashed { 1 } else { usize::MAX })
-        {
-            if let Some(frame) = frame.as_ref().filter(|frame| bytes < BATCH_BYTES && is_usable(frame.id)) {
+        let count_max = if self.has_crashed { 1 } else { usize::MAX };
+        for (index, frame) in frames.iter().enumerate().skip(first).take(count_max) {
+            if let Some(frame) = frame
+                && bytes < BATCH_BYTES
+                && is_usable(frame.id)
+            {
                 indexes.push(index);
                 entries.push((frame.id, [Output::Value, self.output][index % 2]));
                 values.push(Cow::Borrowed(&*frame.payload));
                 bytes += frame.payload.len();
             }
         }
+
         self.ready = indexes.into_iter().zip(decode(child, entries, values)?).collect();
         Ok(())
     }

@@ -35,14 +35,23 @@ pub(super) struct Lines {
 /// Indents JSON, with each short field on a single line. Other text stays as it is.
 pub(super) fn laid_out(schema: &str) -> String {
     let Some(json) = indented_within(schema, INDENTATION_MAX / schema.len().max(1)) else { return schema.to_owned() };
+
     let mut text = String::new();
+    // The positions in `text` of the lines whose brackets are still open.
     let mut starts = Vec::new();
     for line in json.lines() {
-        let start = starts.pop_if(|_| line.trim_start().starts_with(['}', ']']));
-        starts.extend(line.ends_with(['{', '[']).then(|| text.len() + line.len() - line.trim_start().len()));
+        let start = if line.trim_start().starts_with(['}', ']']) { starts.pop() } else { None };
+        if line.ends_with(['{', '[']) {
+            let indentation = line.len() - line.trim_start().len();
+            starts.push(text.len() + indentation);
+        }
         text.extend([line, "\n"]);
+
         // The fields of a schema are at the second level.
-        if let Some(start) = start.filter(|start| starts.len() >= 2 && text.len() - start < 10 * JOINED_BYTES_MAX) {
+        if let Some(start) = start
+            && starts.len() >= 2
+            && text.len() - start < 10 * JOINED_BYTES_MAX
+        {
             let joined = Vec::from_iter(text[start..].lines().map(str::trim_start)).join(" ");
             if joined.len() <= JOINED_BYTES_MAX {
                 text.replace_range(start..text.len() - 1, &joined);
@@ -63,14 +72,17 @@ pub(super) fn compare(old: &str, new: &str) -> Vec<Lines> {
     let steps = capture_diff_slices_deadline(Algorithm::Myers, &without_commas(old), &without_commas(new), deadline);
     let old = Vec::from_iter(old.lines());
     let new = Vec::from_iter(new.lines());
+
     let mut all = Vec::<Lines>::new();
     let mut add = |change, lines: &[&str]| {
         let text = lines.iter().flat_map(|line| [*line, "\n"]);
         match all.last_mut() {
             Some(last) if last.change == change => last.text.extend(text),
-            _ => all.extend((!lines.is_empty()).then(|| Lines { change, text: text.collect() })),
+            _ if lines.is_empty() => {}
+            _ => all.push(Lines { change, text: text.collect() }),
         }
     };
+
     for step in steps {
         if step.tag() == DiffTag::Equal {
             add(Change::Same, &new[step.new_range()]);

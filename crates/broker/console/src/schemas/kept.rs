@@ -78,6 +78,7 @@ impl Kept {
         let worker = self.idle.lock().pop().unwrap_or_default();
         decoding.resume(worker, Instant::now() + DURATION_MAX);
         let result = work(decoding);
+
         let mut idle = self.idle.lock();
         idle.extend(decoding.release());
         idle.truncate(*IDLE_MAX);
@@ -119,16 +120,25 @@ pub(super) async fn decode<T: Send + 'static>(
     let kept = Kept::current();
     let cache = kept.cache(topic, reader);
     let topic = topic.to_owned();
+
     let decoded = async move {
         let mut cache = cache.lock_owned().await;
         let turn = TURNS.take(&holder).await;
         let run = move || -> Result<T, String> {
             // The work continues after a timeout.
             let _turn = turn;
-            let open = |access: Access| (Decoding::with(&access.client, &topic, Output::Value, Instant::now()), access);
-            let (mut decoding, access) = cache.take().map_or_else(|| connect().map(open), Ok)?;
+
+            let (mut decoding, access) = match cache.take() {
+                Some(cached) => cached,
+                None => {
+                    let access = connect()?;
+                    (Decoding::with(&access.client, &topic, Output::Value, Instant::now()), access)
+                }
+            };
+
             let result = kept.lend_child(&mut decoding, work);
             let was_denied = access.has_denied.swap(false, Ordering::Relaxed);
+
             // A `Decoding` never retries after a failure, so the next lookup needs a new one.
             if let Some(why) = decoding.failure() {
                 return if was_denied { Ok(result) } else { Err(why.to_owned()) };
@@ -138,6 +148,7 @@ pub(super) async fn decode<T: Send + 'static>(
         };
         tokio::task::spawn_blocking(run).await.ok()
     };
+
     let decoded = tokio::time::timeout(DURATION_MAX, decoded).await.ok().flatten();
     decoded.ok_or("the schema registry or the decoder does not answer in time")?
 }

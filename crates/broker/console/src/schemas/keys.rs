@@ -42,7 +42,10 @@ impl KeyDecoder for Keys {
         let reader = Reader::Broker { owner: registry.owner_of(topic) };
         let registry = registry.clone();
         let keys = keys.to_vec();
-        let work = move |decoding: &mut Decoding| refresh(decoding, &keys, arrived).map(|()| texts(decoding, &keys));
+        let work = move |decoding: &mut Decoding| -> Result<_, String> {
+            refresh(decoding, &keys, arrived)?;
+            Ok(texts(decoding, &keys))
+        };
         Box::pin(async move { kept::decode(topic, reader, move || connect(registry), work).await? })
     }
 
@@ -108,11 +111,13 @@ fn refresh(decoding: &mut Decoding, keys: &[EncodedKey], mut arrived: BTreeSet<A
 }
 
 fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Vec<KeyText> {
+    // `Decoding` expects a key and a value for each record.
     let frames: Vec<_> = keys.iter().flat_map(|key| [frame_of(key), None]).collect();
     let mut reader = columns::Reader::default();
     let mut texts = Vec::new();
     let mut text_bytes = 0;
     let began = Instant::now();
+
     for (index, frame) in frames.iter().enumerate().step_by(2) {
         let is_turn_over = text_bytes >= TURN_BYTES || began.elapsed() >= TURN_DURATION;
         if is_turn_over && !texts.is_empty() && !decoding.is_ready(index) {
@@ -124,6 +129,7 @@ fn texts(decoding: &mut Decoding, keys: &[EncodedKey]) -> Vec<KeyText> {
         let value = decoding.field(&frames, index).and_then(|field| field.value.ok());
         let text = value.and_then(|value| reader.typed_key(&value, &[]).ok());
         text_bytes += text.as_ref().map_or(0, String::len);
+
         let awaited = frame.as_ref().and_then(|frame| awaited_schema(decoding, frame));
         let relation = frame.as_ref().and_then(|frame| decoding.key_decoder().relation(frame.id));
         texts.push(match (text.filter(|it| it.len() <= TEXT_BYTES_MAX).zip(relation), awaited) {

@@ -70,5 +70,9 @@ pub(crate) async fn in_turn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let permit = tokio::time::timeout(PATIENCE, permits.acquire()).await.ok()?;
-    tokio::task::spawn_blocking(move || (work(), permit).0).await.ok()
+    let task = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.ok()
 }

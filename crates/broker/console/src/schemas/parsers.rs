@@ -68,6 +68,7 @@ pub(crate) async fn outline(holder: &str, origin: Origin, source: Source) -> Res
         let _turn = turn;
         Parsers(Arc::clone(&IDLE)).ask::<Option<Outline>>(Question::Describe(origin, source)).await
     });
+
     match answer.await.unwrap_or_else(|_| Err(busy())) {
         Ok(outline) => Ok(outline),
         Err(ParserError::Invalid(_)) => Ok(None),
@@ -77,8 +78,12 @@ pub(crate) async fn outline(holder: &str, origin: Origin, source: Source) -> Res
 
 fn ask_shared<T: DeserializeOwned>(idle: &Arc<Mutex<Idle>>, question: &Question) -> io::Result<Result<T, String>> {
     let child = idle.lock().children.pop();
-    let child = child.map_or_else(|| Child::start(parser_share(host::memory_bytes()), CPU_SECONDS_MAX), Ok)?;
+    let child = match child {
+        Some(child) => child,
+        None => Child::start(parser_share(host::memory_bytes()), CPU_SECONDS_MAX)?,
+    };
     let (answer, _) = child.ask(question, &[], SHARED_DURATION_MAX)?;
+
     let timer = tokio::spawn(end_when_idle(Arc::clone(idle))).abort_handle();
     let mut idle = idle.lock();
     idle.children.push(child);

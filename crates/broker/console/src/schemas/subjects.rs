@@ -68,6 +68,7 @@ async fn list(cx: &Context, query: Query, is_wanted: impl Fn(&str) -> bool) -> R
     let mut names: Vec<String> = registry.find(Url::new("/subjects")).await?.unwrap_or_default();
     names.retain(|subject| is_wanted(subject) && contains(subject, &filter) && may_describe(cx, subject));
     let (names, paging) = Paging::cut(names, query.from, query.limit, String::cmp);
+
     let rows = stream::iter(names).map(|subject| row(&registry, subject)).buffered(REQUESTS_AT_ONCE);
     let subjects = rows.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
     Ok(SubjectList { has_registry: has_registry(cx), filter, subjects, paging })
@@ -103,6 +104,7 @@ fn table(cx: &Context, list: &SubjectList) -> Markup {
         Column::number(t!(cx, "Latest version")),
         Column::number(t!(cx, "Schema id")).wide_only(),
     ];
+
     let rows = html! {
         @for row in &list.subjects { tr {
             th scope="row" { a href=(urls::subject(&row.subject)) { (name(&row.subject)) } }

@@ -93,21 +93,25 @@ async fn subject(cx: Context, query: Query) -> Result<SubjectVersion> {
     let topic = registry::topic_of(cx.name());
     let registry = Registry::new(&cx);
     cx.require(Operation::Describe, ResourceType::Topic, topic)?;
+
     let versions: Vec<i32> = registry.find(versions_of(subject).with("deleted", true)).await?.unwrap_or_default();
     let mut live: Vec<i32> = registry.find(versions_of(subject)).await?.unwrap_or_default();
     live.sort_unstable();
     let number = query.version.or(live.last().or(versions.last()).copied()).ok_or_else(|| missing(&cx))?;
     let compared_with = query.compare.or_else(|| live.iter().copied().rfind(|other| *other < number));
+
     let selected = version(&cx, &registry, number).await?;
     let other = match compared_with {
         Some(other) => Some(version(&cx, &registry, other).await?.text),
         None => None,
     };
+
     let lay_out = move || {
         let difference = other.map(|other| compare(&comparable(&other), &comparable(&selected.text)));
         (difference.unwrap_or_default(), laid_out(&selected.text.schema), selected)
     };
     let (difference, shown, selected) = in_turn(&cx, lay_out).await?;
+
     Ok(SubjectVersion {
         subject: subject.to_owned(),
         topic: cx.inspector().image().topics.by_name(topic).map(|_| topic.to_owned()),
@@ -152,9 +156,17 @@ async fn by_id(cx: Context, _: NoInput) -> Result<IdentifiedSchema> {
     let registry = Registry::new(&cx);
     let unknown =
         || Error::not_found(html! { (t!(cx, "There is no schema {id}.", id = name(&id))) " " (registry_hint(&cx)) });
+
     let number = id.parse::<i32>().ok();
-    let path = number.map(|_| "/schemas/ids").or(registry::wire::parse_guid(&id).map(|_| "/schemas/guids"));
-    let target = Url::new(path.ok_or_else(unknown)?).join(&id);
+    let path = if number.is_some() {
+        "/schemas/ids"
+    } else if registry::wire::parse_guid(&id).is_some() {
+        "/schemas/guids"
+    } else {
+        return Err(unknown());
+    };
+    let target = Url::new(path).join(&id);
+
     let text: Text = registry.find(target.clone()).await?.ok_or_else(unknown)?;
     let mut used_by = uses(&registry, target, number).await.unwrap_or_default();
     used_by.retain(|it| may_describe(&cx, &it.subject));

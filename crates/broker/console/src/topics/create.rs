@@ -54,6 +54,7 @@ async fn create(cx: Context, new: NewTopic) -> Result<CreatedTopic> {
     if !cx.passes(checks::create_topics::TOPIC, &new.name) {
         return Err(cx.denied(Operation::Create, ResourceType::Topic, &new.name));
     }
+
     let topic = CreatableTopic {
         name: new.name.clone(),
         num_partitions: new.partitions.unwrap_or(-1),
@@ -67,10 +68,12 @@ async fn create(cx: Context, new: NewTopic) -> Result<CreatedTopic> {
     };
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: CHANGE_TIMEOUT_MS, validate_only: new.dry_run };
+
     let result = only(&cx, send(&cx, &request).await?.topics)?;
     let outcome = t!(cx, "Topic {topic} was not created.", topic = name(&new.name));
     check(&outcome, result.error_code, result.error_message.as_deref())
         .map_err(|error| explain(&cx, error, &outcome, new.replicas))?;
+
     if !new.dry_run {
         until_published(&cx, |image| image.topics.by_id(result.topic_id).is_some()).await;
     }
@@ -197,10 +200,12 @@ fn new_topic(cx: &Context, form: &Form) -> Result<NewTopic> {
         "compact" => vec![("cleanup.policy", "compact")],
         ms => vec![("cleanup.policy", "delete"), ("retention.ms", ms)],
     };
+
     let policy = config::TopicConfig::resolve(&cx.inspector().config(), &config::Overrides::new()).cleanup_policy;
     let is_default =
         |setting: &(&str, &str)| *setting == ("cleanup.policy", "delete") && policy.delete && !policy.compact;
     let settings = settings.into_iter().filter(|setting| !is_default(setting));
+
     Ok(NewTopic {
         name: form.name.trim().to_owned(),
         partitions: positive(cx, &form.partitions, "partitions")?,
@@ -214,9 +219,12 @@ pub(super) fn positive<T: TryFrom<u32>>(cx: &Context, text: &str, field: &'stati
     if text.trim().is_empty() {
         return Ok(None);
     }
-    let number =
-        text.trim().parse().ok().filter(|number: &u32| *number > 0).and_then(|number| T::try_from(number).ok());
-    number.map(Some).ok_or_else(|| Error::invalid(t!(cx, "Enter a whole number, 1 or greater.")).field(field))
+
+    let number = text.trim().parse().ok().filter(|number: &u32| *number > 0);
+    match number.and_then(|number| T::try_from(number).ok()) {
+        Some(number) => Ok(Some(number)),
+        None => Err(Error::invalid(t!(cx, "Enter a whole number, 1 or greater.")).field(field)),
+    }
 }
 
 fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
@@ -225,6 +233,7 @@ fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
     let others =
         [("-1".to_owned(), t!(cx, "never")), ("compact".to_owned(), t!(cx, "a newer message with the same key"))];
     let number = |label, field, value| ui::input(label, field, value, error).kind("number").attribute("min", 1);
+
     let fields = html! {
         (ui::input(t!(cx, "Name"), "name", &form.name, error).required().attribute("maxlength", 249)
             .attribute("pattern", r"[a-zA-Z0-9._\-]+").attribute("aria-describedby", "name-rule"))
@@ -237,6 +246,7 @@ fn render(cx: &Context, form: &Form, error: Option<&Error>) -> Page {
         (ui::select(t!(cx, "Delete messages after"), "keep", &form.keep, default.into_iter().chain(days).chain(others)))
         button.main { (t!(cx, "Create topic")) }
     };
+
     let needed = (!may_create(cx)).then_some((Operation::Create, ResourceType::Cluster, CLUSTER_NAME));
     let body = html! {
         h1 { (t!(cx, "Create topic")) }

@@ -69,6 +69,7 @@ async fn effects(cx: &Context, topic: &Topic) -> Result<TopicDeletion> {
     let (operation, kind, resource) = permission(cx, &topic.name);
     cx.require(operation, kind, resource)?;
     super::kept::check_protection(cx, &topic.name)?;
+
     let sample = cx.sample().await?;
     let sampled = sampled(&sample, topic);
     let groups = |is_active: bool| {
@@ -76,6 +77,7 @@ async fn effects(cx: &Context, topic: &Topic) -> Result<TopicDeletion> {
         let chosen = readers.filter(|(_, read)| read.partitions.iter().any(|read| read.member.is_some()) == is_active);
         chosen.map(|(group, _)| group.id.to_string()).collect()
     };
+
     // The option is a regular expression, in which a dot would also match other topics.
     let command = Command::new(cx, "topics").flag("--delete").option("--topic", topic.name.replace('.', r"\."));
     Ok(TopicDeletion {
@@ -98,6 +100,7 @@ async fn delete(cx: Context, input: Input) -> Result<TopicDeletion> {
     if input.dry_run {
         return Ok(effects);
     }
+
     let topics = vec![DeleteTopicState { name: None, topic_id: topic.id }];
     let request = DeleteTopicsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() };
     let result = only(&cx, send(&cx, &request).await?.responses)?;
@@ -105,6 +108,7 @@ async fn delete(cx: Context, input: Input) -> Result<TopicDeletion> {
     let hint = (result.error_code == ErrorCode::TopicDeletionDisabled.code())
         .then_some("The controller has delete.topic.enable=false");
     check(&outcome, result.error_code, hint.or(result.error_message.as_deref()))?;
+
     until_published(&cx, |image| image.topics.by_id(topic.id).is_none()).await;
     Ok(TopicDeletion { dry_run: false, ..effects })
 }
@@ -131,6 +135,7 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
         ))
         .field("name"))
     };
+
     match deleted {
         Ok(_) => Ok(redirect(urls::topics())),
         Err(error) => render(&cx, Some(&error)).await,
@@ -143,6 +148,7 @@ async fn render(cx: &Context, error: Option<&Error>) -> Result<Response> {
         Some(obstacle) => obstacle,
         None => confirmation(cx, &effects(cx, &topic).await?, error),
     };
+
     let title = t!(cx, "Delete topic {topic}", topic = ui::topic_link(&topic.name));
     let page = Page::new(Section::Topics, plain(&title), html! { h1 { (title) } (content) });
     Ok(page.status(error.map_or(StatusCode::OK, |error| error.status)).respond(cx))
@@ -159,6 +165,7 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, error: Option<&Error>) -
         ),
         None => t!(cx, "Deletes all messages of the topic."),
     };
+
     let active = &deletion.active_groups;
     let inactive = &deletion.inactive_groups;
     let effects = html! {
@@ -186,12 +193,14 @@ fn confirmation(cx: &Context, deletion: &TopicDeletion, error: Option<&Error>) -
             }
         }
     };
+
     let fields = html! {
         input type="hidden" name="topic_id" value=(deletion.topic_id);
         (ui::input(t!(cx, "Type the name of the topic"), "name", "", error).required().attribute("autocomplete", "off"))
         button.delete { (t!(cx, "Delete topic")) }
         (cancel(cx, &deletion.topic))
     };
+
     html! {
         (ui::form_error(error))
         section {

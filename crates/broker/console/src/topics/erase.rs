@@ -101,15 +101,19 @@ async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<Era
     let topic = find(&cx)?;
     check_partition(&cx, &topic, partition)?;
     let facts = validate(&cx, &topic).await?;
+
     let mut selection =
         Selection::new(&topic.name, topic.id, facts.is_compacted, facts.has_table, columns::unwrapped_key);
     selection.copy_topics = facts.copy_topics;
+
     let read = |encoding| read_one(&cx, topic.clone(), partition, offset, SHOWN_BYTES_MAX, encoding);
     let message = read(Encoding::Stored).await?;
     let command = Command::new(&cx, "erase").option("--topic", cx.name()).option("--partition", partition);
     let command = command.option("--offset", offset).flag("--execute").to_string();
     select(&cx, &mut selection, &message)?;
+    // The selection needs the stored bytes. The preview shows the decoded message.
     let message = if has_registry(&cx) { read(Encoding::Decoded).await.unwrap_or(message) } else { message };
+
     let readers = Readers::gather(&mut cx, std::slice::from_ref(&selection.topic)).await;
     let request = selection.requests("", &readers, || new_id(&cx)).pop().expect("the selection has a record");
     Ok(ErasurePlan {
@@ -135,6 +139,7 @@ async fn validate(cx: &Context, topic: &Topic) -> Result<EraseRecordsResponse> {
         let text = t!(cx, "You cannot delete messages of an internal topic.");
         return Err(Error::kafka(ErrorCode::InvalidTopicException, text));
     }
+
     let erasure_id = new_id(cx);
     let topic_id = topic.id;
     let topic_name = topic.name.to_string();
@@ -144,13 +149,15 @@ async fn validate(cx: &Context, topic: &Topic) -> Result<EraseRecordsResponse> {
 async fn ask(cx: &Context, request: &EraseRecordsRequest) -> Result<EraseRecordsResponse> {
     let response = send(cx, request).await?;
     let outcome = t!(cx, "The controller did not confirm the request.");
-    check(&outcome, response.error_code, response.error_message.as_deref()).map(|()| response)
+    check(&outcome, response.error_code, response.error_message.as_deref())?;
+    Ok(response)
 }
 
 fn select(cx: &Context, selection: &mut Selection, message: &Found) -> Result<()> {
     if selection.is_compacted && message.key.as_ref().is_some_and(|key| key.is_cut) {
         return Err(Error::conflict(t!(cx, "The key is too long for the console. Use the command `yeoul erase`.")));
     }
+
     let kind = match message.transaction {
         Some(Transaction::Aborted) => Kind::Aborted,
         Some(Transaction::Pending) => Kind::Open,
@@ -159,6 +166,7 @@ fn select(cx: &Context, selection: &mut Selection, message: &Found) -> Result<()
     let [key, value] = [&message.key, &message.value].map(|field| field.as_ref().map(|it| it.bytes.clone()));
     let record =
         Record { offset: message.offset, timestamp: message.stored_timestamp, key, value, headers: Vec::new() };
+
     selection
         .add(message.partition, message.leader_epoch, &record, kind)
         .map_err(|refusal| Error::conflict(t!(cx, "Nothing was erased: {reason}.", reason = refusal.to_string())))
@@ -188,6 +196,7 @@ async fn erase(cx: Context, Input { partition, offset, fingerprint, reason, .. }
             t!(cx, "Nothing was erased. The message or its topic changed after the preview. Open a new preview.");
         return Err(Error::conflict(text));
     }
+
     let id = plan.request.erasure_id;
     ask(&cx, &EraseRecordsRequest { reason, ..plan.request }).await?;
     until_published(&cx, |image| image.erasures.get(id).is_some()).await;
@@ -205,7 +214,8 @@ fn earlier(cx: &Context, offset: i64, previewed: &str) -> Option<StartedErasure>
 }
 
 async fn submit(cx: Context, input: Input) -> Result<Response> {
-    Ok(redirect(urls::erasures().join(&erase(cx, input).await?.id)))
+    let started = erase(cx, input).await?;
+    Ok(redirect(urls::erasures().join(&started.id)))
 }
 
 async fn show(cx: Context, query: Query) -> Result<Response> {

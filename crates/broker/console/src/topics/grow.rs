@@ -66,11 +66,13 @@ async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
     if input.keep_key_order {
         refuse_streams_input(&cx, &topic).await?;
     }
+
     let count = input.partitions;
     let key_order_delay_ms = delay_ms.unwrap_or(-1);
     let wanted = CreatePartitionsTopic { name: topic.name.to_string(), count, assignments: None, key_order_delay_ms };
-    // Another controller would add the partitions and ignore the delay.
-    for validate_only in [true].into_iter().chain((!input.dry_run).then_some(false)) {
+    // Always validate first: a controller without this feature would add the partitions and ignore the delay.
+    let passes: &[bool] = if input.dry_run { &[true] } else { &[true, false] };
+    for &validate_only in passes {
         let request =
             CreatePartitionsRequest { topics: vec![wanted.clone()], timeout_ms: CHANGE_TIMEOUT_MS, validate_only };
         let result = only(&cx, send(&cx, &request).await?.results)?;
@@ -82,10 +84,12 @@ async fn grow(cx: Context, input: Input) -> Result<TopicGrowth> {
             )));
         }
     }
+
     if !input.dry_run {
         until_published(&cx, |image| image.topics.by_id(topic.id).is_none_or(|now| now.partition(count - 1).is_some()))
             .await;
     }
+
     Ok(TopicGrowth {
         topic: topic.name.to_string(),
         topic_id: topic.id.to_string(),
@@ -116,6 +120,7 @@ fn check_count(cx: &Context, topic: &Topic, input: &Input) -> Result<()> {
             count = topic.partition_count()
         )));
     }
+
     let image = cx.inspector().image();
     let is_compacted = is_compacted(cx, &topic.name);
     growth::check(&image, topic, input.partitions, input.keep_key_order, is_compacted).map_err(|obstacle| match obstacle {
@@ -142,6 +147,7 @@ async fn refuse_streams_input(cx: &Context, topic: &Topic) -> Result<()> {
     let image = cx.inspector().image();
     let readers: Vec<_> =
         sample.readers(&topic.name).map(|(group, _)| (group.id.to_string(), group.group_type)).collect();
+
     for (id, group_type) in readers {
         let mut is_streams = group_type == GroupType::Streams;
         if group_type == GroupType::Classic {
@@ -213,6 +219,7 @@ fn render(cx: &Context, form: &Form, outcome: Option<Result<TopicGrowth>>) -> Re
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
     let choices = [("keep", t!(cx, "Keep the order of each key")), ("move", t!(cx, "Read new partitions at once"))];
     let title = t!(cx, "Add partitions to {topic}", topic = ui::topic_link(&topic.name));
+
     let body = html! {
         h1 { (title) }
         @if let Some(obstacle) = ui::obstacle(cx, &[(Operation::Alter, ResourceType::Topic, &topic.name)]) { (obstacle) } @else {

@@ -71,7 +71,7 @@ impl Header {
             tier: topic.tier(),
             messages: topic.messages,
             protected: may_see_settings.then(|| cx.inspector().is_protected(&topic.name)),
-            retention: topic.retention.filter(|_| may_see_settings),
+            retention: if may_see_settings { topic.retention } else { None },
         }
     }
 }
@@ -97,22 +97,25 @@ pub(super) fn sampled<'a>(sample: &'a diagnostics::Sample, topic: &Topic) -> Opt
 pub(super) fn find(cx: &Context) -> Result<Arc<Topic>> {
     cx.require(Operation::Describe, ResourceType::Topic, cx.name())?;
     let image = cx.inspector().image();
-    image.topics.by_name(cx.name()).cloned().ok_or_else(|| {
-        let mut similar = image.topics.iter().map(|topic| &*topic.name).filter(|other| is_similar(cx.name(), other));
-        let topic = name(cx.name());
-        let all = urls::topics();
-        Error::not_found(match similar.find(|other| cx.allows(Operation::Describe, ResourceType::Topic, other)) {
-            Some(other) => t!(
-                cx,
-                "There is no topic named “{topic}”. [Open {other}](url) or [show all topics](all).",
-                topic = topic,
-                other = other,
-                url = urls::topic(other),
-                all = all
-            ),
-            None => t!(cx, "There is no topic named “{topic}”. [Show all topics](all).", topic = topic, all = all),
-        })
-    })
+    if let Some(topic) = image.topics.by_name(cx.name()) {
+        return Ok(Arc::clone(topic));
+    }
+
+    let mut similar = image.topics.iter().map(|topic| &*topic.name).filter(|other| is_similar(cx.name(), other));
+    let topic = name(cx.name());
+    let all = urls::topics();
+    let text = match similar.find(|other| cx.allows(Operation::Describe, ResourceType::Topic, other)) {
+        Some(other) => t!(
+            cx,
+            "There is no topic named “{topic}”. [Open {other}](url) or [show all topics](all).",
+            topic = topic,
+            other = other,
+            url = urls::topic(other),
+            all = all
+        ),
+        None => t!(cx, "There is no topic named “{topic}”. [Show all topics](all).", topic = topic, all = all),
+    };
+    Err(Error::not_found(text))
 }
 
 /// Like [`find`], for a change. It fails if the topic is not the topic of the preview.
@@ -153,12 +156,14 @@ pub(super) fn parse_partition(cx: &Context, topic: &Topic, text: Option<&str>) -
 }
 
 pub(super) fn check_partition(cx: &Context, topic: &Topic, partition: i32) -> Result<i32> {
-    topic.partition(partition).map(|_| partition).ok_or_else(|| {
-        let last = topic.partition_count().saturating_sub(1);
-        let topic = name(&topic.name);
-        let text = t!(cx, "Topic {topic} has partitions 0 to {last}. Enter one of these.", topic = topic, last = last);
-        Error::invalid(text).field("partition")
-    })
+    if topic.partition(partition).is_some() {
+        return Ok(partition);
+    }
+
+    let last = topic.partition_count().saturating_sub(1);
+    let topic = name(&topic.name);
+    let text = t!(cx, "Topic {topic} has partitions 0 to {last}. Enter one of these.", topic = topic, last = last);
+    Err(Error::invalid(text).field("partition"))
 }
 
 /// Reads an offset, also with the commas that the pages show.
@@ -202,6 +207,7 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
         (TopicTab::Settings, t!(cx, "Settings"), url().join("settings")),
     ];
     let tabs = tabs.map(|(tab, label, url)| Tab { label, url, count: None, is_current: tab == current });
+
     let produce = html! { a.button href=(url().join("produce")) { (t!(cx, "Produce message")) } };
     let charts = cx.loaded_sample().and_then(|sample| Some(ui::traffic(cx, &header.lines(sample)?, sample.at_ms)));
     let content = html! {
@@ -229,15 +235,18 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
     let is_complete = header.health.is_some_and(|health| health.unreported == 0);
     // In a compacted topic, the number of offsets says little about the number of messages.
     let is_countable = is_complete && !header.retention.is_some_and(|retention| retention.compacted);
-    let traffic = match (rate, header.messages.filter(|_| is_countable)) {
+    let traffic = match (rate, header.messages) {
         (Some(rate), _) => Some(t!(cx, "{rate} messages/s", rate = cx.rate(rate))),
-        (None, messages) => messages.map(|messages| tn!(cx, messages, "{n} message", "{n} messages")),
+        (None, Some(messages)) if is_countable => Some(tn!(cx, messages, "{n} message", "{n} messages")),
+        (None, _) => None,
     };
+
     let size = header.size_bytes.filter(|size| *size > 0).map(|size| html! { (cx.bytes(size)) });
     let retention = header.retention.map(|retention| match retention {
         Retention { ms: None, bytes: None, compacted: true } => t!(cx, "compacted"),
         _ => t!(cx, "retention {limit}", limit = retention_text(cx, retention)),
     });
+
     let parts = header.tier.map(|tier| {
         t!(
             cx,
@@ -248,6 +257,7 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
     });
     let since = header.tier.and_then(|tier| tier.waiting_since_ms).map(|ms| cx.time(ms, Precision::Minute));
     let waiting = since.map(|time| t!(cx, "oldest segment waiting for its upload since {time}", time = time));
+
     let protection = (header.protected == Some(true)).then(|| t!(cx, "protected from deletion"));
     [traffic, size, parts, waiting, retention, protection, Some(health_text(cx, header))]
         .into_iter()

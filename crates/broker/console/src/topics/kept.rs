@@ -23,13 +23,14 @@ pub(super) fn gather(cx: &Context, part: &str) -> Vec<KeptCopy> {
     let mut copies = Vec::from_iter(image.tiers.restorable().map(|(_, kept)| kept));
     copies.retain(|it| contains(&it.name, part) && cx.allows(Operation::Describe, ResourceType::Topic, &it.name));
     copies.sort_by_key(|it| std::cmp::Reverse(it.deleted_ms));
-    let shown = copies.into_iter().take(SHOWN_MAX).map(|it| {
+
+    let shown = copies.into_iter().take(SHOWN_MAX).map(|copy| {
         let mut command =
-            Command::new(cx, "storage restore").option("--topic", &it.name).option("--topic-id", it.new_topic_id);
-        if image.topics.by_name(&it.name).is_some_and(|other| other.id != it.new_topic_id) {
-            command = command.option("--as", format!("{}-restored", it.name));
+            Command::new(cx, "storage restore").option("--topic", &copy.name).option("--topic-id", copy.new_topic_id);
+        if image.topics.by_name(&copy.name).is_some_and(|other| other.id != copy.new_topic_id) {
+            command = command.option("--as", format!("{}-restored", copy.name));
         }
-        KeptCopy { topic: it.name.clone(), kept_until_ms: it.deadline_ms, command: command.to_string() }
+        KeptCopy { topic: copy.name.clone(), kept_until_ms: copy.deadline_ms, command: command.to_string() }
     });
     shown.collect()
 }
@@ -54,6 +55,7 @@ pub(super) fn check_protection(cx: &Context, topic: &str) -> Result<()> {
     if !cx.inspector().is_protected(topic) {
         return Ok(());
     }
+
     let text = t!(
         cx,
         "This topic is protected from deletion. To end that, set `yeoul.deletion.protection` to `false` in [its settings](url).",

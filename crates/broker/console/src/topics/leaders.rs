@@ -60,10 +60,11 @@ pub(super) fn unavailable(failures: &Failures) -> Vec<Unavailable> {
 pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Markup {
     let reason = |missing: &Unavailable| {
         let mut list: Vec<String> = missing.partitions.iter().take(LISTED_MAX).map(i32::to_string).collect();
-        list.extend(
-            (missing.partitions.len() > LISTED_MAX).then(|| format!("… ({})", cx.count(missing.partitions.len()))),
-        );
+        if missing.partitions.len() > LISTED_MAX {
+            list.push(format!("… ({})", cx.count(missing.partitions.len())));
+        }
         let list = list.join(", ");
+
         match (missing.broker, missing.error) {
             (None, _) => t!(cx, "These partitions have no leader: {list}.", list = list),
             (Some(id), None) => {
@@ -85,7 +86,10 @@ pub(super) fn reasons(cx: &Context, unavailable: &[Unavailable]) -> Markup {
 
 /// Returns the error of a code in a response.
 pub(super) fn error_of(code: i16) -> Option<ErrorCode> {
-    (code != 0).then(|| ErrorCode::all().find(|error| error.code() == code).unwrap_or(ErrorCode::UnknownServerError))
+    if code == 0 {
+        return None;
+    }
+    Some(ErrorCode::all().find(|error| error.code() == code).unwrap_or(ErrorCode::UnknownServerError))
 }
 
 /// Turns the error in a response into an error whose text starts with the `outcome`.
@@ -125,15 +129,17 @@ pub(super) fn by_leader<T>(
 ) -> BTreeMap<i32, Vec<(i32, T)>> {
     let image = cx.inspector().image();
     let current = image.topics.by_id(topic.id);
+
     let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for (partition, item) in items {
-        match current
-            .and_then(|topic| topic.partition(partition))
-            .and_then(|found| found.leading_broker())
-            .filter(|id| image.cluster.is_active(*id))
-        {
-            Some(leader) => by_leader.entry(leader).or_default().push((partition, item)),
-            None => drop(failures.insert(partition, Failure { broker: None, error: None })),
+        let leader = current.and_then(|topic| topic.partition(partition)?.leading_broker());
+        match leader {
+            Some(leader) if image.cluster.is_active(leader) => {
+                by_leader.entry(leader).or_default().push((partition, item))
+            }
+            _ => {
+                failures.insert(partition, Failure { broker: None, error: None });
+            }
         }
     }
     by_leader
@@ -151,12 +157,14 @@ pub(super) struct Listed {
 pub(super) async fn list_offsets(cx: &Context, topic: &Topic, mut wanted: Vec<(i32, i64)>, isolation: i8) -> Listed {
     let mut listed = Listed::default();
     list_once(cx, topic, &wanted, isolation, &mut listed).await;
+
     for pause_ms in RETRY_PAUSES_MS {
         let is_retriable = |failure: &Failure| failure.error.is_some_and(ErrorCode::is_retriable);
         wanted.retain(|(partition, _)| listed.failures.get(partition).is_some_and(is_retriable));
         if wanted.is_empty() {
             break;
         }
+
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         list_once(cx, topic, &wanted, isolation, &mut listed).await;
     }
@@ -175,9 +183,11 @@ async fn list_once(cx: &Context, topic: &Topic, wanted: &[(i32, i64)], isolation
         let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
         (leader, wanted, cx.inspector().send_within(cx.viewer(), leader, &request, READ_TIMEOUT).await)
     };
+
     let leaders = by_leader(cx, topic, wanted.iter().copied(), &mut listed.failures);
     for (leader, wanted, response) in join_all(leaders.into_iter().map(ask)).await {
         let broker = Some(leader);
+        // Each partition counts as unanswered until the response has it.
         listed.failures.extend(wanted.iter().map(|(partition, _)| (*partition, Failure { broker, error: None })));
         for answer in response.into_iter().flat_map(|response| response.topics).flat_map(|topic| topic.partitions) {
             if let error @ Some(_) = error_of(answer.error_code) {
@@ -208,6 +218,7 @@ impl Extents {
     pub async fn list(cx: &Context, topic: &Topic, only: Option<i32>) -> Extents {
         let list = |timestamp| list_offsets(cx, topic, selected(topic, only, timestamp), READ_UNCOMMITTED);
         let (starts, mut ends) = futures::join!(list(EARLIEST), list(LATEST));
+
         let extent =
             |(partition, start): (&i32, &Option<i64>)| Some((*partition, (*start)?..(*ends.offsets.get(partition)?)?));
         let offsets = starts.offsets.iter().filter_map(extent).collect();
@@ -222,6 +233,7 @@ impl Extents {
         let listed = list_offsets(cx, topic, wanted, READ_UNCOMMITTED).await;
         self.offsets.retain(|partition, _| listed.offsets.contains_key(partition));
         self.failures.extend(listed.failures);
+
         let boundary = |(partition, extent): (&i32, &Range<i64>)| {
             let found = listed.offsets.get(partition).copied().flatten();
             (*partition, found.map_or(extent.end, |offset| offset.min(extent.end)))

@@ -112,6 +112,7 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
     let named: Vec<&Topic> =
         sample.topics.iter().map(|topic| &**topic).filter(|topic| contains(&topic.name, part)).collect();
     let count = |show: Show| named.iter().filter(|topic| show.includes(&sample, topic)).count();
+
     let show = query.show.unwrap_or_default();
     let sorting = Sorting::choose(query.sort.as_ref(), query.order, &SORT_KEYS);
     let shown = named.iter().filter(|topic| show.includes(&sample, topic));
@@ -119,6 +120,7 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
         shown.enumerate().map(|(index, topic)| (figure(&sample, topic, sorting.sort, index), index, *topic)).collect();
     let (rows, paging) =
         Paging::cut(rows, query.from, query.limit, |a, b| compare(a.0, b.0, sorting.order).then(a.1.cmp(&b.1)));
+
     let row = |(.., topic): (Option<f64>, usize, &Topic)| TopicRow {
         topic: Header::of(&cx, topic),
         has_problem: sample.has_problem(topic),
@@ -127,6 +129,7 @@ async fn gather(cx: Context, query: Query) -> Result<TopicList> {
             .next()
             .map(|(group, read)| LargestLag { group: group.id.to_string(), lag: read.progress.lag }),
     };
+
     Ok(TopicList {
         total: sample.topics.iter().filter(|topic| !topic.is_internal).count(),
         counts: TopicCounts {
@@ -176,6 +179,7 @@ fn render(cx: &Context, list: &TopicList) -> Page {
         Column::number(t!(cx, "Partitions")).wide_only().sort("partitions", Order::Descending),
         Column::text(t!(cx, "Largest lag")).sort("lag", Order::Descending),
     ];
+
     let body = html! {
         div.head {
             h1 #count data-live { (tn!(cx, list.total, "{n} topic", "{n} topics")) }
@@ -214,6 +218,7 @@ fn tabs(cx: &Context, list: &TopicList) -> Markup {
         let url = if show == Show::All { url } else { url.with("show", key(show)) };
         Tab { label, url, count: Some(cx.count(count)), is_current: show == list.show }
     };
+
     let tabs = [
         (Show::All, t!(cx, "All"), list.counts.all),
         (Show::Problems, t!(cx, "With problems"), list.counts.problems),

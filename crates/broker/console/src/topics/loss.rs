@@ -54,11 +54,13 @@ impl Loss {
             let extent = extents.offsets.get(&partition)?;
             Some(extent.start..extent.end.min(*starts.get(&partition)?))
         };
+
         let sampled = sampled(sample, topic);
         let bytes = |(partition, extent): (&i32, &Range<i64>)| {
             let share = deleted(*partition).map_or(0, |deleted| length(&deleted)) as f64 / length(extent).max(1) as f64;
             Some((sampled?.partition(*partition)?.log?.size_bytes as f64 * share) as u64)
         };
+
         let of_group = |(group, read): (&diagnostics::Group, &diagnostics::GroupTopic)| {
             let lost = read
                 .partitions
@@ -68,6 +70,7 @@ impl Loss {
         };
         let mut groups: Vec<_> = sample.readers(&topic.name).map(of_group).filter(|loss| loss.messages > 0).collect();
         groups.sort_by_key(|loss| Reverse(loss.messages));
+
         Loss {
             messages: starts.keys().filter_map(|partition| deleted(*partition)).map(|deleted| length(&deleted)).sum(),
             total_messages: extents.offsets.values().map(length).sum(),

@@ -51,6 +51,7 @@ async fn gather(cx: Context, query: Query) -> Result<PartitionList> {
     let only = parse_partition(&cx, &topic, query.partition.as_deref())?;
     let sample = cx.sample().await?;
     let sampled = sampled(&sample, &topic);
+
     let sort = query.sort.as_deref().or((topic.partition_count() > FEW).then_some("rate"));
     let sorting = Sorting::choose(sort, query.order, &SORT_KEYS);
     let figure = |partition: &Partition| match sorting.sort {
@@ -59,12 +60,14 @@ async fn gather(cx: Context, query: Query) -> Result<PartitionList> {
         "leader" => partition.leader.map(f64::from),
         _ => Some(partition.partition.into()),
     };
+
     let all = sampled.iter().flat_map(|topic| &topic.partitions);
     let rows = all.filter(|partition| only.is_none_or(|only| only == partition.partition)).collect();
     let order = |a: &&Partition, b: &&Partition| {
         compare(figure(a), figure(b), sorting.order).then(a.partition.cmp(&b.partition))
     };
     let (rows, paging) = Paging::cut(rows, query.from, query.limit, order);
+
     let hot_partition = sampled.and_then(diagnostics::Topic::hot_partition);
     let partitions = rows.into_iter().cloned().collect();
     Ok(PartitionList {
@@ -85,7 +88,8 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
             super::header::still_page(&cx, &list.topic, TopicTab::Partitions, body(&cx, &list, &typed, Some(&error)))
                 .status(error.status)
         }
-        list => list.map(|list| page(&cx, &list.topic, TopicTab::Partitions, body(&cx, &list, &typed, None)))?,
+        Err(error) => return Err(error),
+        Ok(list) => page(&cx, &list.topic, TopicTab::Partitions, body(&cx, &list, &typed, None)),
     };
     Ok(page.respond(&cx))
 }
@@ -100,6 +104,7 @@ fn body(cx: &Context, list: &PartitionList, typed: &str, error: Option<&Error>) 
         Column::number(t!(cx, "Leader")).wide_only().sort("leader", Order::Ascending),
         Column::text(t!(cx, "Replicas in sync")),
     ];
+
     let url = urls::topic(&list.topic.name);
     let rows = html! { @for partition in &list.partitions { (row(cx, list, partition)) } };
     html! {

@@ -114,14 +114,19 @@ async fn change(cx: &Context, topic_id: Option<&str>, value: Option<&str>, dry_r
     let topic = find_previewed(cx, topic_id)?;
     let setting = find_setting(cx)?;
     cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
+
     let outcome = t!(cx, "The setting was not changed.");
     let invalid = |reason: String| {
         Error::invalid(html! { b { (outcome) } " " span lang="en" { (name(&reason)) } }).field("value")
     };
-    value.map_or(Ok(()), |value| config::validate_topic_config(setting.name, value)).map_err(invalid)?;
+    if let Some(value) = value {
+        config::validate_topic_config(setting.name, value).map_err(invalid)?;
+    }
+
     let effects = effects(cx, &topic, setting, value).await?;
     // The request names the topic, and finding the effects takes time.
     find_previewed(cx, Some(&effects.topic_id))?;
+
     let config_operation = if value.is_some() { SET } else { DELETE };
     let configs =
         vec![AlterableConfig { name: setting.name.to_owned(), config_operation, value: value.map(str::to_owned) }];
@@ -130,6 +135,7 @@ async fn change(cx: &Context, topic_id: Option<&str>, value: Option<&str>, dry_r
     let result =
         only(cx, send(cx, &IncrementalAlterConfigsRequest { resources, validate_only: dry_run }).await?.responses)?;
     check(&outcome, result.error_code, result.error_message.as_deref())?;
+
     if !dry_run {
         let resource = ConfigResource::topic(&*topic.name);
         until_published(cx, |image| image.configs.get(&resource, setting.name) == value).await;
@@ -143,6 +149,7 @@ async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: 
     new.remove(setting.name);
     new.extend(value.map(|value| (setting.name.to_owned(), value.to_owned())));
     let [before, after] = [&old, &new].map(|overrides| TopicConfig::resolve(&cx.inspector().config(), overrides));
+
     let command = Command::new(cx, "configs").flag("--alter").option("--topic", &topic.name);
     let command = match value {
         Some(value) if value.contains(',') || value.is_empty() => {
@@ -151,6 +158,7 @@ async fn effects(cx: &Context, topic: &Topic, setting: &'static Setting, value: 
         Some(value) => command.option("--add-config", format!("{}={value}", setting.name)),
         None => command.option("--delete-config", setting.name),
     };
+
     let limits = Limits::of(&after).tighter_than(Limits::of(&before));
     Ok(SettingChange {
         topic: topic.name.to_string(),
@@ -200,11 +208,14 @@ async fn loss(cx: &Context, topic: &Topic, limits: Limits) -> Result<Loss> {
         Some(ms) => extents.at_times(cx, topic, |_| cx.now_ms.saturating_sub(ms)).await,
         None => BTreeMap::new(),
     };
-    for (bytes_max, (partition, extent)) in limits.bytes.into_iter().cycle().zip(&extents.offsets) {
-        // Without a size, the preview assumes the worst.
-        let log = sampled(&sample, topic).and_then(|topic| topic.partition(*partition)?.log);
-        let start = log.map_or(extent.end, |log| start_within(extent, log.size_bytes, bytes_max));
-        starts.entry(*partition).and_modify(|by_age| *by_age = start.max(*by_age)).or_insert(start);
+
+    if let Some(bytes_max) = limits.bytes {
+        for (partition, extent) in &extents.offsets {
+            // Without a size, the preview assumes the worst.
+            let log = sampled(&sample, topic).and_then(|topic| topic.partition(*partition)?.log);
+            let start = log.map_or(extent.end, |log| start_within(extent, log.size_bytes, bytes_max));
+            starts.entry(*partition).and_modify(|by_age| *by_age = start.max(*by_age)).or_insert(start);
+        }
     }
     Ok(Loss::new(&sample, topic, &extents, &starts))
 }
@@ -223,21 +234,21 @@ impl Query {
         let unit =
             UNITS.iter().find(|(unit, _)| self.unit.as_deref() == Some(*unit)).map(|(_, ms)| *ms).filter(|ms| *ms > 1);
         let number = value.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
-        Some(
-            number
-                .zip(unit)
-                .map_or_else(|| value.to_owned(), |(number, ms)| ((number * ms as f64).round() as i64).to_string()),
-        )
+        match (number, unit) {
+            (Some(number), Some(ms)) => Some(((number * ms as f64).round() as i64).to_string()),
+            _ => Some(value.to_owned()),
+        }
     }
 }
 
 /// Returns a duration in the largest unit that divides it.
 fn in_unit(value: &str) -> (String, &'static str) {
-    let ms = value.parse::<i64>().ok();
-    let unit = UNITS
-        .iter()
-        .find_map(|(unit, size)| ms.filter(|ms| *ms > 0 && ms % size == 0).map(|ms| ((ms / size).to_string(), *unit)));
-    unit.unwrap_or_else(|| (value.to_owned(), "days"))
+    if let Ok(ms @ 1..) = value.parse::<i64>()
+        && let Some((unit, size)) = UNITS.into_iter().find(|(_, size)| ms % size == 0)
+    {
+        return ((ms / size).to_string(), unit);
+    }
+    (value.to_owned(), "days")
 }
 
 #[derive(Deserialize)]
@@ -263,6 +274,7 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
     let topic = find_previewed(&cx, Some(&form.topic_id))?;
     let setting = find_setting(&cx)?;
     cx.require(Operation::AlterConfigs, ResourceType::Topic, &topic.name)?;
+
     if form.basis != basis(&cx, &topic, setting) {
         let url = urls::topic(&topic.name).join("settings").join(setting.name);
         let url = form.value.map_or(url.clone().with("reset", "yes"), |value| url.with("value", value));
@@ -273,6 +285,7 @@ async fn submit(cx: Context, form: Form) -> Result<Response> {
         );
         return Err(Error::conflict(text));
     }
+
     change(&cx, Some(&form.topic_id), form.value.as_deref(), false).await?;
     Ok(redirect(urls::topic(&topic.name).join("settings")))
 }
@@ -284,6 +297,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
         Some(obstacle) => (obstacle, StatusCode::OK),
         None => editor(&cx, &topic, setting, &query).await,
     };
+
     let url = urls::topic(&topic.name).join("settings");
     let title =
         t!(cx, "Change `{setting}` of [{topic}](url)", setting = setting.name, topic = name(&topic.name), url = url);
@@ -292,11 +306,12 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
 
 async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &Query) -> (Markup, StatusCode) {
     let basis = basis(cx, topic, setting);
-    let value = query.value().filter(|_| query.reset.is_none());
+    let value = if query.reset.is_none() { query.value() } else { None };
     let is_requested = value.is_some() || query.reset.is_some();
     let outcome =
         if is_requested { Some(change(cx, Some(&topic.id.to_string()), value.as_deref(), true).await) } else { None };
     let error = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
+
     let overrides = overrides(&cx.inspector().image(), topic);
     let shown = value.clone().unwrap_or_else(|| effective(cx, &overrides, setting));
     let url = urls::topic(&topic.name).join("settings").join(setting.name);
@@ -326,6 +341,7 @@ fn fields(cx: &Context, setting: &Setting, value: &str, error: Option<&Error>) -
     if setting.name != RETENTION_MS {
         return html! { (ui::input(t!(cx, "Value"), "value", value, error).required()) };
     }
+
     let (number, unit) = in_unit(value);
     let labels = [t!(cx, "days"), t!(cx, "hours"), t!(cx, "minutes"), t!(cx, "milliseconds")];
     html! {
@@ -347,6 +363,7 @@ fn confirmation(cx: &Context, url: &Url, change: &SettingChange, value: Option<&
         }
         li { (t!(cx, "The value changes from {from} to {to}.", from = from, to = to)) }
     };
+
     let deletes = change.loss.is_some() || change.starts_compaction;
     let label = match change.to.parse::<i64>() {
         Ok(ms) if deletes && change.setting == RETENTION_MS => {

@@ -54,12 +54,14 @@ enum SettingSource {
 async fn gather(cx: Context, _: NoInput) -> Result<TopicSettings> {
     let topic = header(&cx).await?;
     cx.require(Operation::DescribeConfigs, ResourceType::Topic, &topic.name)?;
+
     let resource_type = metadata::ResourceType::TOPIC.0;
     let resource =
         DescribeConfigsResource { resource_type, resource_name: topic.name.clone(), configuration_keys: None };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let result = only(&cx, send(&cx, &request).await?.results)?;
     check(&t!(cx, "The settings cannot be read."), result.error_code, result.error_message.as_deref())?;
+
     let source = |code| match code {
         _ if code == Source::DynamicTopic.code() => SettingSource::Topic,
         _ if code == Source::Default.code() => SettingSource::Default,
@@ -82,6 +84,7 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
         Ok(()) => table(&cx, &topic, gather(cx.clone(), NoInput {}).await?.settings, query.all.is_some()),
         Err(error) => ui::error_text(&cx, &error),
     };
+
     let url = urls::topic(&topic.name);
     let messages = html! { a href=(url.clone().join("delete-messages")) { (t!(cx, "Delete messages")) } };
     let whole = html! { a href=(url.join("delete")) { (t!(cx, "Delete topic")) } };
@@ -107,6 +110,7 @@ fn table(cx: &Context, topic: &Header, mut settings: Vec<TopicSetting>, shows_al
     let rank = |setting: &TopicSetting| USUAL.iter().position(|usual| *usual == setting.name).unwrap_or(USUAL.len());
     settings.retain(|setting| shows_all || setting.source == SettingSource::Topic || rank(setting) < USUAL.len());
     settings.sort_by_key(|setting| (setting.source != SettingSource::Topic, rank(setting)));
+
     let obstacle = ui::obstacle(cx, &[(Operation::AlterConfigs, ResourceType::Topic, &topic.name)]);
     let url = urls::topic(&topic.name).join("settings");
     let mut columns = vec![
@@ -114,7 +118,10 @@ fn table(cx: &Context, topic: &Header, mut settings: Vec<TopicSetting>, shows_al
         Column::text(t!(cx, "Value")),
         Column::text(t!(cx, "Source")).wide_only(),
     ];
-    columns.extend(obstacle.is_none().then(|| Column::text(html! { span.sr { (t!(cx, "Change")) } })));
+    if obstacle.is_none() {
+        columns.push(Column::text(html! { span.sr { (t!(cx, "Change")) } }));
+    }
+
     let rows = html! {
         @for setting in &settings {
             @let value = setting.value.as_deref().unwrap_or_default();

@@ -128,6 +128,7 @@ pub(super) async fn peek(cx: &Context, topic: &Topic) -> io::Result<Option<LakeT
     let url = cx.inspector().config().monitoring.lake_url.clone().ok_or(io::ErrorKind::NotConnected)?;
     let found = Catalog::new(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await?;
     let Some(mut table) = found else { return Ok(None) };
+
     // The lake decodes with its own permissions, and a producer can name any schema.
     let writers = table.profile().unwrap_or_default().writers;
     table.hides_foreign_fields = !Registry::new(cx).may_describe_all(&writers).await;
@@ -138,6 +139,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
     let topic = find(&cx)?;
     // The names of the columns come from the messages.
     cx.require(Operation::Read, ResourceType::Topic, &topic.name)?;
+
     let found = peek(&cx, &topic).await;
     let catalog_answers = found.is_ok();
     let table = found.ok().flatten().map(|table| state(&topic.name, &table));
@@ -153,6 +155,7 @@ fn state(topic: &str, table: &LakeTable) -> TableState {
         files_left: widenings.get(&column.name).map(|widening| widening.files_left),
     });
     let complete = table.property(property::COMPLETE_AS_OF).and_then(|time| DateTime::parse_from_rfc3339(time).ok());
+
     TableState {
         name: format!("lake.topics.{}", sql::tokens::identifier(topic)),
         complete_as_of_ms: complete.map(|time| time.timestamp_millis()),

@@ -66,12 +66,14 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
     let (Some(&(start_ms, _)), Some(&(now_ms, newest))) = (chart.points.first(), chart.points.last()) else {
         return html! {};
     };
+
     let span_ms = chart.ahead.map_or(now_ms, |(ms, _)| ms.max(now_ms)).saturating_sub(start_ms).max(1);
     let x = |ms: i64| 100.0 * ms.saturating_sub(start_ms) as f64 / span_ms as f64;
     let highest = chart.points.iter().filter_map(|(_, value)| *value).fold(0.0, f64::max);
     let others = [chart.ahead.map(|(_, value)| value), chart.limit.as_ref().map(|(value, _)| *value)];
     let largest = others.into_iter().flatten().fold(highest, f64::max);
     let points: Vec<_> = chart.points.iter().map(|&(ms, value)| (x(ms), value)).collect();
+
     let percent = |value: f64| format!("{value:.1}%");
     let level = |value: f64, text: &Markup, is_limit: bool| {
         let y = percent(depth(value, largest));
@@ -80,6 +82,7 @@ pub(crate) fn chart(chart: &Chart, locale: &Locale) -> Markup {
             text.critical[is_limit] x="0" y=(y) dy="-6" { (plain(text)) }
         }
     };
+
     let precision = if span_ms < 10 * MINUTE_MS { Precision::Second } else { Precision::Minute };
     let middle_ms = start_ms.midpoint(now_ms);
     html! {
@@ -146,6 +149,7 @@ pub(crate) fn curves(
     if points().next().is_none() {
         return html! {};
     }
+
     let across = Decades::around(points().map(|it| it.0));
     let up = Decades::around(points().map(|it| it.1));
     let x = |value| format!("{:.1}%", across.position(value));

@@ -27,7 +27,7 @@ impl<'a> Colored<'a> {
     pub(crate) fn json(text: &'a str) -> Colored<'a> {
         let is_json = text.trim_start().starts_with(['{', '['])
             && serde_json::from_str::<IgnoredAny>(text).err().is_none_or(|error| error.is_eof());
-        let first = is_json.then(|| next_token(text, 0)).flatten();
+        let first = if is_json { next_token(text, 0) } else { None };
         let tokens = std::iter::successors(first, |(last, _)| next_token(text, last.end));
         Colored { text, tokens: tokens.take(TOKENS_MAX).collect() }
     }
@@ -56,11 +56,13 @@ fn next_token(text: &str, from: usize) -> Option<(Range<usize>, &'static str)> {
     let rest = &text[start..];
     let is_string = rest.starts_with('"');
     let bytes = if is_string { string_bytes(rest) } else { rest.find(is_separator) }.unwrap_or(rest.len());
-    let class = match is_string {
-        true if rest[bytes..].trim_start().starts_with(':') => "json-key",
-        true => "json-string",
-        false if rest.starts_with(['t', 'f', 'n']) => "json-word",
-        false => "json-number",
+
+    let class = if is_string {
+        if rest[bytes..].trim_start().starts_with(':') { "json-key" } else { "json-string" }
+    } else if rest.starts_with(['t', 'f', 'n']) {
+        "json-word"
+    } else {
+        "json-number"
     };
     Some((start..start + bytes, class))
 }

@@ -89,6 +89,8 @@ impl Paging {
         mut compare: impl FnMut(&T, &T) -> Ordering,
     ) -> (Vec<T>, Paging) {
         let paging = Paging::new(rows.len(), from, limit);
+
+        // Two selections isolate the page in linear time.
         if paging.to < rows.len() {
             rows.select_nth_unstable_by(paging.to, &mut compare);
             rows.truncate(paging.to);
@@ -96,6 +98,7 @@ impl Paging {
         if (1..rows.len()).contains(&(paging.from - 1)) {
             rows.select_nth_unstable_by(paging.from - 1, &mut compare);
         }
+
         let mut page = rows.split_off(paging.from - 1);
         page.sort_unstable_by(&mut compare);
         (page, paging)

@@ -36,9 +36,11 @@ fn figure(cx: &Locale, title: Markup, points: &[Point], at_ms: i64) -> Markup {
     let [first, _, ..] = points else {
         return ui::figure(title, rate, Some(t!(cx, "The chart appears after more measurements.")), None);
     };
+
     let largest = points.iter().map(|point| point.value).fold(0.0, f64::max);
     let since = cx.time_text(first.at_ms, Precision::Minute);
     let label = t!(cx, "The highest rate since {time} was {rate}.", time = since, rate = cx.byte_rate(largest));
+
     let mut points = with_gaps(points);
     if current.is_none() {
         points.push((at_ms, None));

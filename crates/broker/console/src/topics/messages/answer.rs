@@ -35,12 +35,14 @@ impl CurrentValue {
     pub fn new(response: GetValueResponse, fields: [FieldJson; 2]) -> CurrentValue {
         let record = response.record.filter(|record| record.value.is_some());
         let mut message = record.as_ref().map(|record| Message::from(message_of(record, fields)));
+
         // A `long` or a `double` can resemble a schema id or a text.
         if let Some(long) = record.and_then(|it| it.value).filter(|it| it.len() == 8)
             && let Some(value) = message.as_mut().and_then(|it| it.value.as_mut())
         {
             value.base64 = Some(BASE64.encode(&long));
         }
+
         CurrentValue { found: message.is_some(), pending: response.pending, conflicts: response.conflicts, message }
     }
 }

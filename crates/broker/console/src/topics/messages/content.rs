@@ -106,12 +106,19 @@ impl Excerpt {
             Format::Number => number(&self.bytes).map(|number| number.to_string()),
             Format::Hex => None,
         };
-        text.map_or_else(|| (hex(&self.bytes), true), |text| (text, false))
+        match text {
+            Some(text) => (text, false),
+            None => (hex(&self.bytes), true),
+        }
     }
 }
 
 fn number(bytes: &[u8]) -> Option<i64> {
-    let (first, rest) = bytes.split_first().filter(|_| matches!(bytes.len(), 1 | 2 | 4 | 8))?;
+    if !matches!(bytes.len(), 1 | 2 | 4 | 8) {
+        return None;
+    }
+
+    let (first, rest) = bytes.split_first()?;
     Some(rest.iter().fold(i64::from(first.cast_signed()), |number, byte| (number << 8) | i64::from(*byte)))
 }
 
@@ -137,6 +144,7 @@ pub(crate) fn indented_within(json: &str, depth_max: usize) -> Option<String> {
     if !json.trim_start().starts_with(['{', '[']) || serde_json::from_str::<IgnoredAny>(json).is_err() {
         return None;
     }
+
     let mut text = String::new();
     let mut depth = 0;
     let mut rest = json.trim();
@@ -144,15 +152,20 @@ pub(crate) fn indented_within(json: &str, depth_max: usize) -> Option<String> {
         // Outside strings, JSON is ASCII.
         let (token, after) = rest.split_at(string_bytes(rest).unwrap_or(1));
         rest = after.trim_start();
+
         let is_empty_pair = text.ends_with(['{', '[']) && matches!(token, "}" | "]");
         if matches!(token, "}" | "]") && !is_empty_pair {
             depth -= 1;
             break_line(&mut text, depth);
         }
+
         text.push_str(token);
         match token {
             "{" | "[" if !rest.starts_with(['}', ']']) => {
-                depth = Some(depth + 1).filter(|depth| *depth <= depth_max)?;
+                depth += 1;
+                if depth > depth_max {
+                    return None;
+                }
                 break_line(&mut text, depth);
             }
             "," => break_line(&mut text, depth),

@@ -30,6 +30,7 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
     if !has_lookups(cx) {
         return hint(cx);
     }
+
     let request = GetValueRequest { topic: cx.name().to_owned(), key: key.into(), is_text: true, ..Default::default() };
     let lookup = look_up(cx, request, |response, fields| Current {
         message: response.record.map(|record| message_of(&record, fields)),
@@ -37,6 +38,7 @@ pub(super) async fn section(cx: &Context, query: &Query) -> Markup {
         conflicts: response.conflicts,
     });
     let outcome = lookup.await;
+
     html! {
         section #current {
             h2 { (t!(cx, "Current value")) }

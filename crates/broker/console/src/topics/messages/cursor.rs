@@ -39,6 +39,7 @@ impl Cursor {
                 }
             }
         }
+
         Some(BASE64URL_NOPAD.encode(&bytes)).filter(|text| text.len() <= LENGTH_MAX)
     }
 
@@ -47,10 +48,12 @@ impl Cursor {
     pub fn decode(text: &str, topic: Uuid) -> Option<Cursor> {
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
         let mut rest = bytes.strip_prefix(&topic.0[..4])?;
+
         let mut numbers = Vec::new();
         while !rest.is_empty() {
             numbers.push(take(&mut rest)?);
         }
+
         match numbers[..] {
             [0, ref pairs @ ..] => offsets(pairs).map(Cursor::Offsets),
             [1, timestamp, partition, offset] => {
@@ -63,14 +66,16 @@ impl Cursor {
 
 fn offsets(differences: &[i64]) -> Option<BTreeMap<i32, i64>> {
     let (pairs, []) = differences.as_chunks::<2>() else { return None };
+
+    let mut offsets = BTreeMap::new();
     let mut partition = 0_i32;
     let mut offset = 0_i64;
-    let add = |[partitions, offsets]: &[i64; 2]| {
-        partition = partition.checked_add((*partitions).try_into().ok()?)?;
-        offset = offset.wrapping_add(*offsets);
-        Some((partition, offset))
-    };
-    pairs.iter().map(add).collect()
+    for [partition_step, offset_step] in pairs {
+        partition = partition.checked_add((*partition_step).try_into().ok()?)?;
+        offset = offset.wrapping_add(*offset_step);
+        offsets.insert(partition, offset);
+    }
+    Some(offsets)
 }
 
 /// Appends a zigzag varint.

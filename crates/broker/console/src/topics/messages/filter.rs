@@ -38,6 +38,7 @@ impl Filter {
         if !self.is_search() {
             return true;
         }
+
         let decoded = extraction.decode(record);
         let texts = fields.each_ref().map(|field| field.as_ref()?.text());
         let [key, value] = texts.each_ref().map(|text| text.as_deref().map(str::as_bytes));
@@ -45,6 +46,7 @@ impl Filter {
             Some((key, value)) => (Some(key.as_bytes()), value.as_deref().map(str::as_bytes)),
             None => (key.or(record.key), value.or(record.value)),
         };
+
         if let Some((wanted, key)) = self.key.as_mut().zip(key) {
             wanted.add_key(key);
             if let Some(Field { id, value: Ok(schema) }) = &fields[0] {
@@ -63,7 +65,10 @@ impl Filter {
     /// Searches the valid UTF-8 in any bytes. The time is linear, whatever the text is.
     fn is_in(&self, bytes: &[u8]) -> bool {
         let has_text = |valid: &str| self.spellings.iter().any(|text| valid.contains(text.as_str()));
-        str::from_utf8(bytes).map_or_else(|_| bytes.utf8_chunks().any(|chunk| has_text(chunk.valid())), has_text)
+        match str::from_utf8(bytes) {
+            Ok(valid) => has_text(valid),
+            Err(_) => bytes.utf8_chunks().any(|chunk| has_text(chunk.valid())),
+        }
     }
 }
 

@@ -53,7 +53,7 @@ impl Excerpt {
     }
 
     pub fn decoded_with(&self) -> Option<SchemaId> {
-        self.schema.filter(|_| self.decoding_error.is_none())
+        if self.decoding_error.is_none() { self.schema } else { None }
     }
 }
 
@@ -120,6 +120,7 @@ impl Extraction {
         if key.len() + record.value.map_or(0, <[u8]>::len) > DECODED_BYTES_MAX {
             return None;
         }
+
         let key = Bytes::copy_from_slice(key);
         let value = record.value.map(Bytes::copy_from_slice);
         let decoded = coordinator.record(&key, value.as_ref(), Members::AsConsumers).ok()?;
@@ -131,6 +132,7 @@ impl Extraction {
         let decoded = self.decode(record);
         let wrapped = record.key.filter(|key| self.unwraps_keys && key.len() <= PARSED_KEY_BYTES_MAX);
         let payload = wrapped.and_then(columns::unwrapped_key);
+
         let field = |raw: &[u8], json: Option<&String>, field: Option<&Field>| {
             let text = field.and_then(Field::text).or(json.map(Into::into));
             Excerpt {
@@ -140,6 +142,7 @@ impl Extraction {
                 ..Excerpt::new(text.as_deref().map_or(raw, str::as_bytes), self.bytes_max)
             }
         };
+
         Found {
             offset: offset_of(header, record),
             stored_timestamp: header.timestamp_of(record),
@@ -160,16 +163,21 @@ impl Extraction {
 
     fn headers(self, record: &RecordRef<'_>) -> Vec<(Excerpt, Option<Excerpt>)> {
         let mut room = self.bytes_max.min(HEADERS_BYTES_MAX);
-        let copy = |(key, value): (&[u8], Option<&[u8]>)| {
-            room = room.checked_sub(HEADER_OVERHEAD_BYTES)?;
+        let mut headers = Vec::new();
+        for (key, value) in record.headers().flatten() {
+            if room < HEADER_OVERHEAD_BYTES {
+                break;
+            }
+            room -= HEADER_OVERHEAD_BYTES;
+
             let mut cut = |bytes: &[u8]| {
                 let excerpt = Excerpt::new(bytes, room);
                 room -= excerpt.bytes.len();
                 excerpt
             };
-            Some((cut(key), value.map(cut)))
-        };
-        record.headers().flatten().map_while(copy).collect()
+            headers.push((cut(key), value.map(cut)));
+        }
+        headers
     }
 }
 

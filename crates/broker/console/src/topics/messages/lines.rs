@@ -53,10 +53,12 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
     let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
     let table = peek(cx, topic).await.ok().flatten();
     let mut rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref());
+
     // DuckDB needs a file even for an empty table.
     let mut paths = vec![run.create_file(cx)?.0];
     let mut oversized = 0;
     let mut decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
+
     while let Some(offsets) = window.next_step() {
         let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
         let unread = parts.filter(|(_, part)| !part.is_empty()).collect();
@@ -75,6 +77,7 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
             bytes: 0,
             bytes_max: window.bytes_free(),
         };
+
         let step = step.read(topic).await?;
         if step.is_too_large() {
             window.reject(offsets);
@@ -87,6 +90,7 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
         }
         decoding = step.decoding;
     }
+
     let lines = Lines { rows, paths, is_complete: window.is_complete(), oversized, undecoded: decoding.undecoded };
     let converting = cx.clone();
     run.block(cx, move |run| finish(&converting, run, lines, GROWTH_MAX * bytes_max)).await
@@ -97,6 +101,7 @@ fn finish(cx: &Context, run: &Run, mut lines: Lines, mut bytes_left: u64) -> Res
     if !lines.rows.finish() {
         return Ok(lines);
     }
+
     let failed = |error| Run::file_error(cx, error);
     let too_large =
         || Error::invalid(t!(cx, "The columns of the messages need too much space. Use the command `yeoul sql`."));
@@ -117,6 +122,7 @@ async fn committed_ranges(cx: &Context, topic: &Topic) -> Result<Ranges> {
     let stable = list_offsets(cx, topic, selected(topic, None, LATEST), READ_COMMITTED);
     let (extents, stable) = futures::join!(Extents::list(cx, topic, None), stable);
     check(cx, topic, &stable.failures.into_iter().chain(extents.failures).collect())?;
+
     let range = |(partition, all): (i32, Range<i64>)| {
         Some((partition, all.start..(*stable.offsets.get(&partition)?)?.max(all.start)))
     };
@@ -161,6 +167,7 @@ impl Step {
         while !self.unread.is_empty() && !self.is_too_large() {
             self.run.check(&self.cx)?;
             let answers = self.fetch(topic).await?;
+
             let cx = self.cx.clone();
             let run = Arc::clone(&self.run);
             let accept = move |_: &Run| {
@@ -171,6 +178,7 @@ impl Step {
                 Ok(self)
             };
             self = run.block(&cx, accept).await?;
+
             if let Some(why) = self.decoding.failure() {
                 return Err(Error::unavailable(t!(
                     cx,
@@ -188,6 +196,7 @@ impl Step {
         let cx = &self.cx;
         let mut failures = Failures::new();
         let offsets = self.unread.iter().map(|(partition, unread)| (*partition, unread.start));
+
         let mut answers = Vec::new();
         if let Some((leader, offsets)) = by_leader(cx, topic, offsets, &mut failures).pop_first() {
             let read =
@@ -197,7 +206,9 @@ impl Step {
             let response = cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await;
             answers = sort_out(cx, topic, leader, &reads, response.ok(), &mut failures);
         }
-        check(cx, topic, &failures).map(|()| answers)
+
+        check(cx, topic, &failures)?;
+        Ok(answers)
     }
 
     fn accept(&mut self, Answer { read, records, aborted, is_first }: Answer) -> Result<()> {
@@ -212,6 +223,7 @@ impl Step {
             }
             unread.start = unread.start.max(header.next_offset());
         }
+
         // Compaction has removed all messages from here on.
         let is_removed = is_first && records.is_empty();
         if !unread.is_empty() && !is_removed {
@@ -223,6 +235,7 @@ impl Step {
     fn accept_batch(&mut self, partition: i32, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<()> {
         let opened = verify(batch).and_then(|_| open_batch(header, batch, DECOMPRESSED_BYTES_MAX));
         let (header, payload) = opened.map_err(|error| self.unreadable(partition, header, &error))?;
+
         let mut records = RecordRefs::new(header.records_count, &payload).peekable();
         while records.peek().is_some() && !self.is_too_large() {
             let some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>();
@@ -241,12 +254,14 @@ impl Step {
             let timestamp = header.timestamp_of(record);
             let fits = size(record) <= MESSAGE_BYTES_MAX;
             self.oversized += usize::from(!fits);
-            let [key, value] = fields.map(|field| field.filter(|_| fits)?.value.ok());
+
+            let [key, value] = fields.map(|field| if fits { field?.value.ok() } else { None });
             let key_text = key.and_then(|key| self.rows.typed_key(&key, &[]).ok());
             let object = value.and_then(|value| self.rows.typed_value(&value, &[]).ok());
             let (key, value) = if fits { (record.key, record.value) } else { (None, None) };
-            let headers = record.headers().flatten().take_while(|_| fits);
+            let headers = record.headers().flatten().take(if fits { usize::MAX } else { 0 });
             let record = Record { partition, offset, timestamp, key, value, headers };
+
             line.clear();
             let written = self.rows.write_decoded(record, key_text, object, &mut line);
             written.and_then(|()| self.file.write_all(&line)).map_err(|error| Run::file_error(&self.cx, error))?;

@@ -101,8 +101,12 @@ struct Query {
 
 impl Query {
     fn start(&self) -> Start {
-        let implied = self.offset.as_ref().map(|_| Start::Offset).or(self.time.as_ref().map(|_| Start::Time));
-        self.start.or(implied).unwrap_or(Start::Newest)
+        match self.start {
+            Some(start) => start,
+            None if self.offset.is_some() => Start::Offset,
+            None if self.time.is_some() => Start::Time,
+            None => Start::Newest,
+        }
     }
 
     fn position(&self, cx: &Context, topic: &Topic) -> Result<(Direction, Position)> {
@@ -118,6 +122,7 @@ impl Query {
             };
             position.ok_or_else(|| Error::invalid(text()))
         };
+
         let offset = || parse_offset(cx, self.offset.as_deref());
         Ok(match (&self.before, &self.after, self.start()) {
             (Some(before), ..) => (Direction::Backward, cursor(before)?),
@@ -136,7 +141,8 @@ impl Query {
         let (direction, position) = self.position(cx, &topic)?;
         let is_single = matches!(position, Position::Exactly(_)) && partition.is_some();
         let limit = if is_single { 1 } else { self.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX) };
-        let coordinator = coordinator_of(&topic.name).filter(|_| self.format != Some(Format::Hex));
+
+        let coordinator = if self.format == Some(Format::Hex) { None } else { coordinator_of(&topic.name) };
         let filter = Filter::new(self.q.as_deref(), self.key.as_deref());
         let uses_schemas =
             coordinator.is_none() && matches!(self.format, None | Some(Format::Automatic | Format::Json));
@@ -255,9 +261,13 @@ pub(super) async fn read_one(
         uses_schemas,
         limit: 1,
     };
+
     let (mut found, summary) = reading::read(cx, selection).await?;
     match found.pop() {
-        Some(found) => rows::unreadable_text(cx, &found).map_or(Ok(found), |text| Err(Error::conflict(text))),
+        Some(found) => match rows::unreadable_text(cx, &found) {
+            Some(text) => Err(Error::conflict(text)),
+            None => Ok(found),
+        },
         None if summary.timed_out => Err(reading::busy(cx)),
         None if summary.unavailable.is_empty() => Err(Error::not_found(page::missing_text(cx, partition, offset))),
         None => Err(Error::unavailable(reasons(cx, &summary.unavailable))),
@@ -269,6 +279,7 @@ pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>) -> Result<Re
     if !cx.allows(Operation::Read, ResourceType::Topic, &topic.name) {
         return Ok(RecentSchemas::default());
     }
+
     let selection = Selection {
         topic,
         partition: None,
@@ -280,6 +291,7 @@ pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>) -> Result<Re
         limit: RECENT_RECORDS,
     };
     let (found, summary) = reading::read(cx, selection).await?;
+
     let keys: Vec<&Excerpt> = found.iter().filter_map(|it| it.key.as_ref()).collect();
     let values: Vec<&Excerpt> = found.iter().filter_map(|it| it.value.as_ref()).collect();
     let is_plain = !values.is_empty() && keys.iter().chain(&values).all(|it| it.schema.is_none());
@@ -311,6 +323,7 @@ async fn download(cx: Context, Download { partition, offset, raw }: Download) ->
     let topic = find(&cx)?;
     super::header::check_partition(&cx, &topic, partition)?;
     let found = read_one(&cx, topic, partition, offset, usize::MAX, Encoding::Stored).await?;
+
     let (excerpt, part) = match raw.unwrap_or_default() {
         Part::Value => (
             found.value.ok_or_else(|| Error::not_found(t!(cx, "This message is a tombstone. It has no value.")))?,

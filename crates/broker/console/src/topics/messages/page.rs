@@ -25,12 +25,14 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     if mode.raw.is_some() {
         return download(cx.clone(), cx.query()?).await;
     }
+
     let header = header(&cx).await?;
     let query = cx.query::<Query>()?;
     let framed = |body| still_page(&cx, &header, TopicTab::Messages, body);
     if let Err(error) = cx.require(Operation::Read, ResourceType::Topic, &header.name) {
         return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).live().respond(&cx));
     }
+
     let current = current::section(&cx, &query).await;
     let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES) {
         Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection, &current).await,
@@ -58,6 +60,7 @@ fn form(cx: &Context, query: &Query, error: Option<&Error>) -> Markup {
         ("hex", t!(cx, "Hex")),
         ("number", t!(cx, "Number")),
     ];
+
     let format = query.format.unwrap_or_default();
     let has_options = query.key.is_some() || query.partition.is_some() || format != Format::Automatic;
     html! {
@@ -91,6 +94,7 @@ async fn list(
     let is_newest = selection.position == Position::End && selection.direction == Direction::Backward;
     let follows = wants_to_follow && is_newest;
     let (found, summary) = reading::read(cx, selection.clone()).await?;
+
     let rows = Rows::new(query, &selection);
     let count = match found.len() {
         count if is_newest && summary.next.is_some() => tn!(cx, count, "Newest message", "Newest {n} messages"),
@@ -113,17 +117,18 @@ async fn list(
             div #rest data-live[follows || found.is_empty()] { (list_end(cx, header, &selection, &found, &summary)) }
         }
     };
+
     let page = still_page(cx, header, TopicTab::Messages, body);
     let is_missing = rows.is_single && found.is_empty() && summary.unavailable.is_empty() && !summary.timed_out;
     let page = if is_missing { page.status(StatusCode::NOT_FOUND) } else { page };
-    Ok(if follows {
+    let page = if follows {
         page.live_every(1)
     } else if is_newest {
         page.live()
     } else {
         page
-    }
-    .respond(cx))
+    };
+    Ok(page.respond(cx))
 }
 
 fn json_link(cx: &Context) -> Markup {
@@ -205,6 +210,7 @@ async fn search(
             }
         }
     });
+
     let body = html! {
         (form(cx, query, None))
         (current)
@@ -266,6 +272,7 @@ impl Results {
         let found = self.count;
         let is_whole = selection.position == Position::End && summary.next.is_none() && summary.unavailable.is_empty();
         let reached = summary.reached_ms.map(|ms| cx.time(ms, Precision::Minute));
+
         match (reached, &self.query) {
             (Some(time), _) if selection.direction == Direction::Backward => {
                 tn!(

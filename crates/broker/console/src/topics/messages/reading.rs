@@ -95,10 +95,12 @@ pub(super) enum Event {
 /// The work never waits for the receiver, so a slow browser holds no permit.
 pub(super) async fn start(cx: &Context, selection: Selection) -> Result<UnboundedReceiver<Event>> {
     cx.require(Operation::Read, ResourceType::Topic, &selection.topic.name)?;
+
     let is_search = selection.filter.is_search();
     // Without a login, all viewers have the same principal.
     let turn = if is_search && cx.has_login() { Some(admit_user(cx).await?) } else { None };
     let permit = admit(cx, is_search).await?;
+
     let (events, receiver) = unbounded_channel();
     let reading = Reading {
         cx: cx.clone(),
@@ -110,8 +112,11 @@ pub(super) async fn start(cx: &Context, selection: Selection) -> Result<Unbounde
     tokio::spawn(async move {
         let events = reading.events.clone();
         let summary = reading.run().await;
+        // Release them before the end is sent, so that the next request of the viewer finds them free.
         drop((permit, turn));
-        summary.map(|summary| events.send(Event::End(summary)).is_ok())
+        if let Some(summary) = summary {
+            let _ = events.send(Event::End(summary));
+        }
     });
     Ok(receiver)
 }
@@ -135,11 +140,13 @@ pub(super) fn busy(cx: &Context) -> Error {
 
 async fn admit_user(cx: &Context) -> Result<OwnedSemaphorePermit> {
     let turn = cx.console().searchers.lock().turn_of(cx.viewer().principal.as_str());
-    let permit = tokio::time::timeout(SEARCH_PATIENCE, turn.acquire_owned()).await;
-    permit.ok().and_then(|permit| permit.ok()).ok_or_else(|| {
-        let text = t!(cx, "You already run a search. It ends within 10 seconds. Try again then.");
-        Error::new(StatusCode::TOO_MANY_REQUESTS, text)
-    })
+    match tokio::time::timeout(SEARCH_PATIENCE, turn.acquire_owned()).await {
+        Ok(Ok(permit)) => Ok(permit),
+        _ => {
+            let text = t!(cx, "You already run a search. It ends within 10 seconds. Try again then.");
+            Err(Error::new(StatusCode::TOO_MANY_REQUESTS, text))
+        }
+    }
 }
 
 async fn admit(cx: &Context, is_search: bool) -> Result<SemaphorePermit<'static>> {
@@ -179,6 +186,7 @@ impl Reading {
             let _ = tokio::time::timeout(DURATION_MAX / 2, added).await;
             key.refresh();
         }
+
         let mut decoding =
             uses_schemas.then(|| Decoding::new(&self.cx, &topic.name, Output::Value, DECODING_DURATION_MAX));
         let mut scan = Scan::new(spans, direction, filter, extraction, limit);
@@ -186,12 +194,14 @@ impl Reading {
         let watched = self.events.clone();
         let deadline = self.deadline;
         let must_stop = move || events.is_closed() || Instant::now() >= deadline;
+
         let mut reads = scan.reads();
         while !reads.is_empty() && !must_stop() {
             let answers = tokio::select! {
                 answers = self.fetch(reads, &mut scan) => answers,
                 _ = tokio::time::timeout_at(deadline.into(), watched.closed()) => Vec::new(),
             };
+
             let must_stop = must_stop.clone();
             let accept = move || {
                 let decode: &mut Decode = &mut |records, each| match &mut decoding {
@@ -208,10 +218,12 @@ impl Reading {
             };
             let damaged;
             (scan, decoding, damaged) = tokio::task::spawn_blocking(accept).await.ok()?;
+
             self.fail_damaged(damaged);
             self.send(scan.take_certain(), decoding.as_mut()).await?;
             reads = scan.reads();
         }
+
         self.send(scan.take_all(), decoding.as_mut()).await?;
         Some(Summary {
             searched: scan.searched,
@@ -261,6 +273,7 @@ impl Reading {
         let (mut extents, stable) = futures::join!(Extents::list(cx, topic, *partition), stable);
         let boundaries = boundaries(cx, topic, position, &mut extents).await;
         self.failures = stable.failures.into_iter().chain(extents.failures).collect();
+
         let span = |(partition, mut offsets): (i32, std::ops::Range<i64>)| {
             match (boundaries.get(&partition), direction) {
                 (None, _) => {}
@@ -284,13 +297,17 @@ impl Reading {
         let mut requests = BTreeMap::<(i32, bool), Vec<Read>>::new();
         for (leader, reads) in by_leader(cx, topic, reads.into_iter().map(|read| (read.partition, read)), &mut failures)
         {
-            reads.into_iter().for_each(|(_, read)| requests.entry((leader, read.is_stable)).or_default().push(read));
+            for (_, read) in reads {
+                requests.entry((leader, read.is_stable)).or_default().push(read);
+            }
         }
+
         let bytes_max = RESPONSE_BYTES_MAX / requests.len().max(1);
         let ask = |((leader, is_stable), reads): ((i32, bool), Vec<Read>)| async move {
             let request = request(&topic.name, &reads, is_stable, bytes_max);
             (leader, reads, cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await.ok())
         };
+
         let mut answers = Vec::new();
         for (leader, reads, response) in join_all(requests.into_iter().map(ask)).await {
             answers.extend(sort_out(cx, topic, leader, &reads, response, &mut failures));
@@ -304,8 +321,10 @@ impl Reading {
         let out_of_range = failures.iter().filter(|(_, failure)| failure.error == Some(ErrorCode::OffsetOutOfRange));
         let wanted = out_of_range.map(|(partition, _)| (*partition, EARLIEST)).collect();
         let starts = list_offsets(&self.cx, &self.selection.topic, wanted, READ_UNCOMMITTED).await.offsets;
-        failures.retain(|partition, _| {
-            !starts.get(partition).copied().flatten().is_some_and(|start| scan.skip_deleted(*partition, start))
+
+        failures.retain(|partition, _| match starts.get(partition) {
+            Some(Some(start)) => !scan.skip_deleted(*partition, *start),
+            _ => true,
         });
         for partition in failures.keys() {
             scan.fail(*partition);
@@ -363,6 +382,7 @@ pub(super) fn sort_out(
     let broker = Some(leader);
     let response = response.unwrap_or_default();
     let is_tiered = cx.inspector().image().tiers.is_tiered(topic.id);
+
     let mut answers = Vec::new();
     let mut is_first = true;
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
@@ -370,12 +390,12 @@ pub(super) fn sort_out(
         // A new leader can have a lower high watermark for a moment.
         // Its empty answer does not mean that the messages are gone.
         let end = if read.is_stable { data.last_stable_offset } else { data.high_watermark };
-        if let error @ Some(_) =
-            error_of(data.error_code).or((end <= read.offset).then_some(ErrorCode::OffsetNotAvailable))
-        {
+        let error = error_of(data.error_code).or((end <= read.offset).then_some(ErrorCode::OffsetNotAvailable));
+        if error.is_some() {
             failures.insert(read.partition, Failure { broker, error });
             continue;
         }
+
         let records: Bytes = match data.records {
             Records::Bytes(bytes) => bytes,
             Records::Chunks(chunks) => chunks.concat().into(),
@@ -386,9 +406,11 @@ pub(super) fn sort_out(
         if is_tiered && is_first && !has_records {
             continue;
         }
+
         answers.push(Answer { read, records, aborted: data.aborted_transactions, is_first });
         is_first &= !has_records;
     }
+
     if response.throttle_time_ms <= 0 {
         failures.extend(
             reads.into_keys().map(|partition| (partition, Failure { broker, error: error_of(response.error_code) })),

@@ -112,7 +112,8 @@ impl Rows {
     fn details(&self, cx: &Context, found: &Found) -> Markup {
         let is_json = matches!(self.format, Format::Automatic | Format::Json);
         let value = found.value.as_ref().filter(|value| !value.bytes.is_empty());
-        let (schema, json) = value.filter(|_| is_json).and_then(Excerpt::framed_json).unzip();
+        let framed = if is_json { value.and_then(Excerpt::framed_json) } else { None };
+        let (schema, json) = framed.unzip();
         let shown = json.map(|json| (json, false)).or_else(|| value.map(|value| value.shown(self.format)));
         html! {
             details open[self.is_single] {
@@ -152,18 +153,24 @@ impl Rows {
             offset = offset,
             key = key
         )];
+
         facts.extend(found.value.as_ref().map(|value| tn!(cx, value.size, "{n} byte", "{n} bytes")));
         let [key, value] = [&found.key, &found.value].map(|field| Some(field.as_ref()?.decoded_with()?.to_string()));
         facts.extend(key.map(|id| t!(cx, "key with [schema {id}](url)", id = id, url = urls::schema(&id))));
         facts.extend(value.map(|id| t!(cx, "value with [schema {id}](url)", id = id, url = urls::schema(&id))));
         facts.extend(found.compression.map(|compression| html! { (compression.name()) }));
-        facts.extend((found.transaction == Some(Transaction::Committed)).then(|| t!(cx, "committed transaction")));
+        if found.transaction == Some(Transaction::Committed) {
+            facts.push(t!(cx, "committed transaction"));
+        }
+
         let header = |(key, value): &(Excerpt, Option<Excerpt>)| {
             t!(cx, "header {key}: {value}", key = self.short(cx, Some(key)), value = self.short(cx, value.as_ref()))
         };
         facts.extend(found.headers.iter().map(header));
         let omitted = found.header_count - found.headers.len();
-        facts.extend((omitted > 0).then(|| tn!(cx, omitted, "{n} more header", "{n} more headers")));
+        if omitted > 0 {
+            facts.push(tn!(cx, omitted, "{n} more header", "{n} more headers"));
+        }
         facts
     }
 
@@ -240,7 +247,7 @@ pub(super) fn unreadable_text(cx: &Context, found: &Found) -> Option<Markup> {
 fn line_of(text: &str, wanted: Option<&str>) -> Range<usize> {
     let before = &text[..wanted.and_then(|wanted| text.find(wanted)).unwrap_or(0)];
     let is_far = before.chars().nth(2 * LEAD_CHARACTERS).is_some();
-    let start = before.char_indices().nth_back(LEAD_CHARACTERS - 1).filter(|_| is_far).map_or(0, |(at, _)| at);
+    let start = if is_far { before.char_indices().nth_back(LEAD_CHARACTERS - 1).map_or(0, |(at, _)| at) } else { 0 };
     let end = text[start..].char_indices().nth(LINE_CHARACTERS_MAX).map_or(text.len(), |(at, _)| start + at);
     start..end
 }

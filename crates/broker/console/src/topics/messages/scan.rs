@@ -167,6 +167,7 @@ impl Scan {
     pub fn reads(&self) -> Vec<Read> {
         let mut lanes: Vec<_> = self.open_lanes().collect();
         lanes.sort_unstable_by_key(|(rank, ..)| *rank);
+
         let mut bytes = 0;
         let fits = |read: &Read| {
             bytes += read.bytes_max;
@@ -177,13 +178,20 @@ impl Scan {
 
     /// Leaves a partition out of this page. The next page tries it again.
     pub fn fail(&mut self, partition: i32) {
-        self.lanes.entry(partition).and_modify(|lane| lane.has_failed = true);
+        if let Some(lane) = self.lanes.get_mut(&partition) {
+            lane.has_failed = true;
+        }
     }
 
     /// Skips the messages before a new log start offset. Returns whether there were any.
     pub fn skip_deleted(&mut self, partition: i32, log_start: i64) -> bool {
-        let lane = self.lanes.get_mut(&partition).filter(|lane| lane.unread.start < log_start);
-        lane.map(|lane| lane.unread.start = log_start).is_some()
+        let Some(lane) = self.lanes.get_mut(&partition) else { return false };
+        if lane.unread.start >= log_start {
+            return false;
+        }
+
+        lane.unread.start = log_start;
+        true
     }
 
     /// Reads the batches of an answer. It checks `must_stop` before each batch.
@@ -193,6 +201,7 @@ impl Scan {
     pub fn accept(&mut self, answer: Answer, must_stop: &dyn Fn() -> bool, decode: &mut Decode) -> Result<(), i32> {
         let Answer { read, records, aborted, is_first } = answer;
         let Some(lane) = self.lanes.get_mut(&read.partition) else { return Ok(()) };
+
         let end = if read.is_stable { lane.unread.end.min(lane.stable_end) } else { lane.unread.end };
         let mut batches = complete_batches(&records, aborted, read, end);
         let reached = match batches.last() {
@@ -201,12 +210,14 @@ impl Scan {
             None if is_first && records.is_empty() => end,
             None => read.offset,
         };
+
         if reached <= read.offset {
             lane.has_failed |= is_first;
             lane.fetch_bytes = (lane.fetch_bytes * 4).min(FETCH_BYTES.end);
             return if is_first { Err(read.partition) } else { Ok(()) };
         }
         lane.fetch_bytes = (lane.fetch_bytes * 2).min(FETCH_BYTES.end);
+
         let mut covered = read.offset..reached;
         if self.direction == Direction::Backward {
             if reached < end {
@@ -218,9 +229,13 @@ impl Scan {
             lane.resize_window(end.saturating_sub(covered.start), batches.iter().map(|batch| batch.bytes.len()).sum());
             batches.reverse();
         }
-        if batches.iter().all(|batch| !must_stop() && self.accept_batch(read.partition, batch, decode)) {
-            self.advance(read.partition, covered, None);
+
+        for batch in &batches {
+            if must_stop() || !self.accept_batch(read.partition, batch, decode) {
+                return Ok(());
+            }
         }
+        self.advance(read.partition, covered, None);
         Ok(())
     }
 
@@ -246,27 +261,36 @@ impl Scan {
             self.advance(partition, offsets, None);
             return true;
         }
+
         let newest = self.time_of(header.max_timestamp);
         if self.direction == Direction::Backward {
             // The header tells that no message is newer, so most batches need no decompression.
             self.advance(partition, offsets.end..offsets.end, newest);
         }
+
         let Some(lane) = self.lanes.get(&partition) else { return false };
         let unread = lane.unread.clone();
         if lane.surplus.is_some() || !self.next_rank(partition, lane).is_some_and(|rank| self.admits(rank)) {
             return false;
         }
-        let first = self.offer_records(partition, batch, &unread, decode).unwrap_or_else(|error| {
-            let offset = offsets.start.max(unread.start);
-            if offset < unread.end {
-                let stored_timestamp = header.max_timestamp;
-                let unreadable = Some((header.last_offset(), error));
-                let found = || Found { partition, offset, stored_timestamp, unreadable, ..Found::default() };
-                self.offer(partition, offset, header.max_timestamp, found);
+
+        let first = match self.offer_records(partition, batch, &unread, decode) {
+            Ok(first) => first,
+            Err(error) => {
+                // A single entry stands for the whole unreadable batch.
+                let offset = offsets.start.max(unread.start);
+                if offset < unread.end {
+                    let stored_timestamp = header.max_timestamp;
+                    let unreadable = Some((header.last_offset(), error));
+                    let found = || Found { partition, offset, stored_timestamp, unreadable, ..Found::default() };
+                    self.offer(partition, offset, header.max_timestamp, found);
+                }
+                offsets.start
             }
-            offsets.start
-        });
-        self.advance(partition, first..offsets.end, newest.filter(|_| self.filter.is_search()));
+        };
+
+        let time = if self.filter.is_search() { newest } else { None };
+        self.advance(partition, first..offsets.end, time);
         true
     }
 
@@ -281,6 +305,7 @@ impl Scan {
     ) -> Result<i64, BatchError> {
         verify(batch.bytes)?;
         let (header, payload) = open_batch(&batch.header, batch.bytes, DECOMPRESSED_BYTES_MAX)?;
+
         let extraction = self.extraction;
         let matches = Vec::from(self.matches(&header, &payload, unread, decode)?);
         // A search decodes its matches twice, because their whole texts could need too much memory.
@@ -304,10 +329,12 @@ impl Scan {
         let mut matches = VecDeque::new();
         let mut records = RecordRefs::new(header.records_count, payload).peekable();
         let decode: &mut Decode = if self.filter.is_search() { decode } else { &mut undecoded };
+
         while records.peek().is_some() {
             let mut some = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<_>, _>>()?;
             some.retain(|record| unread.contains(&offset_of(header, record)));
             self.searched += some.len() as u64;
+
             decode(&some, &mut |index, fields| {
                 if self.filter.matches(&some[index], self.extraction, &fields) {
                     match self.direction {
@@ -327,10 +354,12 @@ impl Scan {
         let Some(lane) = self.lanes.get_mut(&partition) else { return };
         lane.time = lane.time.max(time);
         let time = lane.time;
+
         let rank = self.rank(time, partition, offset);
         if !self.admits(rank) {
             return self.note_surplus(partition, rank);
         }
+
         self.best.insert(rank, found());
         if self.best.len() > self.room
             && let Some((rank, worst)) = self.best.pop_last()
@@ -340,8 +369,9 @@ impl Scan {
     }
 
     fn note_surplus(&mut self, partition: i32, rank: Rank) {
-        let lower = |lane: &mut Lane| lane.surplus = Some(lane.surplus.map_or(rank, |surplus| surplus.min(rank)));
-        self.lanes.entry(partition).and_modify(lower);
+        if let Some(lane) = self.lanes.get_mut(&partition) {
+            lane.surplus = Some(lane.surplus.map_or(rank, |surplus| surplus.min(rank)));
+        }
     }
 
     /// Removes and returns the messages before which no unread message can rank.
@@ -374,6 +404,7 @@ impl Scan {
     /// Returns the start of the next page as offsets, and in a short form. `None` if there is nothing more to read.
     pub fn cursors(&self) -> Option<[Cursor; 2]> {
         let (partition, next) = self.remainders().min_by_key(|(_, rank)| *rank)?;
+
         let boundary = |(.., offset): Rank| match self.direction {
             Direction::Backward => self.direction.ascending(offset).saturating_add(1),
             Direction::Forward => offset,

@@ -13,11 +13,13 @@ impl Searchers {
     /// Returns the semaphore of a user, which has a single permit. Forgets the users without a search.
     pub(crate) fn turn_of(&mut self, principal: &str) -> Arc<Semaphore> {
         self.0.retain(|_, turn| turn.strong_count() > 0);
-        self.0.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let turn = Arc::new(Semaphore::new(1));
-            self.0.insert(principal.to_owned(), Arc::downgrade(&turn));
-            turn
-        })
+        if let Some(turn) = self.0.get(principal).and_then(Weak::upgrade) {
+            return turn;
+        }
+
+        let turn = Arc::new(Semaphore::new(1));
+        self.0.insert(principal.to_owned(), Arc::downgrade(&turn));
+        turn
     }
 }
 

@@ -55,6 +55,7 @@ impl Query {
         if percent_decode_str(query).decode_utf8().is_err() {
             return Err(Error::invalid(t!(cx, "The query is not UTF-8. Send a binary key as `key_hex`.")).field("key"));
         }
+
         let is_text = self.key.is_some();
         let key = match (self.key, self.key_hex) {
             (Some(text), None) => text.into_bytes(),
@@ -75,8 +76,8 @@ async fn answer(cx: Context, query: Query) -> Result<Response> {
         return Err(Error::unavailable(t!(cx, "This user has too many lookups in progress. Send fewer at once.")));
     }
 
-    look_up(&cx, query.request(&cx)?, |response, fields| json(StatusCode::OK, &CurrentValue::new(response, fields)))
-        .await
+    let request = query.request(&cx)?;
+    look_up(&cx, request, |response, fields| json(StatusCode::OK, &CurrentValue::new(response, fields))).await
 }
 
 /// Looks up a key as the viewer, and passes the response with its decoded key and value to `present`.
@@ -91,6 +92,7 @@ pub(super) async fn look_up<T: Send + 'static>(
     if let Some(code) = error_of(response.error_code) {
         return Err(failure(cx, &topic, code, response.error_message.as_deref()));
     }
+
     if frames_of(response.record.as_ref()).iter().any(Option::is_some) {
         let presented = decode_for(cx, &topic, move |decoding| {
             let fields = decoding.json(&frames_of(response.record.as_ref()));
@@ -100,6 +102,7 @@ pub(super) async fn look_up<T: Send + 'static>(
             .await
             .map_err(|why| Error::unavailable(t!(cx, "Cannot decode the message: {reason}.", reason = why)));
     }
+
     if !response.record.as_ref().is_some_and(server::is_large_record) {
         return Ok(present(response, [None, None]));
     }

@@ -46,7 +46,7 @@ fn with_line_feeds(text: &str) -> String {
 
 fn editable(bytes: &Bytes) -> Option<String> {
     let excerpt = Excerpt::new(bytes, EDITABLE_BYTES_MAX);
-    excerpt.readable().filter(|_| !excerpt.is_cut).map(with_line_feeds)
+    if excerpt.is_cut { None } else { excerpt.readable().map(with_line_feeds) }
 }
 
 /// Reads lines of the form `name: value`. The error is the number of a line without a colon.
@@ -90,12 +90,19 @@ impl Draft {
         let shown = self.fields();
         let value = with_line_feeds(&fields.value);
         let headers = with_line_feeds(&fields.headers);
+
         // The original's schema id does not describe a new text.
         for (part, is_new) in [(Part::Key, fields.key != shown.key), (Part::Value, value != shown.value)] {
-            self.headers.retain(|header| !is_new || header.key != part.header());
+            if is_new {
+                self.headers.retain(|header| header.key != part.header());
+            }
         }
+
         let new_key = || (!fields.key.is_empty()).then(|| fields.key.clone().into());
-        let value = self.value.filter(|_| value == shown.value).unwrap_or_else(|| value.into());
+        let value = match self.value {
+            Some(original) if value == shown.value => original,
+            _ => value.into(),
+        };
         Ok(Draft {
             key: if fields.key == shown.key { self.key } else { new_key() },
             value: fields.tombstone.is_none().then_some(value),

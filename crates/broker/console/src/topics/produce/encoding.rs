@@ -60,6 +60,7 @@ impl Encoder<'_> {
                 invalid(t!(cx, "A schema must be an id or `none`. Leave it empty for the topic's schema."))
             });
         }
+
         let ids = self.topic_schemas().await?;
         if ids.len() > 1 {
             let links = html! { @for (index, id) in ids.iter().map(SchemaId::to_string).enumerate() {
@@ -87,6 +88,7 @@ impl Encoder<'_> {
             let cx = self.cx;
             return Err(Error::invalid(t!(cx, "Schema {id} belongs to another topic.", id = id.to_string())));
         }
+
         let text = str::from_utf8(text).map_err(|error| self.mismatch(id, &error.to_string()))?;
         match schemas::encode(source, text.to_owned()).await {
             Ok(payload) => Ok([id.prefix(), payload].concat()),
