@@ -88,6 +88,7 @@ fn with_plain_words(program: &Command, mut line: Vec<OsString>) -> Vec<OsString>
     if line[at] == "groups" && plain_words::names_group(program, &line[at + 1..]) {
         line[at] = "consumer-groups".into();
     }
+
     let Some(mut tool) = program.find_subcommand(&line[at]) else { return line };
     let mut parent = program;
     if let Some(inner) = line.get(at + 1).and_then(|word| tool.find_subcommand(word)) {
@@ -95,6 +96,7 @@ fn with_plain_words(program: &Command, mut line: Vec<OsString>) -> Vec<OsString>
         tool = inner;
         at += 1;
     }
+
     if let Some(flags) = plain_words::as_flags(parent, tool, &line[at + 1..]) {
         line.splice(at + 1.., flags);
     }

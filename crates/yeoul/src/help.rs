@@ -35,6 +35,7 @@ pub fn with_sections(program: Command) -> Command {
     let header = program.get_styles().get_header();
     let literal = program.get_styles().get_literal();
     let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
+
     let mut list = String::new();
     for (heading, names) in SECTIONS {
         let _ = writeln!(list, "{header}{heading}:{header:#}");
@@ -46,6 +47,7 @@ pub fn with_sections(program: Command) -> Command {
         }
         list.push('\n');
     }
+
     let template = HELP.replace("{all-args}", &format!("{list}{header}Options:{header:#}\n{{options}}"));
     program.help_template(template)
 }

@@ -70,18 +70,22 @@ pub fn start(args: &LogArgs, server_log: Option<Box<dyn AsFd>>) -> Result<Logger
     let directives = directives(args.log_level.as_deref(), default);
     let filter = filter(&directives, default)?;
     let colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+
     let change = if let Some(stream) = server_log {
         let output = Output::to(stream.as_fd()).map_err(|error| format!("the log cannot be written: {error}"))?;
         let lines = Arc::clone(OUTPUT.get_or_init(|| output));
         std::panic::set_hook(Box::new(log_panic));
         let line = move || Line(Arc::clone(&lines));
-        write(args.log_format, filter, line, colour && stream.as_fd().is_terminal(), true)
+        let style = Style { has_colour: colour && stream.as_fd().is_terminal(), has_time: true };
+        install(args.log_format, filter, line, style)
     } else {
         if is_json() {
             std::panic::set_hook(Box::new(|panic| say_error(format_args!("{panic}"))));
         }
-        write(args.log_format, filter, stderr_without_progress, colour && io::stderr().is_terminal(), false)
+        let style = Style { has_colour: colour && io::stderr().is_terminal(), has_time: false };
+        install(args.log_format, filter, stderr_without_progress, style)
     };
+
     let at_start = levels(&directives, default);
     let apply = move |levels: &LogLevels| {
         if let Ok(filter) = self::filter(&all(&directives, levels), default) {
@@ -139,12 +143,12 @@ fn directives(levels: Option<&str>, default: LevelFilter) -> String {
 
 fn filter(directives: &str, default: LevelFilter) -> Result<EnvFilter, String> {
     let builder = EnvFilter::builder().with_default_directive(default.into());
-    let filter = builder.parse(directives).ok().filter(|_| directives.split(',').all(has_level));
-    filter.ok_or_else(|| {
-        format!(
+    match builder.parse(directives) {
+        Ok(filter) if directives.split(',').all(has_level) => Ok(filter),
+        _ => Err(format!(
             "invalid log level `{directives}`: use error, warn, info, debug, trace or off, or a list such as `info,client=debug`"
-        )
-    })
+        )),
+    }
 }
 
 /// Returns whether a directive contains a level. `EnvFilter` would read another single word as a module, and turn off
@@ -200,22 +204,29 @@ fn filter_of(level: LogLevel) -> LevelFilter {
 /// Changes the log filter.
 type Change = Box<dyn Fn(EnvFilter) + Send + Sync>;
 
+/// The look of the lines of text.
+struct Style {
+    has_colour: bool,
+    has_time: bool,
+}
+
 /// Installs the log subscriber. The returned function changes its filter.
-fn write<W>(format: LogFormat, filter: EnvFilter, writer: W, colour: bool, with_time: bool) -> Change
+fn install<W>(format: LogFormat, filter: EnvFilter, writer: W, style: Style) -> Change
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(BoxMakeWriter::new(writer))
-        .with_ansi(colour)
+        .with_ansi(style.has_colour)
         .with_target(false)
         .log_internal_errors(false);
     let lines = match format {
         LogFormat::Json => lines.json().with_target(true).flatten_event(true).boxed(),
-        LogFormat::Text if with_time => lines.boxed(),
+        LogFormat::Text if style.has_time => lines.boxed(),
         LogFormat::Text => lines.without_time().boxed(),
     };
+
     // `object_store` logs each retry, and its lines can contain credentials. The tier reports the failures itself.
     let own = Targets::new().with_default(LevelFilter::TRACE).with_target("object_store", LevelFilter::OFF);
     tracing_subscriber::registry().with(filter).with(own).with(lines).init();

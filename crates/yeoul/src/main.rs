@@ -29,7 +29,7 @@ use yeoul_tools::{HELP, KAFKA_RELEASE, connection, is_kafka_tool, scripts};
 
 use commands::Command;
 use logging::LogArgs;
-use target_cluster::{Defaults, Target, Typed};
+use target_cluster::{Defaults, Target, TypedCommand};
 
 /// A Kafka-compatible broker and its command-line tools.
 #[derive(Debug, Parser)]
@@ -63,21 +63,25 @@ const EXAMPLES: &str = "\
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
+    // The program starts itself under these two names, for its child processes.
     if arguments.first().is_some_and(|name| name == sql::confinement::LAUNCHER) {
         return sql::confinement::launch(&arguments[1..]);
     }
     if arguments.first().is_some_and(|name| name == console::SCHEMA_CHILD) {
         return console::run_schema_child(&arguments[1..]);
     }
+
     if let Some(reason) = command_line::named_script(&arguments).and_then(scripts::unsupported) {
         return Failure::Failed(reason).report(true);
     }
+
     let line = command_line::normalized(arguments);
     let mut program = help::with_sections(command_line::program());
     let reminder = match choose_cluster(&mut program, &line) {
         Ok(reminder) => reminder,
         Err(failure) => return failure.report(names_kafka_tool(line.into_iter())),
     };
+
     let cli = match kafka_syntax::parse::<Cli>(program, &line) {
         Ok(cli) => cli,
         Err(mut error) => {
@@ -94,9 +98,11 @@ fn main() -> ExitCode {
             return report_unparsed(&error, line);
         }
     };
+
     if cli.command.is_server() {
         commands::limit_arenas();
     }
+
     let imitates_kafka = cli.command.imitates_kafka();
     let loggers = match logging::start(&cli.log, cli.command.server_log()) {
         Ok(loggers) => loggers,
@@ -105,6 +111,7 @@ fn main() -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     match warn_of_deprecated_flags(&line).and_then(|()| cli.command.run(loggers)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -126,29 +133,33 @@ fn choose_cluster(program: &mut clap::Command, line: &[OsString]) -> Result<Opti
     if scripts::is_called_as_script() {
         return Ok(None);
     }
+
     // The caller parses an invalid line again, and reports it.
     let Ok(matches) = kafka_syntax::matches(program.clone(), line) else { return Ok(None) };
-    let Some(typed) = Typed::of(program, &matches) else { return Ok(None) };
+    let Some(typed) = TypedCommand::of(program, &matches) else { return Ok(None) };
     let target = defaults.choose(&typed)?;
     *program = target.apply(std::mem::take(program));
+
     if typed.is_destructive() && target.is_implicit() {
         failure::say(format_args!("{target}"));
         return Ok(None);
     }
-    Ok(Some(target).filter(Target::is_remembered))
+    Ok(if target.is_remembered() { Some(target) } else { None })
 }
 
 /// Prints Kafka's warnings about deprecated flags.
 fn warn_of_deprecated_flags(line: &[OsString]) -> Result<(), Failure> {
     let warnings = deprecated_flags::warnings(line).map_err(Failure::Usage)?;
     // Scripts parse the standard output of `--output json`, so the warnings are printed on standard error.
-    if line.iter().any(|word| word == "json" || word == "--output=json") {
-        for warning in warnings.iter() {
+    let prints_json = line.iter().any(|word| word == "json" || word == "--output=json");
+    for warning in &warnings {
+        if prints_json {
             failure::say(format_args!("{warning}"));
+        } else {
+            writeln!(io::stdout(), "{warning}")?;
         }
-        return Ok(());
     }
-    Ok(warnings.iter().try_for_each(|warning| writeln!(io::stdout(), "{warning}"))?)
+    Ok(())
 }
 
 /// Prints the error of an invalid command line, or the help or version that the user requested.
@@ -164,6 +175,7 @@ fn report_unparsed(error: &clap::Error, line: Vec<OsString>) -> ExitCode {
         }
         _ => error.print(),
     };
+
     match (error.kind(), printed) {
         (ErrorKind::DisplayHelp | ErrorKind::DisplayVersion, Ok(())) => ExitCode::SUCCESS,
         (ErrorKind::DisplayHelp | ErrorKind::DisplayVersion, Err(error)) => Failure::from(error).report(imitates_kafka),

@@ -38,6 +38,7 @@ pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option
     if has_unknown_flag || given.iter().any(|flag| is_action(flag) || flag.get_long() == Some("include")) {
         return None;
     }
+
     if tool.get_arguments().any(is_action) {
         flags.push(format!("--{}", action(tool, &given, &mut plain)?).into());
     } else if given.iter().any(|flag| flag.get_long() == Some("topic")) {
@@ -46,6 +47,7 @@ pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option
     if name_flag.is_empty() && !plain.is_empty() {
         return None;
     }
+
     if tool.get_arguments().any(|flag| flag.get_long() == Some("short-form")) {
         flags.push("--short-form".into());
     }
@@ -56,10 +58,9 @@ pub fn as_flags(program: &Command, tool: &Command, words: &[OsString]) -> Option
 
 /// Whether the words after `groups` name a group. That tool only lists, so `consumer-groups` takes such a line.
 pub fn names_group(program: &Command, words: &[OsString]) -> bool {
-    program.find_subcommand("groups").is_some_and(|tool| {
-        let SortedWords { given, plain, .. } = sort_words(program, tool, words);
-        !given.into_iter().any(is_action) && plain.first().is_some_and(|word| word != "list")
-    })
+    let Some(tool) = program.find_subcommand("groups") else { return false };
+    let SortedWords { given, plain, .. } = sort_words(program, tool, words);
+    !given.into_iter().any(is_action) && plain.first().is_some_and(|word| word != "list")
 }
 
 fn is_action(flag: &Arg) -> bool {
@@ -74,8 +75,13 @@ fn action<'a>(tool: &'a Command, given: &[&Arg], plain: &mut Vec<OsString>) -> O
         plain.remove(0);
         return Some(action);
     }
+
     let is_neutral = given.iter().filter_map(|flag| flag.get_long()).all(|name| NEUTRAL_FLAGS.contains(&name));
-    ["list", "describe"].get(plain.len()).copied().filter(|_| is_neutral)
+    match plain.len() {
+        0 if is_neutral => Some("list"),
+        1 if is_neutral => Some("describe"),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,10 @@ use std::path::Path;
 
 /// Creates a file and its folder. Fails if the file exists.
 pub fn create(path: &Path, content: &[u8]) -> io::Result<()> {
-    path.parent().map_or(Ok(()), create_folder)?;
+    if let Some(folder) = path.parent() {
+        create_folder(folder)?;
+    }
+
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     file.write_all(content)?;
     file.sync_all()

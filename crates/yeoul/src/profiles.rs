@@ -64,13 +64,17 @@ impl Profiles {
     }
 
     fn existing_file(&self, name: &str) -> Result<PathBuf, Failure> {
-        let missing = || Failure::Failed(format!("There is no profile `{name}`. `yeoul profile list` lists them."));
-        Some(self.file(name)?).filter(|file| file.exists()).ok_or_else(missing)
+        let file = self.file(name)?;
+        if !file.exists() {
+            return Err(Failure::Failed(format!("There is no profile `{name}`. `yeoul profile list` lists them.")));
+        }
+        Ok(file)
     }
 
     /// Returns the sorted names.
     pub fn names(&self) -> Result<Vec<String>, Failure> {
         let Some(folder) = self.0.as_deref().filter(|folder| folder.exists()) else { return Ok(Vec::new()) };
+
         let mut names = Vec::new();
         for entry in fs::read_dir(folder).map_err(failure_at(folder))? {
             names.extend(entry?.file_name().to_string_lossy().strip_suffix(EXTENSION).map(str::to_owned));
@@ -86,6 +90,7 @@ impl Profiles {
         if fs::metadata(&file).map_err(failure_at(&file))?.permissions().mode() & 0o077 != 0 {
             return Err(Failure::Failed(format!("Other users can access the profile `{name}`. Run: chmod 600 {path}")));
         }
+
         let settings = read_settings(&file)?;
         let servers = servers_in(&settings).ok_or_else(|| {
             Failure::Failed(format!("The profile `{name}` has no address. Add {BOOTSTRAP_SERVERS} to {path}"))

@@ -3,11 +3,11 @@
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal and its name.
-type Named = (&'static str, SignalKind);
+type NamedSignal = (&'static str, SignalKind);
 
 /// Signals that would end a server without a clean shutdown. The server ignores them.
 /// Java prints its threads at SIGQUIT.
-const WITHOUT_EFFECT: [Named; 4] = [
+const WITHOUT_EFFECT: [NamedSignal; 4] = [
     ("SIGQUIT", SignalKind::quit()),
     ("SIGUSR1", SignalKind::user_defined1()),
     ("SIGUSR2", SignalKind::user_defined2()),
@@ -34,6 +34,8 @@ impl StopSignals {
         let hangup = if host::os::ignores_signal(kind.as_raw_value()) { None } else { Some(signal(kind)?) };
         let int = signal(SignalKind::interrupt())?;
         let term = signal(SignalKind::terminate())?;
+
+        // Tokio keeps its handler after the drop, so the signal no longer ends the process.
         drop(signal(SignalKind::from_raw(SIGXFSZ))?);
         for (name, kind) in WITHOUT_EFFECT {
             tokio::spawn(ignore(name, signal(kind)?));

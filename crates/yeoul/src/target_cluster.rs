@@ -15,7 +15,7 @@ use yeoul_tools::connection::DEFAULT_BROKER;
 use yeoul_tools::terminal::failure::{Failure, say};
 
 use crate::profiles::{Profile, Profiles, read_settings, servers_in, variable};
-pub use typed::Typed;
+pub use typed::TypedCommand;
 
 pub const PROFILE_VARIABLE: &str = "YEOUL_PROFILE";
 pub const SERVERS_VARIABLE: &str = "YEOUL_BOOTSTRAP_SERVER";
@@ -32,6 +32,7 @@ const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 pub fn with_profile_flag(command: Command) -> Command {
     let command = command.mut_subcommands(with_profile_flag);
     let Some(servers) = command.get_arguments().find(|flag| flag.get_id() == SERVERS).cloned() else { return command };
+
     let profile = Arg::new(PROFILE)
         .long(PROFILE)
         .value_name("NAME")
@@ -114,7 +115,7 @@ impl Defaults {
     ///
     /// # Errors
     /// A file or a profile that would decide is unusable. No other cluster takes its place.
-    pub fn choose(&self, typed: &Typed) -> Result<Target, Failure> {
+    pub fn choose(&self, typed: &TypedCommand) -> Result<Target, Failure> {
         let explicit = explicit_target(typed)?;
         if let Some(name) = typed.value(PROFILE) {
             return self.with_profile(&name, explicit, typed);
@@ -125,6 +126,7 @@ impl Defaults {
         if let Some(servers) = &self.servers {
             return Ok(Target::at(servers, SERVERS_VARIABLE));
         }
+
         let name = if self.profile.is_some() { self.profile.clone() } else { self.profiles.current()? };
         match name {
             Some(name) => self.with_profile(&name, None, typed),
@@ -132,9 +134,10 @@ impl Defaults {
         }
     }
 
-    fn with_profile(&self, name: &str, explicit: Option<Target>, typed: &Typed) -> Result<Target, Failure> {
+    fn with_profile(&self, name: &str, explicit: Option<Target>, typed: &TypedCommand) -> Result<Target, Failure> {
         let profile = self.profiles.read(name)?;
         let target = explicit.unwrap_or_else(|| Target::at(&profile.servers, format!("profile {name}")));
+
         let addresses = target.servers.clone().unwrap_or_else(|| typed.addresses().join(","));
         if let Some(other) = addresses.split(',').find(|it| !profile.servers.split(',').any(|own| own == *it)) {
             say(format_args!("The command does not use the profile `{name}`, because {other} is not its address."));
@@ -143,6 +146,7 @@ impl Defaults {
         if typed.settings_file().is_some() {
             return Ok(target);
         }
+
         check_registry(&profile, typed)?;
         check_other_receivers(&profile, typed)?;
         Ok(Target { settings: Some(profile.file), ..target })
@@ -150,13 +154,14 @@ impl Defaults {
 }
 
 /// Returns the target if a flag or the settings of the command line have an address.
-fn explicit_target(typed: &Typed) -> Result<Option<Target>, Failure> {
+fn explicit_target(typed: &TypedCommand) -> Result<Option<Target>, Failure> {
     if !typed.addresses().is_empty() {
         return Ok(Some(Target { servers: None, settings: None, origin: None }));
     }
     if let Some(servers) = servers_in(&typed.properties()) {
         return Ok(Some(Target::at(&servers, "client setting")));
     }
+
     let Some(file) = typed.settings_file() else { return Ok(None) };
     // The command would find the pipe empty.
     if file.metadata().is_ok_and(|it| it.file_type().is_fifo()) {
@@ -166,7 +171,7 @@ fn explicit_target(typed: &Typed) -> Result<Option<Target>, Failure> {
 }
 
 /// A profile's login for its schema registry must not reach another registry.
-fn check_registry(profile: &Profile, typed: &Typed) -> Result<(), Failure> {
+fn check_registry(profile: &Profile, typed: &TypedCommand) -> Result<(), Failure> {
     let url = typed.value("schema_registry").or_else(|| typed.properties().get(REGISTRY_URL).map(str::to_owned));
     let is_other = url.is_some_and(|url| url != "none" && profile.settings.get(REGISTRY_URL) != Some(url.as_str()));
     let is_login = |key: &str| key.ends_with("basic.auth.user.info") || key.starts_with("schema.registry.ssl.keystore");
@@ -179,7 +184,7 @@ fn check_registry(profile: &Profile, typed: &Typed) -> Result<(), Failure> {
 }
 
 /// A profile's login for the brokers must reach only its own catalog and its own OAuth provider.
-fn check_other_receivers(profile: &Profile, typed: &Typed) -> Result<(), Failure> {
+fn check_other_receivers(profile: &Profile, typed: &TypedCommand) -> Result<(), Failure> {
     let provider = typed.properties().get(TOKEN_URL).map(str::to_owned);
     for (key, url) in [(config::CATALOG_URL, typed.catalog()), (TOKEN_URL, provider)] {
         let Some(url) = url else { continue };
@@ -205,9 +210,9 @@ mod tests {
     use super::*;
     use crate::command_line::{normalized, program};
 
-    fn typed(line: &str) -> Option<Typed> {
+    fn typed(line: &str) -> Option<TypedCommand> {
         let line = normalized(format!("yeoul {line}").split(' ').map(OsString::from).collect());
-        Typed::of(&program(), &kafka_syntax::matches(program(), &line).unwrap())
+        TypedCommand::of(&program(), &kafka_syntax::matches(program(), &line).unwrap())
     }
 
     /// Returns the added address, with `+` if the settings of a profile apply.

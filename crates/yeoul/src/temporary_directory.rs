@@ -54,15 +54,18 @@ impl Directory {
                 "cannot use {parent}: a path must be UTF-8 without a comma. {advice}"
             )));
         }
+
         delete_abandoned(parent, prefix);
         loop {
-            let created = Directory::lock_new(parent.join(format!("{prefix}{:0DIGITS$x}", random.next_u64())));
-            if let Some(created) = created.transpose() {
-                let parent = parent.display();
-                let advice = "Set TMPDIR to a directory in which you can write";
-                return created.map_err(|error| {
-                    Failure::Failed(format!("cannot create a directory in {parent}: {error}. {advice}"))
-                });
+            let path = parent.join(format!("{prefix}{:0DIGITS$x}", random.next_u64()));
+            match Directory::lock_new(path) {
+                Ok(Some(directory)) => return Ok(directory),
+                Ok(None) => continue,
+                Err(error) => {
+                    let parent = parent.display();
+                    let advice = "Set TMPDIR to a directory in which you can write";
+                    return Err(Failure::Failed(format!("cannot create a directory in {parent}: {error}. {advice}")));
+                }
             }
         }
     }

@@ -34,6 +34,7 @@ pub fn add_for_server(error: &mut clap::Error) {
     if error.kind() != ErrorKind::UnknownArgument {
         return;
     }
+
     let tip = SERVER_FLAGS.iter().find(|(flags, _)| flags.contains(&flag.as_str()));
     error.remove(ContextKind::Suggested);
     if let Some((_, tip)) = tip {

@@ -55,6 +55,7 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         Some(address) => vec![(None, block_on(ask_listener(address, args.brokers.command_config.as_deref()))?)],
         None => block_on(ask_brokers(args))?,
     };
+
     let mut views = Vec::new();
     for (broker, response) in responses {
         let mut view: Value = serde_json::from_slice(&response).map_err(|error| invalid_response(&error))?;
@@ -63,13 +64,17 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         }
         views.push((broker, view));
     }
+
     let has_partitions = views.iter().any(|(_, view)| view["partitions"].get(0).is_some());
-    if let Some(topic) = args.topic.as_ref().filter(|_| !has_partitions) {
+    if let Some(topic) = &args.topic
+        && !has_partitions
+    {
         return Err(Failure::failed(format_args!(
             "Topic `{topic}` does not exist, you may not describe it, or the chosen brokers lead none of its partitions. \
              Omit --topic to see their topics"
         )));
     }
+
     let text = match args.form.output {
         Output::Json => format!("{}\n", joined(views)),
         Output::Text => text(views)?,
@@ -86,6 +91,7 @@ async fn ask_brokers(args: &CacheArgs) -> Result<Vec<(Option<i32>, Bytes)>, Fail
     if let Some(id) = args.broker.filter(|id| !ids.contains(id)) {
         return Err(Failure::failed(format_args!("Broker {id} does not run. These brokers run: {ids:?}")));
     }
+
     let mut responses = Vec::new();
     for id in args.broker.map_or(ids, |id| vec![id]) {
         let report = async { cluster.node(id).await?.report(ReportKind::Cache, Bytes::new()).await };
@@ -112,6 +118,7 @@ async fn ask_listener(address: &str, settings: Option<&Path>) -> Result<Bytes, F
         Some(authorization) => endpoint.get_as(authorization).await,
         None => endpoint.get().await,
     };
+
     if let Some(refusal) = response.as_ref().ok().and_then(refusal) {
         return Err(Failure::failed(format_args!("yeoul cache: {address}: {refusal}")));
     }
@@ -122,7 +129,10 @@ async fn ask_listener(address: &str, settings: Option<&Path>) -> Result<Bytes, F
 fn text(views: Vec<(Option<i32>, Value)>) -> Result<String, Failure> {
     let has_several = views.len() > 1;
     let of_broker = |(broker, view): (Option<i32>, Value)| {
-        let heading = broker.filter(|_| has_several).map(|id| format!("Broker {id}\n")).unwrap_or_default();
+        let heading = match broker {
+            Some(id) if has_several => format!("Broker {id}\n"),
+            _ => String::new(),
+        };
         Ok(heading + &tables(&View::deserialize_from(view).map_err(|error| invalid_response(&error))?))
     };
     Ok(views.into_iter().map(of_broker).collect::<Result<Vec<_>, Failure>>()?.join("\n"))
@@ -132,13 +142,16 @@ fn text(views: Vec<(Option<i32>, Value)>) -> Result<String, Failure> {
 fn joined(views: Vec<(Option<i32>, Value)>) -> Value {
     let mut all = views.first().and_then(|(_, view)| view.as_object().cloned()).unwrap_or_default();
     for list in ["partitions", "readers"] {
-        let entries = views.iter().flat_map(|(broker, view)| {
-            view[list].as_array().into_iter().flatten().filter_map(Value::as_object).cloned().map(move |mut entry| {
-                entry.extend(broker.map(|id| ("broker".to_owned(), id.into())));
-                entry
-            })
-        });
-        all.insert(list.to_owned(), entries.collect());
+        let mut entries = Vec::new();
+        for (broker, view) in &views {
+            for mut entry in view[list].as_array().into_iter().flatten().filter_map(Value::as_object).cloned() {
+                if let Some(id) = *broker {
+                    entry.insert("broker".to_owned(), id.into());
+                }
+                entries.push(Value::Object(entry));
+            }
+        }
+        all.insert(list.to_owned(), Value::Array(entries));
     }
     all.into()
 }
@@ -150,10 +163,12 @@ fn endpoint(http: &str, settings: Option<&Path>) -> Result<(Endpoint, Option<Sec
     let (host, port) = parse_host_port(address.trim_end_matches('/')).ok_or_else(invalid)?;
     let host = if host.is_empty() { "127.0.0.1" } else { &host };
     let url = Url::parse(&format!("{scheme}://{}/cache", HostPort(host, port))).ok_or_else(invalid)?;
+
     let settings = settings.map(read_properties).transpose()?.unwrap_or_default();
     let settings = resolve_references(&settings).map_err(Failure::Failed)?;
     let tls = url.is_https().then(|| tls::Connector::new(|key| settings.get(key).map(str::to_owned)));
     let client = tls::http::direct(tls.transpose().map_err(Failure::failed)?.as_ref());
+
     // Other machines must not see the password.
     let authorization = if url.is_https() || is_loopback(host) { authorization(&settings)? } else { None };
     Ok((Endpoint { client, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) }, authorization))

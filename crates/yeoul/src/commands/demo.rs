@@ -97,12 +97,14 @@ impl DemoArgs {
 pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
     host::forbid_core_dumps();
     host::raise_open_files();
+
     block_on(async {
         let mut signals = StopSignals::listen()?;
         let host = Host::real();
         let directory = Directory::create(&std::env::temp_dir(), "yeoul-demo-", &*host.random)?;
         let login = Login::in_container(&host);
         let server = start(args, directory.path(), login.as_ref(), host.clone(), loggers).await?;
+
         let ended = on_own_runtime(async {
             tokio::select! {
                 _ = signals.next() => Ok(()),
@@ -111,6 +113,7 @@ pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
                 Err(failure) = play(args.port, &server, directory.path(), login, &host) => Err(failure),
             }
         });
+
         if let Err(reason) = stop_within(STOP_MAX, server.stop()).await {
             tracing::debug!(reason, "the broker did not shut down cleanly");
         }
@@ -136,6 +139,7 @@ async fn start(
 ) -> Result<Server, Failure> {
     let is_free = |port: &u16| host::os::try_port(*port).is_ok();
     let console_port = args.port.checked_add(CONSOLE_PORT_DISTANCE).filter(is_free).unwrap_or(0);
+
     let mut properties = args.settings();
     properties.set("log.dirs", data.display().to_string());
     super::server::default_tier::add(&mut properties);
@@ -145,6 +149,7 @@ async fn start(
     if let Some(login) = login {
         login.open_to_host(&mut properties, args.port);
     }
+
     let (config, _) = read_config(&properties).map_err(Failure::Failed)?;
     format_standalone(&host, &config, None).map_err(Failure::Failed)?;
     let options = ServerOptions {
@@ -159,6 +164,7 @@ async fn start(
 
 fn explain(error: &StartError) -> Failure {
     let Some(port) = error.bind_error().and_then(|error| error.port_in_use()) else { return Failure::failed(error) };
+
     let is_other = |id: i32| id.unsigned_abs() != std::process::id();
     let broker = running_brokers().into_iter().find(|broker| is_other(broker.id) && broker.uses_port(port));
     let user = broker.map_or_else(|| "another program".to_owned(), |broker| format!("Yeoul's process {}", broker.id));
@@ -178,15 +184,18 @@ async fn play(
     let address = format!("127.0.0.1:{port}");
     let console =
         server.console_url().ok_or_else(|| Failure::failed("the console lost its port. Start the demo again"))?;
+
     products::publish(&address, host.clock.now_ms()).await?;
     let trade = waiting("writing the orders of the last hour".to_owned(), Trade::open(&address, host)).await?;
     members::start(&address, &trade.layouts());
     spawn_local(look_at(console.clone(), login.clone()));
+
     let console = format!("{console}{}", login.as_ref().map(Login::line).unwrap_or_default());
     let enter = if login.is_some() { login::ENTER } else { "" };
     let has_duckdb = sql::program::find().is_some();
     let text = greeting(&program(), enter, &address, &console, server.registry_url(), data, has_duckdb);
     io::stdout().write_all(text.as_bytes())?;
+
     tokio::select! {
         never = trade.run() => Ok(never),
         never = health.serve(server) => Ok(never),
@@ -198,6 +207,7 @@ async fn look_at(console: String, login: Option<Login>) {
     let Some(url) = Url::parse(&format!("{console}/api/v1/problems")) else { return };
     let endpoint = Endpoint::new(url);
     sleep(FIRST_LOOK_AFTER).await;
+
     loop {
         let answer = match &login {
             Some(login) => endpoint.get_as(&login.authorization().into()).await,
@@ -224,6 +234,7 @@ async fn output_closed() {
             let _ = closed.send(());
         }
     });
+
     if is_closed.await.is_err() {
         std::future::pending().await
     }
@@ -246,6 +257,7 @@ fn greeting(
     let program = shell_word(program);
     let data = data.display();
     let build = if IS_OPTIMIZED { String::new() } else { format!("{NOT_OPTIMIZED}.\n") };
+
     format!(
         "The demo is ready: any Kafka client can connect to {address}\n\
          Console: {console}\n\

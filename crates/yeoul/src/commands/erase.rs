@@ -30,7 +30,7 @@ use yeoul_tools::terminal::table::{Form, Output};
 
 use self::offsets_file::Offsets;
 use self::requests::Client;
-use self::selecting::{Found, Unsearched};
+use self::selecting::{SearchResult, Unsearched};
 
 /// After this time, the erasure starts without the names of the groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -177,21 +177,26 @@ async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), F
     if args.wait {
         receipt = Receipt { entries: receipt.entries, ..client.wait(id).await? };
     }
+
     let json = if args.form.output == Output::Json { serde_json::to_string } else { serde_json::to_string_pretty };
     print(json(&receipt).expect("a receipt has no map"))?;
-    receipt.finished_ms.map(drop).ok_or(Failure::Reported)
+    if receipt.finished_ms.is_some() { Ok(()) } else { Err(Failure::Reported) }
 }
 
 async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Result<(), Failure> {
-    let Found { selections, earlier: mut erasures, mut notices, unsearched } =
+    let SearchResult { selections, earlier: mut erasures, mut notices, unsearched } =
         selecting::select(client, args, offsets).await.map_err(rejected)?;
-    if let Some(reason) = selections.iter().find_map(text::other_record).filter(|_| !args.reused_offsets) {
+    if !args.reused_offsets
+        && let Some(reason) = selections.iter().find_map(text::other_record)
+    {
         return Err(rejected(Failure::Failed(reason)));
     }
+
     let topics: Vec<&str> = selections.iter().map(|selection| selection.topic.as_str()).collect();
     let readers = waiting("asking for the groups", timeout(GROUPS_TIMEOUT, Readers::gather(client, &topics)))
         .await
         .unwrap_or_default();
+
     let reason = args.reason.as_deref().unwrap_or_default();
     let random = Host::real().random;
     let split = |selection: &Selection| selection.requests(reason, &readers, || random_uuid(&*random));
@@ -207,6 +212,7 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     // The output of --execute often ends in a ticket or a log, which must not become a new copy.
     let (records, table) = text::selected(&selections, !args.execute);
     show(&text::preview(records, &table, &notices))?;
+
     let outcome = if args.execute { client.execute(&requests, &mut erasures).await } else { Ok(()) };
     let raised_feature = raises_feature && erasures.iter().any(|erasure| !erasure.is_earlier);
     if raised_feature {
@@ -218,6 +224,7 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
     if !args.execute && !requests.is_empty() {
         show("This is a preview, and nothing has changed. Add --execute to erase. You cannot undo an erasure.")?;
     }
+
     if args.execute && args.wait && outcome.is_ok() {
         for erasure in &mut erasures {
             let receipt = client.wait(erasure.id).await?;
@@ -225,15 +232,18 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
             show(&text::progress(&receipt, true))?;
         }
     }
+
     if !is_text {
-        for it in notices.iter().filter(|it| it.starts_with(text::WARNING)) {
-            say(format_args!("{it}"));
+        for notice in notices.iter().filter(|notice| notice.starts_with(text::WARNING)) {
+            say(format_args!("{notice}"));
         }
         print(json!({
             "executed": args.execute, "records": records, "selected": table, "notices": notices,
             "raisedFeature": raised_feature, "erasures": erasures, "unsearched": unsearched,
         }))?;
     }
+
+    // A failure comes last, so that the output names the erasures that were accepted before it.
     outcome?;
     check_searched(&unsearched)?;
     // Only offsets prove that an earlier erasure has the wanted records.

@@ -57,16 +57,19 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
     let key = args.key.clone().or_else(|| args.key_flag.clone()).map(Bytes::from).or_else(|| args.key_hex.clone());
     // An unset variable in a script must not look like an absent key.
     let key = key.filter(|it| !it.is_empty()).ok_or_else(|| Failure::Usage("The key is empty.".to_owned()))?;
+
     block_on(async {
         let settings = Settings::read(args.brokers.command_config.as_deref(), &[])?;
         let mut cluster = args.brokers.connect().await?;
         let registry = args.registry.client(&settings, &cluster)?;
+
         let request =
             GetValueRequest { topic: args.topic.clone(), key, is_text: args.key_hex.is_none(), wait_ms: args.wait_ms };
         let answer = match cluster.get_value(&request).await {
             Ok(answer) => answer,
             Err(error) => return Err(Failure::Failed(explain(error, args, &mut cluster).await)),
         };
+
         if answer.pending {
             say(format_args!(
                 "Warning: an undecided transaction has written this key, so the answer can be outdated. \
@@ -79,6 +82,7 @@ pub fn run(args: &GetArgs) -> Result<(), Failure> {
         {
             say(format_args!("{}", for_conflicts(record.partition, &answer.conflicts)));
         }
+
         let found = answer.record.as_ref().filter(|record| record.value.is_some());
         match (args.form.output, found) {
             (Output::Text, Some(record)) => io::stdout().write_all(&line(args, &registry, record).await?)?,
@@ -123,6 +127,7 @@ async fn decode(registry: &Client, topic: &str, record: &ValueRecord, part: Part
     let bytes = if part == Part::Key { &record.key[..] } else { record.value.as_deref().unwrap_or_default() };
     let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
     let Some(frame) = Frame::of(part, bytes, headers.clone()) else { return Ok(None) };
+
     let mut decoder = Decoder::new(registry.clone(), topic, part);
     let decoded = decoder.decode(bytes, headers, |schema, payload| schema.to_json(payload)).await;
     Ok(match decoded.map_err(|error| undecodable(part, &error.0))? {
@@ -146,12 +151,14 @@ async fn explain(error: ClientError, args: &GetArgs, cluster: &mut Cluster) -> S
              yeoul consume {topic} --from-beginning --exit-at-end --output json{flags}"
         );
     }
+
     if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
         let topics = cluster.topics().await.unwrap_or_default();
         let hint =
             for_missing(&args.topic, topics.iter().filter_map(|it| it.name.as_deref()), &format!("topics{flags}"));
         return format!("The topic `{}` does not exist. {hint}", args.topic);
     }
+
     // The broker suggests commands, but does not know how this user connects. An administrator has another login.
     let address = format!(" --bootstrap-server {}", shell_word(&args.brokers.bootstrap_server.join(",")));
     let commands = ["yeoul status", "yeoul scrub --status"];

@@ -54,14 +54,22 @@ pub struct HealthSocket(Option<tokio::net::UnixListener>);
 impl HealthSocket {
     /// Opens the socket. A check that arrives during the start waits for [`Self::serve`].
     pub fn open() -> HealthSocket {
+        if !container::is_inside() {
+            return HealthSocket(None);
+        }
+
         let bind = || {
             let listener = UnixListener::bind_addr(&address()?)?;
             listener.set_nonblocking(true)?;
             tokio::net::UnixListener::from_std(listener)
         };
-        let bound = container::is_inside().then(bind).transpose();
-        let warn = |error: &io::Error| tracing::warn!(%error, "`yeoul health` cannot check this node");
-        HealthSocket(bound.inspect_err(warn).ok().flatten())
+        match bind() {
+            Ok(listener) => HealthSocket(Some(listener)),
+            Err(error) => {
+                tracing::warn!(%error, "`yeoul health` cannot check this node");
+                HealthSocket(None)
+            }
+        }
     }
 
     /// Answers each check. The answers stop when the threads that process requests hang, because these threads poll the

@@ -31,10 +31,12 @@ pub fn run(args: &InstallToolsArgs) -> Result<(), Failure> {
     let links: Vec<PathBuf> = scripts::names()
         .flat_map(|name| [args.directory.join(&name), args.directory.join(format!("{name}.sh"))])
         .collect();
+
     check(&program, &links)?;
     for link in links.iter() {
         replace(&program, link).map_err(|error| at(link, &error))?;
     }
+
     let count = links.len();
     let directory = args.directory.display();
     Ok(writeln!(io::stdout(), "Created {count} links to {} in {directory}.", program.display())?)

@@ -81,6 +81,7 @@ pub fn run(args: &LagArgs) -> Result<(), Failure> {
                 _ = interrupt.exit_code() => Ok(()),
             };
         }
+
         let patience = if args.no_wait { Duration::ZERO } else { MEASURING_MAX };
         let answer = Work::new("measuring").wait(settled(&mut cluster, &query, patience)).await?;
         print(&mut cluster, &query, &answer, args.form.output).await
@@ -95,6 +96,7 @@ async fn watch(cluster: &mut Cluster, query: &LagQuery, args: &LagArgs) -> Resul
             io::stdout().write_all(if io::stdout().is_terminal() { CLEAR_SCREEN } else { "\n" }.as_bytes())?;
             io::stdout().flush()?;
         }
+
         let printed = match answer {
             Ok(answer) => print(cluster, query, &answer, args.form.output).await,
             Err(failure) => Err(failure),
@@ -103,6 +105,7 @@ async fn watch(cluster: &mut Cluster, query: &LagQuery, args: &LagArgs) -> Resul
             Err(Failure::Failed(reason)) => say_error(format_args!("{reason}")),
             other => other?,
         }
+
         sleep(Duration::from_secs(args.interval.into())).await;
         answer = settled(cluster, query, Duration::ZERO).await;
     }
@@ -152,6 +155,7 @@ async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output:
         (Some(_), Some(group)) => text::group(group, Language::of_user()),
         _ => text::list(report, &query.connection, Language::of_user()),
     };
+
     io::stdout().lock().write_all(text.as_bytes())?;
     if query.group.is_none() && !report.is_complete {
         return Err(Failure::failed(format_args!("Groups can be missing. {INCOMPLETE}")));

@@ -31,6 +31,7 @@ pub fn run(args: &LakeArgs) -> Result<(), Failure> {
     let words = words_for_lake(&args.flags, normalized(std::env::args_os().collect()));
     let own = std::env::current_exe().unwrap_or_default();
     let beside = Some(own.with_file_name(PROGRAM)).filter(|path| path.is_absolute() && path.exists());
+
     let error = Command::new(beside.unwrap_or_else(|| PROGRAM.into())).args(words).exec();
     Err(Failure::Failed(match error.kind() {
         ErrorKind::NotFound => {
@@ -46,10 +47,12 @@ fn words_for_lake(flags: &flags::Flags, mut line: Vec<OsString>) -> Vec<OsString
     if let Some(command) = line.iter().position(|word| word == "lake") {
         line.remove(command);
     }
+
     let mut words: Vec<OsString> = vec!["--bootstrap-server".into(), flags.bootstrap_server.clone().into()];
     if let Some(file) = &flags.command_config {
         words.extend([OsString::from("--command-config"), file.into()]);
     }
+
     let mut typed = line.into_iter().skip(1);
     while let Some(word) = typed.next() {
         let text = word.to_string_lossy().into_owned();

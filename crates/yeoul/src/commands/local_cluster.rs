@@ -112,6 +112,7 @@ pub fn run(args: &LocalClusterArgs) -> Result<(), Failure> {
     let default = || default_data().map(|data| data.with_file_name("yeoul-cluster")).map_err(Failure::Failed);
     let root = std::path::absolute(args.data.clone().map_or_else(default, Ok)?)?;
     let root = &Root { path: root, is_default: args.data.is_none() };
+
     block_on(async {
         let send = async |request| control::send(root, request).await;
         let result = match &args.action {
@@ -149,6 +150,7 @@ async fn remove(root: &Root, id: i32) -> Result<String, Failure> {
     if status.node(id)?.controller_address.is_some() {
         return Err(Failure::failed(format_args!("cannot remove node {id}, because it is also a controller")));
     }
+
     let others: Vec<String> = brokers(&status.nodes).filter(|it| it.id != id).map(|it| it.address.clone()).collect();
     let cluster = &mut connect(&others, ClientOptions::default()).await?;
     check_no_replicas(cluster, &status, id).await?;
@@ -157,6 +159,7 @@ async fn remove(root: &Root, id: i32) -> Result<String, Failure> {
         // The broker could receive a new partition until it stopped.
         check_no_replicas(cluster, &status, id).await?;
     }
+
     unregister(cluster, id).await?;
     control::send(root, Request::Remove(id)).await?;
     Ok(format!("node {id} is removed"))
@@ -213,16 +216,17 @@ async fn wait_for<T>(
             }
         }
     };
+
     let late = format!("node {id} needs more than {} s. See {}", WAIT_MAX.as_secs(), root.log(id).display());
     waiting(format!("waiting for node {id}"), timeout(WAIT_MAX, poll)).await.unwrap_or(Err(Failure::Failed(late)))
 }
 
 fn stop_all(status: &Status) -> Result<String, Failure> {
     // The supervisor stops the brokers and the controllers in two steps.
-    match host::terminate_and_wait(status.supervisor, 2 * WAIT_MAX)? {
-        true => Ok("the cluster has stopped".to_owned()),
-        false => Err(Failure::failed(format_args!("the cluster still runs as process {}", status.supervisor))),
+    if !host::terminate_and_wait(status.supervisor, 2 * WAIT_MAX)? {
+        return Err(Failure::failed(format_args!("the cluster still runs as process {}", status.supervisor)));
     }
+    Ok("the cluster has stopped".to_owned())
 }
 
 async fn print_status(nodes: &[NodeStatus], output: Output) -> Result<(), Failure> {

@@ -35,6 +35,7 @@ pub use self::server::limit_arenas;
 /// The umask still decides about the group, which containers often need.
 fn hide_new_files() {
     use rustix::fs::Mode;
+    // The only way to read the umask is to set it.
     rustix::process::umask(rustix::process::umask(Mode::RWXO) | Mode::RWXO);
 }
 
@@ -119,6 +120,7 @@ impl Command {
         if is_storage || matches!(self, Command::Server(_) | Command::LocalCluster(_) | Command::Security(_)) {
             hide_new_files();
         }
+
         match self {
             Command::Server(args) => server::run(args, loggers),
             Command::Demo(args) => demo::run(&args, loggers),

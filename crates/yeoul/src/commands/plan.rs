@@ -129,6 +129,7 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
     if args.print_prices {
         return Ok(io::stdout().write_all(BUILT_IN_PRICES.as_bytes())?);
     }
+
     let prices = args.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
     let market = prices.market(&args.region).ok_or_else(|| unknown_region(&args.region, &prices))?;
     let base = if !args.brokers.bootstrap_server.is_empty() {
@@ -140,6 +141,7 @@ pub fn run(args: &PlanArgs) -> Result<(), Failure> {
              Or measure a cluster with --bootstrap-server HOST:PORT.";
         return Err(Failure::Usage(advice.to_owned()));
     };
+
     let plan = Plan::new(args.workload(base), market).map_err(|range| out_of_range(args, range))?;
     let today = chrono::Utc::now().format("%Y-%m-%d").to_string();
     let report = match args.form.output {

@@ -97,6 +97,7 @@ pub fn run(args: &ProfileArgs) -> Result<(), Failure> {
 fn add(profiles: &Profiles, args: &Add) -> Result<(), Failure> {
     let name = &args.name;
     let file = profiles.file(name)?;
+
     let mut settings = args.settings.as_deref().map(read_properties).transpose()?.unwrap_or_default();
     if let Some(servers) = &args.servers {
         settings.set(BOOTSTRAP_SERVERS.name, servers);
@@ -104,17 +105,20 @@ fn add(profiles: &Profiles, args: &Add) -> Result<(), Failure> {
     if let Some(url) = &args.catalog {
         settings.set(config::CATALOG_URL, url);
     }
+
     let missing = || Failure::Usage("A profile needs an address. Add --bootstrap-server HOST:PORT.".to_owned());
     let servers = servers_in(&settings).ok_or_else(missing)?;
     if !servers.contains("${") && client::bootstrap_addresses(&servers).any(|address| address.is_err()) {
         return Err(Failure::Usage(format!("Invalid address `{servers}`. Write HOST:PORT, separated by commas.")));
     }
+
     let content = content(&settings, &std::env::current_dir()?);
     if !args.replace && file.exists() && std::fs::read(&file)? != content.as_bytes() {
         return Err(Failure::Failed(format!("The profile `{name}` exists. Choose another name, or add --replace.")));
     }
     profiles.write(name, &content)?;
     say(format_args!("Saved the profile `{name}` in {}", file.display()));
+
     if args.is_used {
         return choose(profiles, Some(name));
     }
@@ -137,6 +141,7 @@ fn choose(profiles: &Profiles, name: Option<&str>) -> Result<(), Failure> {
         Some(name) => profiles.read(name)?.servers,
         None => DEFAULT_BROKER.to_owned(),
     };
+
     profiles.set_current(name)?;
     say(format_args!("Commands that name no cluster now connect to {servers}."));
     warn_of_variables();
@@ -153,6 +158,7 @@ fn warn_of_variables() {
 fn list(profiles: &Profiles, form: Form) -> Result<(), Failure> {
     let current = profiles.current()?;
     let names = profiles.names()?;
+
     let mut table = Table::new(&["PROFILE", "CURRENT", "BOOTSTRAP-SERVERS", "PROTOCOL", "PROBLEM"]);
     for name in &names {
         let profile = profiles.read(name).map_err(Failure::into_reason);
@@ -161,6 +167,7 @@ fn list(profiles: &Profiles, form: Form) -> Result<(), Failure> {
         let is_current = current.as_ref() == Some(name);
         table.add([json!(name), json!(is_current), json!(servers), json!(protocol), json!(profile.as_ref().err())]);
     }
+
     write!(io::stdout(), "{}", table.show_plainly(form.output))?;
     if names.is_empty() {
         say(format_args!("Add a profile with `yeoul profile add NAME --bootstrap-server HOST:PORT`."));

@@ -116,11 +116,13 @@ pub fn run(args: &RebalanceArgs) -> Result<(), Failure> {
         if !args.execute && !args.cancel {
             return preview(cluster, args).await;
         }
+
         let cluster_id = cluster.describe_nodes(false).await?.cluster_id;
         let file = &mut StateFile::open(args.state_dir.as_deref(), &cluster_id)?;
         if args.cancel {
             return cancel(cluster, args, file).await;
         }
+
         let mut interrupt = Interrupt::listen()?;
         let result = tokio::select! {
             result = execute(cluster, args, file) => result,
@@ -146,21 +148,25 @@ async fn preview(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(), Fail
 async fn show_plan(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(Plan, Rates), Failure> {
     let mut survey = retry(async || Survey::take(cluster).await).await?;
     survey.check_brokers(&args.drained())?;
+
     let duration = Duration::from_secs(args.sample_seconds.into());
     if !duration.is_zero() {
         waiting("measuring the traffic", sleep(duration)).await;
         survey = retry(async || Survey::take(cluster).await).await?.with_traffic_since(&survey);
     }
+
     let rates = match args.throttle {
         Some(rate) => Rates::uniform(rate),
         None => Rates::read(cluster, survey.disks.keys().copied()).await?,
     };
+
     let plan = args.plan(&survey);
     if let Some(file) = &args.export {
         let text = json(&plan.reassignments(), &BTreeMap::new()).map_err(Failure::failed)?;
         std::fs::write(file, text + "\n")
             .map_err(|error| Failure::failed(format_args!("cannot write {}: {error}", file.display())))?;
     }
+
     match args.form.output {
         Output::Text => writeln!(io::stdout(), "{}", report::text(&plan, &rates))?,
         Output::Json => writeln!(io::stdout(), "{}", report::json(&plan, &rates))?,
@@ -174,6 +180,7 @@ async fn show_plan(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(Plan,
 async fn execute(cluster: &mut Cluster, args: &RebalanceArgs, file: &mut StateFile) -> Result<(), Failure> {
     let (mut plan, rates) = show_plan(cluster, args).await?;
     Execution::new(cluster, args, file, &rates, &plan).run().await?;
+
     // The controller can place new partitions on a broker during its drain.
     while !args.drained().is_empty() && !plan.moves.is_empty() {
         plan = args.plan(&retry(async || Survey::take(cluster).await).await?);
@@ -181,6 +188,7 @@ async fn execute(cluster: &mut Cluster, args: &RebalanceArgs, file: &mut StateFi
         Execution::new(cluster, args, file, &rates, &plan).run().await?;
     }
     plan.check_complete()?;
+
     for id in &args.drain {
         args.remark(&format!(
             "Broker {id} has no replicas. To unregister it, stop it and use --remove {id} --execute."
@@ -216,12 +224,14 @@ async fn cancel(cluster: &mut Cluster, args: &RebalanceArgs, file: &mut StateFil
     let ongoing = retry(async || cluster.partition_reassignments(None).await).await?;
     let (own, others): (BTreeMap<_, _>, _) =
         ongoing.into_keys().map(|partition| (partition, None)).partition(|(it, _)| file.state().moves.contains(it));
+
     let mut outcome = retry(async || cluster.alter_partition_reassignments(&own, true).await).await?;
     outcome.retain(|_, it| it.as_ref().err().and_then(ClientError::code) != Some(ErrorCode::NoReassignmentInProgress));
     let cancelled = counted(outcome.len(), "move");
     for ((topic, index), result) in outcome {
         result.map_err(|error| Failure::failed(format_args!("cannot cancel the move of {topic}-{index}: {error}")))?;
     }
+
     Throttles::new(file).remove(cluster).await?;
     args.remark(&format!("Cancelled {cancelled}. Partitions that have already moved keep their new brokers."));
     if !others.is_empty() {
@@ -245,9 +255,11 @@ async fn retry<T>(mut requests: impl AsyncFnMut() -> Result<T, ClientError>) -> 
     loop {
         match requests().await {
             Err(error) if is_temporary(&error) => {
-                if std::mem::replace(&mut reported, error.to_string()) != reported {
+                let reason = error.to_string();
+                if reason != reported {
                     say(format_args!("Retrying after an error: {error}"));
                 }
+                reported = reason;
                 sleep(RETRY_PAUSE).await;
             }
             result => return result,

@@ -47,7 +47,10 @@ impl fmt::Display for RunningBroker {
         for address in self.addresses().iter() {
             write!(f, ", {address}")?;
         }
-        self.log_dirs.iter().try_for_each(|dir| write!(f, ", {}", dir.display()))
+        for dir in &self.log_dirs {
+            write!(f, ", {}", dir.display())?;
+        }
+        Ok(())
     }
 }
 

@@ -151,6 +151,7 @@ impl Registry {
             Some(_) => Cluster::of(&servers.join(","), options).await?,
             None => connect(servers, options).await?,
         };
+
         let flag = RegistryFlag { schema_registry: args.schema_registry.clone() };
         Ok(Registry { client: flag.client(&settings, &cluster)?, output: args.output })
     }
@@ -196,6 +197,7 @@ impl Registry {
         let found = self.call("GET", &format!("{}/versions/{wanted}", subject_path(subject)), None).await?;
         let format = found["schemaType"].as_str().unwrap_or("AVRO");
         let schema = found["schema"].as_str().unwrap_or_default();
+
         if self.output == Output::Text {
             say(format_args!("{subject}: version {} of {versions:?}, id {}, {format}", found["version"], found["id"]));
         }
@@ -213,12 +215,15 @@ impl Registry {
             self.call("POST", &target, Some(json!({"schema": source.text, "schemaType": source.format}))).await?;
         let is_compatible = verdict["is_compatible"].as_bool() == Some(true);
         let reasons = Vec::from_iter(verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str));
-        let text = match is_compatible {
-            true => format!("The schema is compatible with `{subject}`."),
-            false => format!("The schema is not compatible with `{subject}`:\n  {}", reasons.join("\n  ")),
+
+        let text = if is_compatible {
+            format!("The schema is compatible with `{subject}`.")
+        } else {
+            format!("The schema is not compatible with `{subject}`:\n  {}", reasons.join("\n  "))
         };
         let printed =
             self.output.print(text, &json!({"subject": subject, "isCompatible": is_compatible, "reasons": reasons}));
+        // A closed pipe must not turn an incompatible schema into the exit code 0.
         if is_compatible { Ok(printed?) } else { Err(Failure::Reported) }
     }
 
@@ -235,6 +240,7 @@ impl Registry {
             Some(level) => self.call("PUT", &path, Some(json!({"compatibility": level.to_uppercase()}))).await?,
             None => self.call("GET", &format!("{path}?defaultToGlobal=true"), None).await?,
         };
+
         let level = config["compatibility"].as_str().or(config["compatibilityLevel"].as_str());
         let text = format!("The compatibility level of `{subject}` is {}.", level.unwrap_or("unknown"));
         Ok(self.output.print(text, &json!({"subject": subject, "level": level}))?)
@@ -250,6 +256,7 @@ impl Registry {
             versions = vec![number];
             target = format!("{target}/versions/{number}");
         }
+
         let selection = format!("the versions {versions:?} of `{subject}` in {}", self.client);
         let text = if execute {
             self.call("DELETE", &target, None).await?;

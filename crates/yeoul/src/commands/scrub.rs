@@ -84,14 +84,16 @@ struct Survey<'a> {
 pub fn run(args: &ScrubArgs) -> Result<(), Failure> {
     block_on(async {
         let mut survey = Survey::new(args).await?;
-        let mut summary = match args.status {
-            true => survey.ask(ScrubAction::Describe).await?,
-            false => survey.follow(ScrubAction::Start).await?,
+        let mut summary = if args.status {
+            survey.ask(ScrubAction::Describe).await?
+        } else {
+            survey.follow(ScrubAction::Start).await?
         };
         let may_mix = args.partition.is_some() && summary.has(RepairState::Waiting);
         if args.accept_data_loss && (summary.has(RepairState::Lost) || may_mix) {
             summary = survey.follow(ScrubAction::AcceptLoss).await?;
         }
+
         let text = match args.form.output {
             Output::Json => serde_json::to_string(&summary).expect("the keys are numbers") + "\n",
             _ => text::summary(&summary, args.status, &args.brokers.words()),
@@ -128,12 +130,14 @@ impl Survey<'_> {
         for id in selected.flat_map(|known| &known.replica_nodes) {
             *replicas.entry(*id).or_default() += 1;
         }
+
         if args.topic.is_some() && replicas.is_empty() {
             return Err(Failure::failed(format_args!(
                 "The topic or the partition does not exist, or you may not describe it. `yeoul topics {} --describe` lists them",
                 args.brokers.words().join(" ")
             )));
         }
+
         let features = cluster.describe_features().await?.features;
         let has_witness = features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.level > 0);
         Ok(Survey { args, cluster, has_witness, replicas, epochs: BTreeMap::new() })
@@ -165,20 +169,28 @@ impl Survey<'_> {
             let answer = report(&mut self.cluster, broker, &query).await;
             let epoch = answer.as_ref().ok().and_then(|report| Some(report.as_ref()?.broker_epoch));
             let is_same = *self.epochs.entry(broker).or_insert(epoch) == epoch;
+
             let omission = match answer {
                 Ok(Some(report)) => {
                     summary.replicas += report.replicas;
                     summary.unchecked_bytes =
                         summary.unchecked_bytes.into_iter().chain(report.unchecked_bytes).reduce(|a, b| a + b);
                     summary.damaged.extend(report.damaged);
-                    let offline = (report.replicas < replicas).then_some("some of them are offline, or have no leader");
-                    (!is_same).then_some("it has restarted during the check").or(offline)
+                    if !is_same {
+                        Some("it has restarted during the check")
+                    } else if report.replicas < replicas {
+                        Some("some of them are offline, or have no leader")
+                    } else {
+                        None
+                    }
                 }
                 Ok(None) => Some("it is Apache Kafka, or another version of Yeoul"),
                 Err(error) if is_denial(&error) => return Err(denied(&error)),
                 Err(_) => Some("it does not answer"),
             };
-            summary.omitted.extend(omission.map(|reason| (broker, reason.to_owned())));
+            if let Some(reason) = omission {
+                summary.omitted.insert(broker, reason.to_owned());
+            }
         }
         Ok(summary)
     }

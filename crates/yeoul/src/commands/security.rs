@@ -97,6 +97,7 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     if !args.services.racks.is_empty() && args.services.racks.len() != args.nodes.len() {
         return Err(Failure::Usage("--racks needs one rack for each host in --nodes.".to_owned()));
     }
+
     let hosts = [&args.nodes, args.witness.as_slice()].concat();
     let plan = Plan {
         has_witness: args.witness.is_some(),
@@ -106,6 +107,8 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
         password: HEXLOWER.encode(&random(&host)),
         services: args.services.clone(),
     };
+
+    // Check everything before the first file exists.
     for node in &plan.nodes {
         config_of(&plan, node)?;
     }
@@ -113,9 +116,11 @@ pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     check_absent(
         files.iter().map(|(path, _)| path.clone()).chain(plan.nodes.iter().map(|node| plan.data(node).into())),
     )?;
+
     for (path, content) in &files {
         create(path, content.expose()).map_err(|error| Failure::failed(format_args!("{}: {error}", path.display())))?;
     }
+
     let cluster_id = Uuid::from_random(random(&host)).to_string();
     for node in &plan.nodes {
         format(&host, &plan, node, &cluster_id)?;
@@ -138,6 +143,7 @@ fn files(host: &Host, plan: &Plan, curve: Curve, days: u32) -> Result<Vec<(PathB
     let name = format!("Yeoul certificate authority {}", HEXLOWER.encode(&random(host)[..8]));
     let authority = Authority::new(&name, curve, validity(AUTHORITY_DAYS))?;
     let trusted = Secret::from(authority.own().certificate.as_str());
+
     let root = Path::new(&plan.directory);
     let mut files = vec![
         (root.join(AUTHORITY), trusted.clone()),
@@ -145,10 +151,13 @@ fn files(host: &Host, plan: &Plan, curve: Curve, days: u32) -> Result<Vec<(PathB
         (root.join(CLIENT_KEY_STORE), authority.issue(&plan.user, Purpose::Client, validity(days))?.key_store()),
     ];
     files.extend(plan.client_files().map(|(name, text)| (root.join(name), text.into())));
+
     for node in &plan.nodes {
         let folder = PathBuf::from(plan.folder(node));
         let issued = authority.issue(NODE_NAME, Purpose::Node(&node.names), validity(days))?;
-        files.extend((folder != root).then(|| (folder.join(AUTHORITY), trusted.clone())));
+        if folder != root {
+            files.push((folder.join(AUTHORITY), trusted.clone()));
+        }
         files.push((folder.join(NODE_KEY_STORE), issued.key_store()));
         files.push((folder.join(SERVER_SETTINGS), plan.server_settings(node).into()));
     }
@@ -173,6 +182,7 @@ fn config_of(plan: &Plan, node: &Node) -> Result<BrokerConfig, Failure> {
             "The command already sets {key}. Change it in {SERVER_SETTINGS} afterwards."
         )));
     }
+
     let properties = Properties::parse(&text).map_err(Failure::failed)?;
     let (config, notices) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| Failure::failed(&errors[0]))?;
     match notices.iter().find(|notice| plan.services.overrides.iter().any(|(key, _)| *key == notice.key)) {
@@ -187,6 +197,7 @@ fn format(host: &Host, plan: &Plan, node: &Node, cluster_id: &str) -> Result<(),
     let credential =
         |name| scram_credential(&format!("{name}=[name={},password={}]", plan.user, plan.password), &*host.random);
     let records = MECHANISMS.into_iter().map(credential).collect::<Result<_, _>>()?;
+
     create_folder(Path::new(&plan.data(node)))?;
     let formatting = Formatting { records, ..Formatting::of(&config, cluster_id.to_owned()) };
     quorum::format(host, &formatting, false).map(drop).map_err(Failure::failed)

@@ -128,8 +128,12 @@ impl ServerArgs {
 
     /// Returns the id for new log directories. With `None`, a single node chooses one.
     fn cluster_id(&self, config: &BrokerConfig) -> Option<String> {
-        let shared = || container::shared_cluster_id(config).filter(|_| self.replaces_image());
-        self.environment.then(environment::cluster_id).flatten().or_else(shared)
+        if self.environment
+            && let Some(id) = environment::cluster_id()
+        {
+            return Some(id);
+        }
+        if self.replaces_image() { container::shared_cluster_id(config) } else { None }
     }
 }
 
@@ -146,18 +150,24 @@ pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
     let directory = if args.temporary { Some(create()?) } else { None };
     let data = directory.as_ref().map(|directory| directory.path().to_owned()).or(args.data);
     let args = &ServerArgs { environment: args.environment || is_of_image, data, ..args };
-    args.parent.map_or(Ok(()), host::end_with_parent)?;
+
+    if let Some(parent) = args.parent {
+        host::end_with_parent(parent)?;
+    }
     if args.daemon {
         // Errors in the settings are printed here, where somebody reads them.
-        let checked = properties(args).and_then(|properties| read_config(&properties).map(drop));
-        return checked.map_err(Failure::Failed).and_then(|()| background::start());
+        let properties = properties(args).map_err(Failure::Failed)?;
+        read_config(&properties).map_err(Failure::Failed)?;
+        return background::start();
     }
+
     let ended = serve(args, loggers);
     crate::logging::finish();
-    ended.map_err(|reason| {
+    if let Err(reason) = ended {
         crate::logging::say_within_timeout(format!("{ERROR}{reason}"));
-        Failure::Reported
-    })
+        return Err(Failure::Reported);
+    }
+    Ok(())
 }
 
 fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
@@ -165,6 +175,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     if !IS_OPTIMIZED {
         tracing::info!("{NOT_OPTIMIZED}");
     }
+
     let config = checked_config(args)?;
     log_open_files_limit(host::raise_open_files());
     let disk = if args.temporary { RealDisk::TEMPORARY } else { RealDisk::DURABLE };
@@ -174,23 +185,27 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let is_standalone = args.file.is_none();
     let is_witness = config.node.roles.witness;
     let node_id = config.node.id;
+
     let cluster_id = args.cluster_id(&config);
     if (is_standalone || cluster_id.is_some()) && !args.replace {
         format_standalone(&host, &config, cluster_id)
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
     }
+
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
     let served = runtime.block_on(async {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
         if args.temporary {
             temporary::stop_at_end_of_input().map_err(|error| format!("cannot watch standard input: {error}"))?;
         }
+
         let health = HealthSocket::open();
         let (server, early_signal) = start(host, config.clone(), options(args, loggers), &mut signals).await;
         let server = match server {
             Err(StartError::Interrupted) => return Ok(()),
             started => started.map_err(|error| explain_start(&error, has_peers, &log_dirs))?,
         };
+
         log_listeners(&server, is_witness);
         if container::is_inside() {
             container::announce(node_id);
@@ -203,6 +218,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         background::report_addresses(&Vec::from_iter(server.advertised().iter().map(host_port)));
         run_until_stopped(server, health, signals, early_signal, args.temporary).await
     });
+
     // A thread that is blocked on a disk must not delay the exit.
     runtime.shutdown_timeout(RUNTIME_STOP_MAX);
     if served.is_ok() {
@@ -219,8 +235,10 @@ fn checked_config(args: &ServerArgs) -> Result<BrokerConfig, String> {
         temporary::refuse_replicas(&properties)?;
         temporary::refuse_foreign_port(&config)?;
         exposure::warn(&config);
-        return temporary::refuse_notices(&notices).map(|()| config);
+        temporary::refuse_notices(&notices)?;
+        return Ok(config);
     }
+
     log_notices(&notices);
     warn_of_setup(args, &config);
     Ok(config)
@@ -256,6 +274,7 @@ async fn run_until_stopped(
         tracing::warn!(%error, "cannot report the state to systemd");
     }
     watchdog::start();
+
     let stop_signal = async {
         match early_signal {
             Some(signal) => signal,
@@ -273,12 +292,14 @@ async fn run_until_stopped(
             Some(reason)
         }
     };
+
     let _ = systemd::notify(&[NotifyState::Stopping]);
     tokio::spawn(signals.explain());
     if is_temporary {
         let _ = stop_within(temporary::STOP_MAX, server.stop()).await;
         return failure.map_or(Ok(()), Err);
     }
+
     let stopped = stop_within(STOP_MAX, server.stop()).await;
     let stopped = stopped.map_err(|error| format!("the broker did not shut down cleanly: {error}"));
     failure.map_or(stopped, Err)
@@ -319,6 +340,7 @@ async fn start(
     let starting = tokio::task::spawn_blocking(move || {
         runtime.block_on(Server::start(host, Arc::new(TcpSockets), config, options))
     });
+
     let next_signal = async || {
         let signal = signals.next().await;
         interrupt.notify_one();
@@ -413,6 +435,7 @@ fn denied_hint(log_dirs: &[PathBuf]) -> String {
         let remedy = "Mount it for writing, or choose another directory with `--data` or `log.dirs`";
         return format!("\nhint: {} is on a read-only volume. {remedy}", dir.display());
     }
+
     let denied = log_dirs.iter().find_map(|dir| DeniedDirectory::of(dir));
     denied.map_or_else(String::new, |denied| {
         format!(
@@ -453,12 +476,13 @@ pub fn settings_in(directory: &Path, args: ServerArgs) -> Option<Properties> {
 }
 
 fn properties(args: &ServerArgs) -> Result<Properties, String> {
-    let mounted = args.replaces_image().then(container::mounted_file).flatten();
+    let mounted = if args.replaces_image() { container::mounted_file() } else { None };
     let mut properties = match args.file.as_deref().or(mounted) {
         Some(file) => read_properties(file)
             .map_err(|error| format!("{}{}", error.into_reason(), meant_command(file).unwrap_or_default()))?,
         None => Properties::new(),
     };
+
     let mut notices = if args.environment { environment::apply(&mut properties)? } else { Vec::new() };
     for pair in &args.overrides {
         properties.set_pair(pair).map_err(|error| format!("--override {pair}: {error}"))?;
@@ -475,9 +499,13 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         formats::remote::Client::at(url, |_| None)?;
         properties.set(YEOUL_CONSOLE_REGISTRY_URL.name, url);
     }
+
     if args.file.is_none() {
-        let of_image = || container::is_inside().then(|| PathBuf::from(container::DATA));
-        let data = args.data.clone().or_else(of_image).map_or_else(default_data, Ok)?;
+        let data = match &args.data {
+            Some(data) => data.clone(),
+            None if container::is_inside() => PathBuf::from(container::DATA),
+            None => default_data()?,
+        };
         if args.replaces_image() {
             container::complete(&mut properties, &data)?;
         } else if args.temporary {
@@ -485,6 +513,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         } else {
             check_data(args, &properties)?;
         }
+
         if args.environment {
             add_defaults(&mut properties, &environment::defaults(args.port));
         }
@@ -494,10 +523,14 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
             let free = [YEOUL_HTTP_LISTENER, YEOUL_REGISTRY_LISTENER].map(|key| (key.name, "127.0.0.1:0"));
             add_defaults(&mut properties, &Properties::from_iter(free));
         }
-        if let Some(password) = container::console_password().filter(|_| args.replaces_image()) {
+
+        if let Some(password) = container::console_password()
+            && args.replaces_image()
+        {
             container::listeners::add_console(&mut properties, &password);
             container::refuse_other_logins(&resolve_references(&properties)?)?;
         }
+
         if properties.text(YEOUL_REGISTRY_LISTENER).is_none() {
             properties.set(YEOUL_REGISTRY_LISTENER.name, format!("127.0.0.1:{REGISTRY_PORT}"));
         }
@@ -517,6 +550,7 @@ fn check_data(args: &ServerArgs, properties: &Properties) -> Result<(), String> 
     if dirs.split(',').all(|dir| Path::new(dir.trim()).starts_with(data)) {
         return Ok(());
     }
+
     let data = data.display();
     if !args.environment {
         return Err(format!("`--data {data}` and `{key}={dirs}` name different directories. Remove one of them"));
@@ -618,6 +652,7 @@ fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
     if !has_records || matches!(meta_properties::load(disk, &path), Ok(Some(_))) {
         return Ok(());
     }
+
     Err(format!(
         "the directory has records, but {} is missing or unreadable. Nothing was changed. Restore this file, or write it again: \
          see \"A lost meta.properties\" in docs/concepts/durability.md",
@@ -636,16 +671,22 @@ pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<
     if is_formatted()? {
         return Ok(());
     }
+
     for dir in node.log_dirs.iter() {
         refuse_lost_identity(&*host.disk, dir)?;
     }
-    let cluster_id = cluster_id.map_or_else(|| new_cluster_id(host, config), Ok)?;
+    let cluster_id = match cluster_id {
+        Some(id) => id,
+        None => new_cluster_id(host, config)?,
+    };
+
     // Another broker may format the directories at the same time.
     let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
     let _locks = locks.map_err(|error| error.to_string())?;
     if is_formatted()? {
         return Ok(());
     }
+
     let formatting = Formatting::of(config, cluster_id);
     // `format` rejects directories of another node or cluster and does not change them.
     quorum::format(host, &formatting, false).map(drop).map_err(|error| error.to_string())
@@ -657,6 +698,7 @@ fn new_cluster_id(host: &Host, config: &BrokerConfig) -> Result<String, String> 
         return Err("the directory is not formatted, and all nodes of a cluster need the same cluster id. Run `yeoul storage format`, \
                     or set the variable CLUSTER_ID and add `--environment`".to_owned());
     }
+
     let mut bytes = [0; 16];
     host.random.fill(&mut bytes);
     Ok(Uuid::from_random(bytes).to_string())
@@ -672,6 +714,7 @@ fn log_listeners(server: &Server, is_witness: bool) {
         let advertised = advertised.map(host_port).map(tracing::field::display);
         tracing::info!(listener = %name, %address, advertised.listeners = advertised, "{task}");
     }
+
     // Scripts take the first address in the output for the broker's.
     if let Some(address) = server.http_address() {
         tracing::info!(%address, "serving metrics and health");
@@ -708,6 +751,7 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
     // Only a listener on the loopback interface certainly needs no other address.
     let is_local = server.addresses().iter().all(|(_, bound)| bound.ip().is_loopback());
     let other_address = (!is_local || !advertised.is_loopback()).then(|| other_address(advertised, reads_environment));
+
     let console = server.console_url();
     let registry = server.registry_url();
     if is_json() {
@@ -769,6 +813,7 @@ fn greeting(
         broker.push_str(" --command-config client.properties");
     }
     let clients = clients(protocol);
+
     format!(
         "\n\
          Yeoul {version} is ready: {clients} to {address}\n\

@@ -99,6 +99,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
     let program = duckdb::find(args.duckdb.as_deref())?;
     let text = args.query_text()?;
     args.output.check(text.as_deref(), io::stdout().is_terminal()).map_err(Failure::Usage)?;
+
     // Each topic keeps a few files open.
     host::raise_open_files();
     block_on(async {
@@ -106,6 +107,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
         sql::scratch::remove_abandoned(SCRATCH_PREFIX, Duration::MAX);
         let scratch = Scratch::create(SCRATCH_PREFIX)?;
         let duckdb = DuckDb::new(program, &scratch);
+
         let settings = Settings::read(args.brokers.command_config.as_deref(), &[])?;
         let url = args.catalog.clone().or_else(|| settings.named(config::CATALOG_URL));
         let url = url.as_deref().unwrap_or(DEFAULT_CATALOG);
@@ -113,6 +115,7 @@ pub fn run(args: &SqlArgs) -> Result<(), Failure> {
         let catalog = Catalog { url, login: login.as_ref() };
         let trust = if login.is_some() { lake::trust(&settings, &scratch)? } else { String::new() };
         let attach = trust + &catalog.attach();
+
         let connect = Reader::connect(&args.brokers, &settings, &args.registry, catalog, &scratch);
         let reader = interruptible(&mut interrupt, connect).await?;
         let Some(text) = text else {
@@ -148,6 +151,7 @@ async fn answer(
     let existing = reader.topic_names();
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
+
     let mut tables = Vec::new();
     for snapshot in reader.snapshots(&topics).await? {
         tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
@@ -155,16 +159,21 @@ async fn answer(
     for notice in tables.iter().flat_map(Table::notices) {
         say(format_args!("{notice}"));
     }
+
     let mut views = views(&tables);
     if query.lists_tables {
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
     }
+
     let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.topic, it.rows.layout.clone())).collect();
     for name in BTreeSet::from_iter(&query.lake_tables) {
-        let table = check_lake_table(catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+        let table = load_lake_table(catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
         layouts.push(("Table", name, table.layout()));
     }
-    views.extend((!query.lake_tables.is_empty()).then_some(attach));
+    if !query.lake_tables.is_empty() {
+        views.push_str(attach);
+    }
+
     let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
     let has_failed = matches!(answered, Err(Failure::Failed(_)));
     for (kind, name, layout) in layouts {
@@ -175,8 +184,8 @@ async fn answer(
     answered
 }
 
-/// Says what a table of the lake lacks, because DuckDB gives no sign.
-async fn check_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
+/// Loads a table of the lake, and says what it lacks, because DuckDB gives no sign.
+async fn load_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
     let url = catalog.url;
     let table = match catalog.load(name).await {
         Ok(table) => table,
@@ -192,6 +201,7 @@ async fn check_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) ->
     {
         return Err(format!("No catalog answers at {url}: {why}{NO_CATALOG}"));
     }
+
     let table = table.ok_or_else(|| {
         format!(
             "The lake has no table `{name}`. A topic gets a table with the setting yeoul.table.enable=true. \
@@ -203,6 +213,7 @@ async fn check_lake_table(catalog: Catalog<'_>, name: &str, cluster_id: &str) ->
             "The table `{name}` at {url} belongs to another cluster. Check --catalog and --bootstrap-server"
         ));
     }
+
     for notice in table.notices(name).iter() {
         say(format_args!("Table `{name}`: {notice}."));
     }
@@ -220,6 +231,7 @@ async fn read_for_prompt(args: &SqlArgs, mut reader: Reader<'_>) -> Result<Vec<T
             tables.push(reader.read(&snapshot?, args.bytes_max()).await?);
         }
     }
+
     for notice in tables.iter().flat_map(Table::notices) {
         say(format_args!("{notice}"));
     }
@@ -241,11 +253,13 @@ async fn read_user_topics(reader: &mut Reader<'_>, mut bytes_left: Option<u64>) 
     for topic in conflicts {
         say(format_args!("Topic `{topic}` has no table, because another name differs only by case. Use --topic."));
     }
+
     let skip = |error: ReadError| say(format_args!("{error}. The topic has no table."));
     let snapshots = reader.snapshots(&topics).await?.into_iter();
     let mut snapshots: Vec<_> = snapshots.filter_map(|snapshot| snapshot.map_err(skip).ok()).collect();
     // Small topics come first, so that large topics get the unused part of their shares.
     snapshots.sort_by_key(reader::Snapshot::offsets);
+
     let mut tables = Vec::new();
     for (index, snapshot) in snapshots.iter().enumerate() {
         let share = bytes_left.map(|bytes| bytes / (snapshots.len() - index) as u64);

@@ -67,14 +67,12 @@ struct Answer {
 /// Asks a broker, and prints its answer.
 pub fn run(args: &StatusArgs) -> Result<(), Failure> {
     block_on(async {
-        let (answer, timeout) = match args.wait {
-            true => wait_or_ask(args).await?,
-            false => (ask(&args.brokers).await?, None),
-        };
+        let (answer, timeout) = if args.wait { wait_or_ask(args).await? } else { (ask(&args.brokers).await?, None) };
         let Some(Answer { report, json }) = answer else { return without_yeoul(args) };
         if args.wait && timeout.is_none() {
             say(format_args!("{}", text::can_stop(&report)));
         }
+
         let text = if args.form.output == Output::Json {
             lag::json_line(&json)
         } else {
@@ -83,7 +81,10 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         // A script needs the exit code also if it has closed the output.
         let written = io::stdout().lock().write_all(text.as_bytes());
         warn_of_unreachable(&report).await;
-        timeout.map_or(Ok(()), Err)?;
+
+        if let Some(failure) = timeout {
+            return Err(failure);
+        }
         if args.production && report.checks.is_empty() {
             return Err(without_checklist(&args.brokers));
         }
@@ -155,6 +156,7 @@ async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
     let servers = brokers.bootstrap_server.join(",");
     let deadline = Instant::now() + CONNECT_MAX;
     let query = Bytes::from(serde_json::to_vec(&brokers.words()).expect("a query contains only strings"));
+
     let attempts = async {
         loop {
             match async { best_answer(Cluster::connect(&servers, options.clone()).await?, &query).await }.await {
@@ -164,13 +166,15 @@ async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
             }
         }
     };
-    waiting(format!("asking {servers}"), attempts).await.map_err(|error| match error.is_retriable() {
-        true => Failure::failed(format_args!(
+    waiting(format!("asking {servers}"), attempts).await.map_err(|error| {
+        if !error.is_retriable() {
+            return error.into();
+        }
+        Failure::failed(format_args!(
             "No broker answers, so clients cannot work through {servers}: {error}. Start the brokers, or check their logs. A broker \
              serves clients only when a majority of the controllers runs, and closes its connections while its disk hangs. \
              --bootstrap-server accepts several addresses"
-        )),
-        false => error.into(),
+        ))
     })
 }
 
@@ -182,12 +186,14 @@ async fn best_answer(mut cluster: Cluster, query: &Bytes) -> Result<Option<Answe
     if first.as_ref().is_some_and(sees_controller) {
         return Ok(first);
     }
+
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     let known = connection.call(&request).await.map(|metadata| metadata.brokers).unwrap_or_default();
     let (asked, options) = connection.origin();
     let addresses = known.into_iter().filter_map(|broker| {
         Some(quorum::Address { host: broker.host, port: broker.port.try_into().ok()? }.to_string())
     });
+
     let mut best = first;
     for address in addresses.filter(|address| address != asked).take(SECOND_OPINIONS_MAX) {
         let Ok(Ok(other)) = timeout(SECOND_CONNECT_MAX, Connection::open(&address, options.clone())).await else {

@@ -72,8 +72,12 @@ pub fn run(args: &StopArgs) -> Result<(), Failure> {
     if is_called_as_script() {
         return stop_like_kafka(&selected);
     }
+
     check_selection(&selected, &others, args.all).map_err(Failure::Failed)?;
-    selected.iter().try_for_each(stop)
+    for broker in &selected {
+        stop(broker)?;
+    }
+    Ok(())
 }
 
 /// Sends SIGTERM to all brokers and neither waits nor prints anything.
@@ -83,7 +87,11 @@ fn stop_like_kafka(brokers: &[RunningBroker]) -> Result<(), Failure> {
         writeln!(io::stdout(), "No kafka server to stop")?;
         return Err(Failure::Reported);
     }
-    brokers.iter().try_for_each(|broker| host::terminate(broker.id).map_err(|error| cannot_stop(broker, &error)))
+
+    for broker in brokers {
+        host::terminate(broker.id).map_err(|error| cannot_stop(broker, &error))?;
+    }
+    Ok(())
 }
 
 fn stop(broker: &RunningBroker) -> Result<(), Failure> {

@@ -79,6 +79,7 @@ pub fn run(args: &UsersArgs) -> Result<(), Failure> {
             _ => Failure::from(error),
         })?;
         all.sort_by(|one, other| one.name.cmp(&other.name));
+
         let mut users = Users { cluster, all, output: args.output, flags: args.brokers.flags() };
         match &args.action {
             None | Some(Action::List) => users.list(),
@@ -118,6 +119,7 @@ impl Users {
             let command = format!("yeoul users password {name}{}", self.flags);
             return Err(Failure::Failed(format!("The user {name} exists. To replace its password, run: {command}")));
         }
+
         self.set_password(login, ScramMechanism::ALL.map(|mechanism| (mechanism, ITERATIONS_MIN)).into()).await?;
         let permissions = "--producer --consumer --topic TOPIC --group GROUP";
         say(format_args!(
@@ -131,6 +133,7 @@ impl Users {
         let host = Host::real();
         let given = login.password_file.as_deref().map(read_password).transpose()?;
         let password = given.unwrap_or_else(|| HEXLOWER.encode(&random(&host)));
+
         let change = |(mechanism, iterations): (ScramMechanism, i32)| {
             let salt = random(&host).to_vec();
             let salted_password = mechanism.salted_password(password.as_bytes(), &salt, iterations.unsigned_abs());
@@ -138,6 +141,7 @@ impl Users {
         };
         let name = &login.name;
         self.alter(name, credentials.into_iter().map(change).collect()).await?;
+
         let generated = login.password_file.is_none().then_some(password);
         let text = match &generated {
             Some(password) => format!("The user `{name}` has this password, which no command shows again: {password}"),

@@ -58,6 +58,7 @@ impl Queue {
             self.dropped += 1;
             return None;
         }
+
         let lost = self.dropped - self.reported;
         if lost == 0 || self.bytes > WAITING_BYTES_MAX / 2 {
             return None;

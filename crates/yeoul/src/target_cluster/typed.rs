@@ -23,7 +23,7 @@ const DESTRUCTIVE: &str = "execute delete delete_offsets remove alter cancel exp
     upgrade downgrade disable abort forceTerminateTransaction restore purge password new_level";
 
 /// A command that connects to a cluster, with the flags that the user has typed.
-pub struct Typed {
+pub struct TypedCommand {
     /// The name of the innermost subcommand.
     name: String,
     /// The values by clap's id.
@@ -31,9 +31,9 @@ pub struct Typed {
     is_for_separate_registry: bool,
 }
 
-impl Typed {
+impl TypedCommand {
     /// Returns `None` if the command needs no cluster.
-    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<Typed> {
+    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<TypedCommand> {
         let is_for_registry = matches.subcommand_name() == Some("schemas");
         let mut inherits_flag = false;
         while let Some((name, inner)) = matches.subcommand() {
@@ -44,6 +44,7 @@ impl Typed {
         if !inherits_flag && !command.get_arguments().any(|flag| flag.get_id() == SERVERS) {
             return None;
         }
+
         let mut flags: BTreeMap<String, Vec<OsString>> = BTreeMap::new();
         for id in matches.ids().map(clap::Id::as_str) {
             if let Ok(Some(values)) = matches.try_get_raw(id)
@@ -52,12 +53,13 @@ impl Typed {
                 flags.insert(id.to_owned(), values.map(OsStr::to_owned).collect());
             }
         }
+
         let name = command.get_name().to_owned();
         // The planner measures a cluster only on request.
         let connects = name != "plan" || [PROFILE, SETTINGS].iter().any(|id| flags.contains_key(*id));
         let reads_only_store = name == "restore" && flags.contains_key("from") && flags.contains_key("dry_run");
         let is_for_separate_registry = is_for_registry && flags.contains_key("schema_registry");
-        (connects && !reads_only_store).then_some(Typed { name, flags, is_for_separate_registry })
+        (connects && !reads_only_store).then_some(TypedCommand { name, flags, is_for_separate_registry })
     }
 
     /// Whether the command deletes or overwrites something in its cluster.

@@ -66,6 +66,7 @@ pub fn tables(view: &View) -> String {
         own.into_iter().chain(internal.into_iter().filter(|partition| partition.bytes > 0)).map(Partition::row);
     let readers = view.readers.iter().map(Reader::row);
     let read = view.readers.iter().flat_map(Reader::rows_of_partitions);
+
     format!(
         "Partitions, with the sources of reads in the last {seconds} s:\n{}\n\
          Consumers in the last {seconds} s:\n{}\n\

@@ -19,12 +19,16 @@ pub struct Login {
 impl Login {
     /// Returns the password of the user, or a random one. `None` outside of a container.
     pub fn in_container(host: &Host) -> Option<Login> {
-        let random = || {
+        if !container::is_inside() {
+            return None;
+        }
+
+        let password = container::console_password().unwrap_or_else(|| {
             let mut bytes = [0; 8];
             host.random.fill(&mut bytes);
             HEXLOWER.encode(&bytes)
-        };
-        container::is_inside().then(|| Login { password: container::console_password().unwrap_or_else(random) })
+        });
+        Some(Login { password })
     }
 
     /// Moves the clients' `port`, the console and the schema registry from the loopback interface to all interfaces.

@@ -77,6 +77,7 @@ impl Member {
         let cluster = connect(address, self.client_id).await?;
         let topics = Topics::Named(vec![self.topic.to_owned()]);
         let mut consumer = Consumer::subscribe(cluster, self.consumer_options(), self.group_options(), topics);
+
         let ended = tokio::select! {
             Err(error) = self.consume(&mut consumer) => Err(error),
             _ = layouts.changed() => Ok(()),

@@ -29,10 +29,12 @@ const REGISTRY_WAIT: Duration = Duration::from_secs(30);
 pub async fn publish(address: &str, timestamp: i64) -> Result<(), Failure> {
     let mut cluster = connect(address, "shop").await?;
     create_topic(&mut cluster, TOPIC, &SETTINGS).await?;
+
     let source = Source { format: Format::Avro, text: SCHEMA.to_owned(), references: Vec::new() };
     let schema = Schema::parse(&source).map_err(Failure::Failed)?;
     let registry = Client::of_cluster(&cluster).retrying(REGISTRY_WAIT);
     let id = registry.register(&Part::Value.subject(TOPIC), &source).await.map_err(Failure::failed)?;
+
     let producer = Producer::new(cluster, ProducerOptions::default());
     let mut records = Vec::new();
     for (sku, json) in shop::products() {

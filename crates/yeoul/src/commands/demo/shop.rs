@@ -84,6 +84,7 @@ impl Shop {
         if at_ms > now_ms {
             return None;
         }
+
         self.next_order_id += 1;
         self.next_order_ms += (1e3 / orders_per_second(at_ms)) as i64;
         Some(self.order(order_id, at_ms))
@@ -107,6 +108,7 @@ impl Shop {
         let total = quantity * price;
         let is_paid = self.below(100) >= DECLINED_PERCENT;
         let status = if is_paid { "paid" } else { "declined" };
+
         let order = format!(
             r#"{{"order_id":{id},"customer":"{customer}","city":"{city}","sku":"{sku}","product":"{product}","category":"{category}","quantity":{quantity},"unit_price":{price},"total":{total}}}"#
         );
@@ -115,6 +117,7 @@ impl Shop {
         let payment = format!(
             r#"{{"payment_id":"p-{id}","order_id":{id},"customer":"{customer}","method":"{method}",{amount},"status":"{status}"}}"#
         );
+
         let of_customer = |topic, value| Event { topic, key: customer.clone(), value, at_ms };
         let mut events = vec![of_customer(ORDERS, order), of_customer(PAYMENTS, payment)];
         if self.in_stock[index] < STOCK_MIN {

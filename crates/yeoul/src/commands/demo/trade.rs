@@ -66,7 +66,11 @@ pub async fn send_all(
         receipts.push(producer.send(record).await);
     }
     producer.flush().await;
-    receipts.iter().filter_map(Receipt::try_result).try_for_each(|result| result.map(drop))
+
+    for result in receipts.iter().filter_map(Receipt::try_result) {
+        result?;
+    }
+    Ok(())
 }
 
 impl Trade {
@@ -76,10 +80,12 @@ impl Trade {
         for name in TOPICS {
             create_topic(&mut cluster, name, if name == STOCK { &STOCK_SETTINGS } else { &[] }).await?;
         }
+
         let layout = watch::Sender::new(Layout::new());
         let shop = Shop::opening_at(host.clock.now_ms() - HISTORY_MS);
         let mut trade = Trade { shop, clock: Arc::clone(&host.clock), cluster, layout, configured_stock: None };
-        trade.check_layout().await?;
+        trade.refresh_layout().await?;
+
         let producer = trade.producer(ProducerOptions::default().delivery_timeout).await?;
         trade.send_due(&producer).await.map_err(Failure::failed)?;
         trade.wait_for_lookups().await;
@@ -104,36 +110,40 @@ impl Trade {
         let mut has_failed = false;
         loop {
             if let Err(error) = self.write_until_change(&mut has_failed).await {
-                if !std::mem::replace(&mut has_failed, true) {
+                if !has_failed {
                     tracing::warn!("the shop cannot write some records, and keeps trying: {error}");
                 }
+                has_failed = true;
                 sleep(ROUND).await;
             }
         }
     }
 
     async fn write_until_change(&mut self, has_failed: &mut bool) -> Result<(), Arc<ClientError>> {
-        self.check_layout().await?;
+        self.refresh_layout().await?;
         let producer = self.producer(DELIVERY_TIMEOUT).await?;
+
         loop {
             for _ in 0..ROUNDS_PER_CHECK {
                 self.shop.follow_clock(self.clock.now_ms());
                 self.send_due(&producer).await?;
                 sleep(ROUND).await;
             }
+
             *has_failed = false;
-            if self.check_layout().await? {
+            if self.refresh_layout().await? {
                 return Ok(());
             }
         }
     }
 
     /// Returns whether the topics have changed. The request also makes the broker create a deleted topic again.
-    async fn check_layout(&mut self) -> Result<bool, ClientError> {
+    async fn refresh_layout(&mut self) -> Result<bool, ClientError> {
         let topics = self.cluster.metadata(Some(&TOPICS.map(str::to_owned)), true).await?.topics;
         if let Some(stock) = topics.iter().find(|topic| topic.error_code == 0 && topic.name.as_deref() == Some(STOCK)) {
             self.configure_stock(stock.topic_id).await?;
         }
+
         let new: Layout = topics.iter().map(|topic| (topic.topic_id, topic.partitions.len())).collect();
         Ok(self.layout.send_if_modified(|known| std::mem::replace(known, new) != *known))
     }

@@ -9,19 +9,23 @@ use super::requests::Client;
 use super::{EraseArgs, print};
 
 pub async fn run(args: &EraseArgs, client: &mut Client) -> Result<(), Failure> {
-    let topic = args.topic.clone().filter(|topic| !topic.is_empty());
+    let Some(topic) = args.topic.clone().filter(|topic| !topic.is_empty()) else {
+        return Err(Failure::failed("--drop-receipts needs the name of a topic"));
+    };
     let request = ConfirmErasureRequest {
         node_id: ErasurePlace::TABLE,
-        dropped_topic: topic.ok_or_else(|| Failure::failed("--drop-receipts needs the name of a topic"))?,
+        dropped_topic: topic,
         forgets_tables: args.forget_tables,
         previews_drop: !args.execute,
         ..Default::default()
     };
+
     let answer = client.call(&request, |it| (it.error_code, it.error_message.clone())).await;
     let response = answer.map_err(|error| Failure::Failed(format!("Cannot drop the receipts: {error}")))?;
     if response.dropped_count < 0 {
         return Err(Failure::failed("An older Yeoul has ignored the request. Upgrade all nodes"));
     }
+
     match args.form.output {
         Output::Text => print(lines(&request, &response, &client.flags).join("\n"))?,
         Output::Json => print(json!({
@@ -37,6 +41,7 @@ fn lines(request: &ConfirmErasureRequest, response: &ConfirmErasureResponse, fla
     let topic = &request.dropped_topic;
     let list = format!("yeoul erase{flags} --list --topic {topic} --output json");
     let (dropped, forgotten) = if request.previews_drop { ("to drop", "to forget") } else { ("dropped", "forgotten") };
+
     let mut lines = vec![format!("Erasures of `{topic}` {dropped}: {dropped_count}.")];
     if *dropped_count == 0 && *kept_count == 0 && tables.is_empty() {
         lines.push(format!("Check the topic's name with `yeoul erase{flags} --list`."));
@@ -49,6 +54,7 @@ fn lines(request: &ConfirmErasureRequest, response: &ConfirmErasureResponse, fla
     }
     let fate = if request.forgets_tables { forgotten } else { "kept without --forget-tables" };
     lines.extend(tables.iter().map(|table| format!("Table {fate}: {table}.")));
+
     if request.previews_drop {
         lines.push("After a drop, a restored backup can bring the records back.".to_owned());
         lines.push(format!(

@@ -84,8 +84,12 @@ impl Key {
         selector.literals.extend(args.key_hex.as_deref().map(Vec::from));
         // A broker finds the wildcard only in JSON, so a bare text needs its own entry.
         selector.literals.extend(selector.normal_forms.iter().cloned());
+        if selector.literals.is_empty() {
+            return None;
+        }
+
         let is_integer = selector.normal_forms.iter().any(|it| String::from_utf8_lossy(it).parse::<i64>().is_ok());
-        (!selector.literals.is_empty()).then(|| Key {
+        Some(Key {
             topic: topic.to_owned(),
             registry: registry.clone(),
             members: selector.normal_forms.iter().find_map(|it| members(it)).filter(|it| !it.is_empty()),
@@ -191,6 +195,7 @@ impl Key {
             if !forms.contains(&*self.reader.normal_key(text.as_bytes())) {
                 continue;
             }
+
             if let Some(bare) = self.without_header(&payload) {
                 self.found.insert(bare, text.clone().into_bytes());
             }
@@ -220,6 +225,7 @@ impl Key {
                  If it names the same thing, erase that text too."
             )
         });
+
         let is_undecoded = self.doubts.has_invalid || self.doubts.unknown > 0;
         let others = [self.has_schema_id().then_some(ONE_ID), is_undecoded.then_some(UNDECODED)];
         let unlisted = self.doubts.registry_error.as_ref().map(|why| {
@@ -232,6 +238,7 @@ impl Key {
                 escape(Vec::from_iter(fields.into_keys()).join(", ").as_bytes())
             )
         });
+
         let all = others.into_iter().chain([&similar, &unchecked, &unlisted].map(Option::as_deref)).flatten();
         all.map(|text| format!("{WARNING}in `{}`, {text}", self.topic)).collect()
     }
@@ -247,6 +254,7 @@ impl Key {
                 HEXLOWER.encode(bytes)
             ));
         }
+
         let lacks_registry = self.doubts.unknown * 100 > self.doubts.keys && !self.has_schema_id();
         lacks_registry.then(|| format!("Topic `{}`: {UNDECODED}", self.topic))
     }
@@ -261,6 +269,7 @@ impl Key {
         if self.decoders.is_empty() {
             return Ok(());
         }
+
         for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let Records::Bytes(bytes) = &data.records else { continue };
             for (_, batch) in Batches::new(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
@@ -279,6 +288,7 @@ impl Key {
             self.selector.add_key(key);
             return Ok(());
         }
+
         self.doubts.keys += 1;
         let decoded = self.decode(key, record).await.map_err(|why| format!("{why}. --key-hex needs no registry"))?;
         let text = decoded.as_deref().map_or(key, str::as_bytes);
@@ -298,16 +308,18 @@ impl Key {
         {
             self.doubts.similar.get_or_insert((partition, record.offset));
         }
-        match self.found.len() + self.selector.normal_forms.len() {
-            ..=ENCODINGS_MAX => Ok(()),
-            _ => Err(format!("the key has more than {ENCODINGS_MAX} encodings. Select its records with --offsets")),
+
+        if self.found.len() + self.selector.normal_forms.len() > ENCODINGS_MAX {
+            return Err(format!("the key has more than {ENCODINGS_MAX} encodings. Select its records with --offsets"));
         }
+        Ok(())
     }
 
     /// Returns the text of a key with a schema. Fails if the registry is unreachable or denies the schema.
     async fn decode(&mut self, key: &[u8], record: &Record) -> Result<Option<String>, String> {
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
         let Some(frame) = Frame::of(Part::Key, key, headers.clone()) else { return Ok(None) };
+
         for decoder in &mut self.decoders {
             let read = |schema: &Arc<Schema>, bytes: &[u8]| {
                 self.reader.typed_key(&**schema, bytes).map(|text| (schema.clone(), text))
@@ -331,6 +343,7 @@ impl Key {
                 Decoded::Plain => {}
             }
         }
+
         // A reader shows a denied key as bytes, but a user with more permissions can see the wanted text there.
         if frame.id < SchemaId::Number(1 << 24)
             && self.checked_ids.len() < CHECKED_IDS_MAX

@@ -33,6 +33,7 @@ pub fn parse(mut input: impl BufRead, topic: Option<&str>) -> Result<Offsets, St
     if input.fill_buf().is_ok_and(|start| start.starts_with("\u{feff}".as_bytes())) {
         input.consume(3);
     }
+
     let mut bytes = input.bytes().peekable();
     let mut next_line = 1;
     let mut offsets = Offsets::new();
@@ -45,10 +46,14 @@ pub fn parse(mut input: impl BufRead, topic: Option<&str>) -> Result<Offsets, St
         if cells == [""] {
             continue;
         }
-        if let Some(columns) = Columns::of_header(&cells, topic.is_some()).filter(|_| rows == 0 && header.is_none()) {
+        if rows == 0
+            && header.is_none()
+            && let Some(columns) = Columns::of_header(&cells, topic.is_some())
+        {
             header = Some(columns);
             continue;
         }
+
         let columns = header.or(Columns::plain(cells.len())).ok_or(FORMS);
         columns.and_then(|columns| columns.add(&cells, topic, &mut offsets)).map_err(|why| at_line(why.to_owned()))?;
         rows += 1;
@@ -56,6 +61,7 @@ pub fn parse(mut input: impl BufRead, topic: Option<&str>) -> Result<Offsets, St
             return Err(Refusal::TooMany.to_string());
         }
     }
+
     // A query without rows still writes its header. A query that fails writes nothing.
     if rows == 0 && header.is_none() { Err(format!("the input is empty: {FORMS}")) } else { Ok(offsets) }
 }
@@ -76,8 +82,11 @@ fn row(bytes: &mut impl Iterator<Item = io::Result<u8>>, line: &mut u64) -> Resu
             None | Some(b',' | b'\n') if !is_quoted => {
                 let rest = if cell.len() < CELL_BYTES_MAX { "" } else { "…" };
                 cells.push(String::from_utf8_lossy(&std::mem::take(&mut cell)).trim().to_owned() + rest);
-                if byte != Some(b',') || cells.len() > COLUMNS_MAX {
-                    return if byte == Some(b',') { Err("too many columns".to_owned()) } else { Ok(cells) };
+                if byte != Some(b',') {
+                    return Ok(cells);
+                }
+                if cells.len() > COLUMNS_MAX {
+                    return Err("too many columns".to_owned());
                 }
             }
             Some(byte) if !is_quoted && byte != b'\r' && (byte == b'"') != (previous == b'"') => {
@@ -86,7 +95,9 @@ fn row(bytes: &mut impl Iterator<Item = io::Result<u8>>, line: &mut u64) -> Resu
             _ => {
                 // The second of two quotation marks continues the quoted cell.
                 is_quoted |= byte == Some(b'"');
-                cell.extend(byte.filter(|_| cell.len() < CELL_BYTES_MAX));
+                if cell.len() < CELL_BYTES_MAX {
+                    cell.extend(byte);
+                }
             }
         }
         previous = byte.unwrap_or_default();
@@ -101,37 +112,38 @@ impl Columns {
         let own = |name| find(&format!("{prefix}{name}"));
         let topic = find("_topic").or(find("topic"));
         let timestamp = find("_timestamp").or(own("timestamp"));
+
         // `select *` can also have a field `topic`. The timestamps still reject the rows of another topic.
-        let topic = topic.filter(|_| !(has_topic && prefix == "_" && timestamp.is_some()));
+        let topic = if has_topic && prefix == "_" && timestamp.is_some() { None } else { topic };
         Some(Columns { count: cells.len(), topic, partition: own("partition")?, offset: own("offset")?, timestamp })
     }
 
     fn plain(count: usize) -> Option<Columns> {
-        let topic = (count == 3).then_some(0);
-        matches!(count, 2 | 3).then(|| Columns {
-            count,
-            topic,
-            partition: count - 2,
-            offset: count - 1,
-            timestamp: None,
-        })
+        match count {
+            2 => Some(Columns { count, topic: None, partition: 0, offset: 1, timestamp: None }),
+            3 => Some(Columns { count, topic: Some(0), partition: 1, offset: 2, timestamp: None }),
+            _ => None,
+        }
     }
 
     fn add(self, cells: &[String], flag: Option<&str>, offsets: &mut Offsets) -> Result<(), &'static str> {
         if cells.len() != self.count {
             return Err("the row has another number of cells than the header");
         }
+
         let partition = cells[self.partition].parse().ok().filter(|it| *it >= 0);
         let partition =
             partition.ok_or("the partition is not a number from 0 on. A header needs _partition and _offset")?;
         let offset =
             cells[self.offset].parse().ok().filter(|it| *it >= 0).ok_or("the offset is not a number from 0 on")?;
         let timestamp = self.timestamp.map(|at| timestamp(&cells[at])).transpose()?;
+
         let topic = self.topic.map(|at| cells[at].as_str()).or(flag).filter(|topic| !topic.is_empty());
         let topic = topic.ok_or("the row names no topic. Add --topic")?;
         if flag.is_some_and(|flag| flag != topic) {
             return Err("the row names another topic than --topic");
         }
+
         offsets.entry(topic.to_owned()).or_default().entry(partition).or_default().insert((offset, timestamp));
         Ok(())
     }

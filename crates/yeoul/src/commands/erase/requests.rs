@@ -56,6 +56,7 @@ impl Client {
                 "This node cannot erase records: it is Apache Kafka, an older Yeoul, or no broker. All nodes must run Yeoul",
             ));
         }
+
         // With the addresses of all brokers, the command survives the loss of this one.
         let ids = cluster.metadata(Some(&[]), false).await?.brokers.into_iter().map(|it| Some(it.node_id));
         let registry = registry.client(&settings, &cluster)?;
@@ -78,11 +79,13 @@ impl Client {
                 }
                 Err(failure) => failure,
             };
+
             let is_deleted =
                 matches!(failure.code(), Some(ErrorCode::InconsistentTopicId | ErrorCode::UnknownTopicOrPartition));
             if is_deleted || !failure.is_retriable() || Instant::now() >= deadline {
                 return Err(failure);
             }
+
             self.routes.rotate_left(1);
             sleep(POLL).await;
         }
@@ -113,6 +116,7 @@ impl Client {
         let planned_erasures = i32::try_from(requests.len()).unwrap_or(i32::MAX);
         let entries: usize = requests.iter().map(|request| request.entries.len()).sum();
         let planned_entries = i32::try_from(entries).unwrap_or(i32::MAX);
+
         for request in requests.iter().cloned() {
             let request = EraseRecordsRequest { validate_only: true, planned_erasures, planned_entries, ..request };
             raises_feature |= self.erase(&request).await?.raised_feature;
@@ -130,11 +134,14 @@ impl Client {
         for (index, request) in requests.iter().enumerate() {
             let id = request.erasure_id;
             let topic = request.topic_name.clone();
-            self.erase(request).await.map_err(|failure| {
+            if let Err(failure) = self.erase(request).await {
                 let reason = failure.into_reason();
-let count = requests.len();
-                Failure::Failed(format!("{reason}\nThe controller has confirmed {index} of {count} requests. Remove the cause, and repeat the command for the rest."))
-            })?;
+                let count = requests.len();
+                return Err(Failure::Failed(format!(
+                    "{reason}\nThe controller has confirmed {index} of {count} requests. Remove the cause, and repeat the command for the rest."
+                )));
+            }
+
             let records = ErasureEntry::record_count(&request.entries);
             erasures.push(Erasure {
                 id,
@@ -145,6 +152,7 @@ let count = requests.len();
                 is_earlier: false,
             });
         }
+
         // Brokers apply the metadata log in order, so the last erasure stands for all.
         if let Some(last) = requests.last() {
             self.wait_for_brokers(last.erasure_id, |_| true).await;
@@ -155,17 +163,18 @@ let count = requests.len();
     /// Waits a short time until each broker knows a change of an erasure.
     async fn wait_for_brokers(&mut self, erasure_id: Uuid, has_change: fn(&DescribedErasure) -> bool) {
         let request = DescribeErasuresRequest { erasure_id, ..Default::default() };
-        for id in self.cluster.metadata(Some(&[]), false).await.unwrap_or_default().brokers.iter().map(|it| it.node_id)
-        {
+        let brokers = self.cluster.metadata(Some(&[]), false).await.unwrap_or_default().brokers;
+        for id in brokers.iter().map(|broker| broker.node_id) {
             let deadline = Instant::now() + PATIENCE;
             loop {
                 match self.send(Some(id), &request).await {
                     Some(response) if response.erasures.iter().any(has_change) => break,
                     Some(_) if Instant::now() < deadline => sleep(SHORT_POLL).await,
                     _ => {
-                        break say(format_args!(
+                        say(format_args!(
                             "Broker {id} is late or unreachable. It applies the request when it catches up."
                         ));
+                        break;
                     }
                 }
             }
@@ -180,12 +189,16 @@ let count = requests.len();
             location: forgotten_location.unwrap_or_default(),
             ..Default::default()
         };
+
         let answer = self.call(&request, |it| (it.error_code, it.error_message.clone())).await;
         answer.map_err(|error| Failure::Failed(with_flags(&format!("Cannot skip the table: {error}"), &self.flags)))?;
-        self.wait_for_brokers(id, |it| {
-            it.places.iter().all(|it| (it.node_id, it.state) != (ErasurePlace::TABLE, ErasurePlace::PENDING))
-        })
-        .await;
+        let is_skipped = |erasure: &DescribedErasure| {
+            erasure
+                .places
+                .iter()
+                .all(|place| (place.node_id, place.state) != (ErasurePlace::TABLE, ErasurePlace::PENDING))
+        };
+        self.wait_for_brokers(id, is_skipped).await;
         Ok(())
     }
 
@@ -208,7 +221,11 @@ let count = requests.len();
     }
 
     pub async fn receipt(&mut self, id: Uuid) -> Result<Receipt, Failure> {
-        self.receipts(id, true).await?.pop().filter(|_| !id.is_zero()).ok_or_else(|| self.unknown(id))
+        match self.receipts(id, true).await?.pop() {
+            // The id zero has selected all erasures.
+            Some(receipt) if !id.is_zero() => Ok(receipt),
+            _ => Err(self.unknown(id)),
+        }
     }
 
     /// Prints each change until the erasure is complete. An outage of any length does not end the wait.

@@ -30,7 +30,7 @@ const FETCH_VERSION: i16 = 12;
 
 /// The result of a search.
 #[derive(Default)]
-pub struct Found {
+pub struct SearchResult {
     /// A topic precedes its copies.
     pub selections: Vec<Selection>,
     /// The earlier erasures that can have wanted records.
@@ -50,7 +50,7 @@ pub struct Unsearched {
 /// The leader epoch of each partition.
 type Epochs = BTreeMap<i32, i32>;
 
-impl Found {
+impl SearchResult {
     /// With `--all-topics`, the failure of one topic does not end the search.
     fn tolerate<T>(&mut self, args: &EraseArgs, topic: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
@@ -71,6 +71,7 @@ impl Found {
         let has_key = |it: &Selection| it.named().next().is_some();
         let copies =
             BTreeSet::from_iter(self.selections.iter().filter(|it| has_key(it)).flat_map(|it| it.copy_topics.clone()));
+
         let mut omitted = Vec::new();
         for selection in &mut self.selections {
             selection.covered_topics =
@@ -82,9 +83,10 @@ impl Found {
             }
         }
         self.notices.extend(text::searched(&self.selections, omitted));
+
         // Without any record, the command can be a repetition. It must then name the pending erasures of all topics.
         if self.selections.iter().any(has_key) {
-            self.selections.retain(Found::matters);
+            self.selections.retain(SearchResult::matters);
         }
     }
 
@@ -99,20 +101,22 @@ pub fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
         let failed = |reason| Failure::Failed(format!("--offsets {}: {reason}.", path.display()));
         return read(path, args.topic.as_deref()).map_err(failed);
     }
+
     let single = args.partition.zip(args.offset).map(|(partition, offset)| (partition, [(offset, None)].into()));
     Ok([(args.topic.clone().unwrap_or_default(), single.into_iter().collect())].into())
 }
 
 fn read(path: &Path, topic: Option<&str>) -> Result<Offsets, String> {
-    match path == Path::new("-") {
-        true => offsets_file::parse(io::stdin().lock(), topic),
-        false => offsets_file::parse(BufReader::new(File::open(path).map_err(|error| error.to_string())?), topic),
+    if path == Path::new("-") {
+        return offsets_file::parse(io::stdin().lock(), topic);
     }
+    let file = File::open(path).map_err(|error| error.to_string())?;
+    offsets_file::parse(BufReader::new(file), topic)
 }
 
 /// Searches the topics of the flags.
-pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> Result<Found, Failure> {
-    let mut found = Found::default();
+pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> Result<SearchResult, Failure> {
+    let mut found = SearchResult::default();
     let mut topics = if args.all_topics { all_topics(client).await? } else { offsets };
     let mut opened = Vec::new();
     for topic in topics.keys() {
@@ -121,6 +125,8 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
     if args.all_topics && !sees_all_topics(client, opened.first().map(|(selection, _)| selection)).await? {
         found.unsearched.push(Unsearched { topic: None, reason: text::HIDDEN_TOPICS.to_owned() });
     }
+
+    // A topic is read before its copies, so that their keys can follow its key.
     opened.sort_by_key(|(selection, _)| Reverse(selection.copy_topics.len()));
     let mut sources: Vec<(Vec<String>, Key)> = Vec::new();
     let mut work = Work::new("reading");
@@ -132,7 +138,7 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
                 key.follow(source);
             }
             let Some(()) = found.tolerate(args, &topic, reader.read_key(&mut key).await)? else { continue };
-            for given in args.key.iter() {
+            if let Some(given) = &args.key {
                 text::name_binary_keys(&mut reader.selection, given);
             }
             found.notices.extend(key.warnings());
@@ -148,20 +154,25 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         }
         found.selections.push(reader.selection);
     }
+
     if args.all_topics {
         found.narrow();
     }
     for selection in &mut found.selections {
         found.earlier.extend(subtract_earlier(client, selection, args.is_by_key()).await?);
     }
-    found.selections.retain(|it| !args.all_topics || Found::matters(it));
+    if args.all_topics {
+        found.selections.retain(SearchResult::matters);
+    }
     if args.is_by_key() {
         found.unsearched.extend(kept_copies(client, args, &found.selections).await);
     }
-    match found.selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
-        true => Err(Failure::failed(Refusal::TooMany)),
-        false => Ok(found),
+
+    let records: usize = found.selections.iter().map(|selection| selection.records.len()).sum();
+    if records > RECORDS_MAX {
+        return Err(Failure::failed(Refusal::TooMany));
     }
+    Ok(found)
 }
 
 /// Returns the copies of deleted topics for which no new erasure will wait. No search reads them.
@@ -170,6 +181,7 @@ async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Select
     if args.topic.as_deref().is_some_and(gets_erasure) {
         return Vec::new();
     }
+
     let topic_name = args.topic.clone().unwrap_or_default();
     let request = RestoreTierRequest { topic_name, lists_kept: true, validate_only: true, ..Default::default() };
     let listed = match client.call(&request, |it| (it.error_code, it.error_message.clone())).await {
@@ -178,6 +190,7 @@ async fn kept_copies(client: &mut Client, args: &EraseArgs, selections: &[Select
         Err(error) if args.all_topics && error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Vec::new(),
         Err(error) => return vec![Unsearched { topic: None, reason: format!("Cannot list the kept copies: {error}") }],
     };
+
     let mut names = BTreeSet::from_iter(listed.into_iter().filter_map(|it| Some(it.kept?.name)));
     names.retain(|name| !gets_erasure(name));
     names
@@ -229,6 +242,7 @@ impl Reader<'_> {
                 self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
                     .await?;
             }
+
             key.end_scan(&self.selection).await;
             if key.state() == before {
                 return Ok(());
@@ -244,6 +258,7 @@ impl Reader<'_> {
                 "Topic `{topic}` has no partition {partition}. It has {count}, from 0 on."
             )));
         }
+
         let left = Cell::new(0);
         let describe = || format!("reading {topic}, partition {partition} of {count}, {} offsets left", left.get());
         let scanned = scan(self.cluster, &mut self.selection, partition, wanted, key, &left);
@@ -265,15 +280,18 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
         let hint =
             for_missing(name, all.iter().filter_map(|it| it.name.as_deref()), &format!("topics{}", client.flags));
         let name = name.escape_debug();
-        return Err(Failure::Failed(match topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
-            true => format!("Topic `{name}` needs the permissions Read and Delete: you are not authorized. {hint}"),
-            false => format!(
+        let reason = if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+            format!("Topic `{name}` needs the permissions Read and Delete: you are not authorized. {hint}")
+        } else {
+            format!(
                 "Topic `{name}` does not exist. {hint}\nThe table of a deleted topic stays until `yeoul lake drop` deletes it.\n\
                  The store can keep its copy too: see `yeoul storage deleted{}`.",
                 client.flags
-            ),
-        }));
+            )
+        };
+        return Err(Failure::Failed(reason));
     }
+
     // DescribeConfigs would need a further permission. This request also reports a refusal before a long scan.
     let settings = client.erase(&probe(name, topic.topic_id)).await?;
     let epochs = topic.partitions.iter().map(|it| (it.partition_index, it.leader_epoch)).collect();
@@ -281,8 +299,10 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
         Selection::new(name, topic.topic_id, settings.is_compacted, settings.has_table, columns::unwrapped_key);
     selection.is_backed_up = settings.is_backed_up;
     selection.copy_topics = settings.copy_topics;
-    let doubtful = topic.partitions.iter().filter(|it| is_by_key && it.isr_nodes.len() < it.replica_nodes.len());
-    selection.under_replicated.extend(doubtful.map(|it| it.partition_index));
+    if is_by_key {
+        let doubtful = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len());
+        selection.under_replicated.extend(doubtful.map(|it| it.partition_index));
+    }
     Ok((selection, epochs))
 }
 
@@ -298,6 +318,7 @@ async fn scan(
     let end = offset(cluster, &selection.topic, partition, OffsetSpec::Latest).await?;
     selection.take_lost_rows(partition, end, &mut wanted);
     let mut scan = Scan::new(partition, start..end, wanted)?;
+
     let mut advanced = Instant::now();
     while let Some(request) = scan.request(selection) {
         left.set(scan.offsets_left());
@@ -345,6 +366,7 @@ async fn subtract_earlier(
 ) -> Result<Vec<Erasure>, Failure> {
     let is_absent = |kind| matches!(kind, Kind::NotInLog | Kind::Replaced | Kind::Unseen);
     let has_absent = !selection.missing.is_empty() || selection.records.iter().any(|it| is_absent(it.kind));
+
     let mut earlier = Vec::new();
     let topic_id = selection.topic_id;
     for erasure in client.describe(Uuid::ZERO, has_absent).await?.iter().filter(|it| it.request.topic_id == topic_id) {

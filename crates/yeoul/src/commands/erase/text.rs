@@ -58,8 +58,9 @@ fn row<'a>(topic: &'a str, record: &'a Selected, with_contents: bool) -> Row<'a>
         Kind::Open => "open transaction",
         Kind::NotInLog | Kind::Replaced | Kind::Unseen => "not in the log",
     };
+
     let ErasureEntry { partition, offset, timestamp, .. } = record.entry;
-    let excerpt = record.excerpt.as_ref().filter(|_| with_contents);
+    let excerpt = if with_contents { record.excerpt.as_ref() } else { None };
     let (key, value) = excerpt.map(|it| (it.key.as_deref(), it.value.as_deref())).unwrap_or_default();
     Row { topic, partition, offset, timestamp, kind, key, value }
 }
@@ -73,10 +74,13 @@ pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
         let offset = row.offset.to_string();
         vec![row.topic.to_owned(), partition, offset, time, row.kind.to_owned(), key, value]
     };
-    let contents = rows.iter().any(|row| row.key.or(row.value).is_some()).then_some(["KEY", "VALUE"]);
-    let titles =
-        ["TOPIC", "PARTITION", "OFFSET", "TIMESTAMP", "KIND"].into_iter().chain(contents.into_iter().flatten());
+
+    let mut titles = vec!["TOPIC", "PARTITION", "OFFSET", "TIMESTAMP", "KIND"];
+    if rows.iter().any(|row| row.key.or(row.value).is_some()) {
+        titles.extend(["KEY", "VALUE"]);
+    }
     let table = aligned(titles, rows.iter().map(cells));
+
     let summary = match records {
         0 => "Selected 0 records: no record in the log matches. If you expected one, check for a typo.".to_owned(),
         1..=ROWS_MAX => format!("{table}\nSelected {}.", counted(records, "record")),
@@ -132,6 +136,8 @@ pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
     let of_kind = |kind| {
         selection.records.iter().filter(move |it| it.kind == kind).map(|it| (it.entry.partition, it.entry.offset))
     };
+    let has_unseen = of_kind(Kind::Unseen).next().is_some();
+
     let notices = [
         names(selection.missing.iter().copied().map(place)).map(|offsets| {
             format!(
@@ -151,10 +157,10 @@ pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
         selection.named().any(|it| it.kind != Kind::Replaced && !it.entry.key_hash.is_zero()).then(|| {
             format!("Topic `{topic}` is compacted, so the older values of these keys are erased too. Newer values stay. No tombstone is written.")
         }),
-        of_kind(Kind::Unseen).next().map(|_| {
+        has_unseen.then(|| {
             format!("The erasure also covers the key in offsets that the leaders of `{topic}` have removed. Old segments, followers and the table can still have them.")
         }),
-        of_kind(Kind::Unseen).next().filter(|_| selection.named().next().is_none()).map(|_| {
+        (has_unseen && selection.named().next().is_none()).then(|| {
             format!("{WARNING}no record in the log of `{topic}` has this key, so the command cannot check its spelling.")
         }),
         names(readers.behind_tombstones(selection)).map(|groups| {
@@ -181,11 +187,12 @@ fn names(all: impl IntoIterator<Item = String>) -> Option<String> {
 
 pub fn erasure(Erasure { id, topic, state, records, is_earlier, .. }: &Erasure, flags: &str) -> String {
     let records = if *records == 0 { "a key in the removed offsets".to_owned() } else { counted(*records, "record") };
-    let line = match is_earlier {
-        true => format!(
+    let line = if *is_earlier {
+        format!(
             "The earlier erasure {id} is {state}, for {records} of `{topic}`. It can concern other records than yours."
-        ),
-        false => format!("Erasure {id} is accepted, for {records} of `{topic}`."),
+        )
+    } else {
+        format!("Erasure {id} is accepted, for {records} of `{topic}`.")
     };
     format!("{line} Its receipt:\n  yeoul erase{flags} --status {id}")
 }
@@ -199,6 +206,7 @@ pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
         let sentences = obstacle.split_inclusive(". ").take_while(|it| is_overdue || !it.contains("yeoul lake drop"));
         format!("\n  {name}: {}", String::from_iter(sentences).trim_end())
     };
+
     let copies = names(receipt.dead_letter_topics.clone()).map(|topics| format!(" Copies can remain in {topics}."));
     let open: Vec<String> = receipt.places.iter().filter(|place| place.state != State::Erased).map(line).collect();
     let done = receipt.places.len() - open.len();
@@ -224,6 +232,7 @@ pub fn list(receipts: &[Receipt]) -> String {
         let user = printable(&it.principal);
         vec![it.id.clone(), it.topic.clone(), state, places, records, time, user, reason]
     };
+
     let table = aligned(
         ["ID", "TOPIC", "STATE", "PLACES", "RECORDS", "REQUESTED", "USER", "REASON"],
         receipts.iter().map(cells),
@@ -231,6 +240,7 @@ pub fn list(receipts: &[Receipt]) -> String {
     if receipts.is_empty() {
         return "There are no erasures that you may see.".to_owned();
     }
+
     let copies = receipts.iter().filter_map(|it| {
         Some(format!("\nErasure {} does not cover the copies in {}.", it.id, names(it.dead_letter_topics.clone())?))
     });

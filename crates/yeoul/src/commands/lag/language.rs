@@ -32,6 +32,7 @@ impl Language {
         if self == Language::English {
             return text.to_owned();
         }
+
         let own =
             KOREAN.iter().chain(korean::TEXTS).find(|(english, _)| *english == text).map(|(_, translated)| *translated);
         console::in_korean(text, phrases).unwrap_or_else(|| own.unwrap_or(text).to_owned())

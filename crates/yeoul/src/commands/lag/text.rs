@@ -15,6 +15,7 @@ pub fn list(report: &LagReport, connection: &[String], language: Language) -> St
         return "There are no groups that you may describe. A group appears when a consumer with a group.id starts.\n"
             .to_owned();
     };
+
     let row = |group: &GroupLag| {
         let say = |text: &str| language.say(text, &group.phrases);
         let cause = group.cause.as_deref().or(group.is_measuring.then_some("measuring"));
@@ -26,6 +27,7 @@ pub fn list(report: &LagReport, connection: &[String], language: Language) -> St
         ]
         .concat()
     };
+
     let mut text =
         aligned(["GROUP", "MEMBERS", "LAG", "LAG-TIME", "TREND", "CAUSE", "REMEDY"], report.groups.iter().map(row));
     if report.omitted > 0 {
@@ -55,6 +57,7 @@ pub fn group(group: &GroupLag, language: Language) -> String {
         group.members
     );
     text.extend(group.evidence.iter().map(|sentence| say(sentence) + "\n"));
+
     if !group.partitions.is_empty() {
         let titles = ["TOPIC", "PARTITION", "OFFSET", "LAG", "LAG-TIME", "READ/S", "WRITTEN/S", "MEMBER"];
         text += &format!("\n{}", aligned(titles, group.partitions.iter().take(PARTITIONS_MAX).map(partition)));
@@ -62,6 +65,7 @@ pub fn group(group: &GroupLag, language: Language) -> String {
     if group.partitions.len() > PARTITIONS_MAX {
         text += "… and more partitions with less lag\n";
     }
+
     if !group.steps.is_empty() {
         text += &remedy("What to do", &group.steps, say);
     }
@@ -109,11 +113,15 @@ fn trend(trend: Trend) -> &'static str {
 /// Returns the broker's JSON as a line. JSON permits some control characters in strings, but a terminal would obey
 /// them.
 pub fn json_line(json: &[u8]) -> String {
-    let escaped = |character: char| match is_hidden(character) {
-        true => format!("\\u{:04x}", u32::from(character)),
-        false => character.to_string(),
-    };
-    String::from_utf8_lossy(json).chars().map(escaped).chain(["\n".to_owned()]).collect()
+    let mut line = String::new();
+    for character in String::from_utf8_lossy(json).chars() {
+        if is_hidden(character) {
+            line += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            line.push(character);
+        }
+    }
+    line + "\n"
 }
 
 #[cfg(test)]

@@ -27,8 +27,12 @@ fn has_witness(nodes: &[NodeStatus]) -> bool {
 
 /// Returns a line for each change of the metadata. Partitions with the same change share a line.
 pub fn of_metadata(old: &ClusterView, new: &ClusterView) -> Vec<String> {
-    let elected = new.active_controller.filter(|_| new.controller_epoch > old.controller_epoch);
-    let mut lines = Vec::from_iter(elected.map(|id| format!("node {id} is the active controller")));
+    let mut lines = Vec::new();
+    if let Some(id) = new.active_controller
+        && new.controller_epoch > old.controller_epoch
+    {
+        lines.push(format!("node {id} is the active controller"));
+    }
     lines.extend(
         old.brokers.difference(&new.brokers).map(|id| format!("node {id} is fenced: clients no longer use it")),
     );
@@ -87,6 +91,7 @@ fn of_partitions<'a>(old: &'a ClusterView, new: &'a ClusterView) -> BTreeMap<Par
     for partition in old.partitions.keys().filter(|partition| !new.partitions.contains_key(partition)) {
         changes.entry(PartitionChange::Deleted).or_default().push(partition);
     }
+
     changes.insert(PartitionChange::WitnessStores, new.at_witness.difference(&old.at_witness).collect());
     changes.insert(PartitionChange::WitnessDiscarded, old.at_witness.difference(&new.at_witness).collect());
     changes.retain(|_, partitions| !partitions.is_empty());

@@ -81,6 +81,7 @@ impl Root {
     fn open(&self, args: &StartArgs) -> Result<BTreeMap<i32, BrokerConfig>, Failure> {
         let configs = self.ids().map(|id| Ok((id, self.config(id, &args.overrides)?)));
         let configs = configs.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+
         let port = self.first_port(&args.overrides)?;
         let count = configs.values().filter(|config| !config.node.roles.witness).count();
         let path = self.path.display();
@@ -89,6 +90,7 @@ impl Root {
                 "{path} contains a cluster with --nodes {count} --port {port}. For a new cluster, delete this directory or use --data"
             )));
         }
+
         check_ports(configs.values(), &format!("change the port in {path}/node-*/{PROPERTIES}"))?;
         Ok(configs)
     }
@@ -98,11 +100,13 @@ impl Root {
         if fs::read_dir(&self.path)?.next().is_some() {
             return Err(self.unusable(&io::Error::other("it is not empty and contains no cluster")));
         }
+
         let ids = 1..=args.nodes.unwrap_or(CONTROLLERS).max(CONTROLLERS);
         let files: Vec<String> =
             ids.map(|id| properties(id, args.port.unwrap_or(DEFAULT_PORT), args.nodes == Some(2))).collect();
         let configs = files.iter().map(|file| parse(file, &args.overrides)).collect::<Result<Vec<_>, _>>()?;
         check_ports(&configs, "choose other ports with --port")?;
+
         self.write(&files).map_err(|error| self.unusable(&error))?;
         Ok((1..).zip(configs).collect())
     }
@@ -112,6 +116,7 @@ impl Root {
         let unused = (CONTROLLERS + 1..=NODES_MAX).find(|id| !self.node((*id).into()).exists());
         let id =
             unused.ok_or_else(|| Failure::failed(format_args!("a local cluster has at most {NODES_MAX} nodes")))?;
+
         let has_witness = self.config(CONTROLLERS.into(), overrides)?.node.roles.witness;
         let file = properties(id, self.first_port(overrides)?, has_witness);
         let config = parse(&file, overrides)?;
@@ -137,6 +142,7 @@ impl Root {
         for (id, file) in (1..).zip(files) {
             self.write_node(id, file)?;
         }
+
         let mut bytes = [0; 16];
         Host::real().random.fill(&mut bytes);
         fs::write(self.path.join(CLUSTER_ID), format!("{}\n", Uuid::from_random(bytes)))
@@ -182,6 +188,7 @@ fn check_ports<'a>(configs: impl IntoIterator<Item = &'a BrokerConfig>, alternat
     let networks = configs.into_iter().map(|config| &config.network);
     let listeners = networks.flat_map(|network| network.listeners.iter().chain(&network.controller_listeners));
     let Some(port) = listeners.map(|listener| listener.port).find(|port| is_in_use(*port)) else { return Ok(()) };
+
     Err(Failure::Failed(match running_brokers().into_iter().find(|broker| broker.uses_port(port)) {
         Some(broker) => format!(
             "Yeoul already runs on port {port}, as process {}. Stop it with `{} stop --port {port}`, or {alternative}",
@@ -203,12 +210,15 @@ fn properties(id: u16, first_port: u16, has_witness: bool) -> String {
     let port = port_of(id);
     let console_port = first_port + 2 * NODES_MAX + id;
     let voters = voters.join(",");
+
     let voter_roles = if has_witness && id == CONTROLLERS { "witness" } else { "broker,controller" };
     let (replicas, spare) = if has_witness { (2, "the witness") } else { (3, "the third replica") };
-    let (roles, controller_listener) = match id <= CONTROLLERS {
-        true => (voter_roles, format!(",CONTROLLER://127.0.0.1:{}", port + 1)),
-        false => ("broker", String::new()),
+    let (roles, controller_listener) = if id <= CONTROLLERS {
+        (voter_roles, format!(",CONTROLLER://127.0.0.1:{}", port + 1))
+    } else {
+        ("broker", String::new())
     };
+
     format!(
         "# To apply a change of this file, run `yeoul local-cluster restart {id}`.\n\
          node.id={id}\n\

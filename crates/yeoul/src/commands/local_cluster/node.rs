@@ -64,7 +64,8 @@ impl NodeStatus {
         let address = config.network.listeners.first().map(local_address).ok_or_else(not_broker)?;
         let controller_address = config.network.controller_listeners.first().map(local_address);
         let http = configured_address(config).filter(|(host, port)| config::is_loopback(host) && *port != 0);
-        let console = http.filter(|_| config.monitoring.has_console).map(|(host, port)| url(config, host, port));
+        let console =
+            if config.monitoring.has_console { http.map(|(host, port)| url(config, host, port)) } else { None };
         let is_witness = config.node.roles.witness;
         Ok(NodeStatus { id, is_witness, address, controller_address, console, process: None, state: State::Stopped })
     }
@@ -128,14 +129,19 @@ impl<'a> Node<'a> {
                 ))),
             };
         };
-        Ok(match operation {
-            Operation::Start => Ok(()),
-            Operation::Kill => child.kill(),
-            Operation::Pause => host::pause(process),
-            Operation::Resume => host::resume(process),
-            // A paused process cannot handle SIGTERM.
-            Operation::Stop => host::terminate(process).and_then(|()| host::resume(process)),
-        }?)
+
+        match operation {
+            Operation::Start => {}
+            Operation::Kill => child.kill()?,
+            Operation::Pause => host::pause(process)?,
+            Operation::Resume => host::resume(process)?,
+            Operation::Stop => {
+                host::terminate(process)?;
+                // A paused process cannot handle SIGTERM.
+                host::resume(process)?;
+            }
+        }
+        Ok(())
     }
 
     fn start(&mut self) -> Result<(), Failure> {
@@ -143,11 +149,13 @@ impl<'a> Node<'a> {
         // The user may have changed the file or deleted the data.
         let config = self.root.config(id, self.overrides)?;
         let status = NodeStatus::stopped(id, &config)?;
+
         let is_formatted = self.root.node(id).join(&config.node.metadata_log_dir).join(meta_properties::NAME).exists();
         let is_replacement = self.has_run && !is_formatted;
         if !is_replacement {
             self.root.format(id, &config)?;
         }
+
         let child = self
             .spawn(is_replacement)
             .map_err(|error| Failure::failed(format_args!("cannot start node {id}: {error}")))?;
@@ -159,10 +167,11 @@ impl<'a> Node<'a> {
 
     fn spawn(&self, is_replacement: bool) -> io::Result<Child> {
         let log = File::options().create(true).append(true).open(self.root.log(self.status.id))?;
+        let replacement_flags: &[&str] = if is_replacement { &["--replace", "--accept-data-loss"] } else { &[] };
         Command::new(host::own_program()?)
             .args(["server", PROPERTIES, "--parent", &std::process::id().to_string()])
             .args(self.overrides.iter().flat_map(|pair| ["--override", pair]))
-            .args(["--replace", "--accept-data-loss"].iter().filter(|_| is_replacement))
+            .args(replacement_flags)
             .current_dir(self.root.node(self.status.id))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -23,6 +23,7 @@ pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
     let mut signals = StopSignals::listen()?;
     let configs = root.prepare(args)?;
     let listener = control::listen(root)?;
+
     let nodes = configs.iter().map(|(id, config)| Node::new(root, &args.overrides, *id, config));
     let nodes = nodes.collect::<Result<_, _>>()?;
     let mut supervisor = Supervisor { root, overrides: &args.overrides, nodes, statuses: watch::Sender::default() };
@@ -30,20 +31,22 @@ pub async fn run(root: &Root, args: &StartArgs) -> Result<(), Failure> {
         node.apply(Operation::Start)?;
     }
     supervisor.refresh();
+
     let statuses = supervisor.statuses.subscribe();
     let result = tokio::select! {
         never = supervisor.serve(listener) => match never {},
         Err(failure) = report(root, statuses) => Err(failure),
         _ = signals.next() => Ok(()),
     };
+
     print_event("stopping the cluster. Press Ctrl-C to kill the nodes instead");
     let stopped = tokio::select! {
         stopped = supervisor.stop() => stopped,
         _ = signals.next() => Err(Failure::failed("killed the nodes. They recover their data at the next start")),
     };
-    result
-        .and(stopped)
-        .map(|()| print_event(&format!("the cluster has stopped. Its data stays in {}", root.path.display())))
+    result.and(stopped)?;
+    print_event(&format!("the cluster has stopped. Its data stays in {}", root.path.display()));
+    Ok(())
 }
 
 struct Supervisor<'a> {
@@ -79,6 +82,7 @@ impl<'a> Supervisor<'a> {
                 print_event(&format!("node {id} is removed"));
             }
         }
+
         self.refresh();
         Ok(Status { supervisor: std::process::id().cast_signed(), nodes: self.statuses.borrow().clone() })
     }
@@ -93,6 +97,7 @@ impl<'a> Supervisor<'a> {
         for node in &mut self.nodes {
             node.refresh();
         }
+
         let old = self.statuses.send_replace(self.nodes.iter().map(|node| node.status.clone()).collect());
         for line in changes::of_nodes(&old, &self.statuses.borrow()).iter() {
             print_event(line);
@@ -104,6 +109,7 @@ impl<'a> Supervisor<'a> {
         for node in self.nodes.iter_mut().filter(|node| node.status.state == State::Paused) {
             node.apply(Operation::Resume)?;
         }
+
         let alive = self.nodes.iter_mut().filter(|node| node.status.process.is_some());
         let (brokers, controllers) = alive.partition(|node| node.status.controller_address.is_none());
         stop_together(brokers).await.and(stop_together(controllers).await)
@@ -114,6 +120,7 @@ async fn stop_together(mut nodes: Vec<&mut Node<'_>>) -> Result<(), Failure> {
     for node in nodes.iter_mut() {
         node.apply(Operation::Stop)?;
     }
+
     let ended = async {
         while nodes.iter().any(|node| node.status.process.is_some()) {
             sleep(POLL_INTERVAL).await;
@@ -124,8 +131,11 @@ async fn stop_together(mut nodes: Vec<&mut Node<'_>>) -> Result<(), Failure> {
     };
     let late = format!("killed the nodes that did not stop within {} s", WAIT_MAX.as_secs());
     timeout(WAIT_MAX, ended).await.map_err(|_| Failure::Failed(late))?;
-    let unclean = nodes.iter().find(|node| node.status.state != State::Stopped);
-    unclean.map_or(Ok(()), |node| Err(Failure::failed(&node.status)))
+
+    if let Some(unclean) = nodes.iter().find(|node| node.status.state != State::Stopped) {
+        return Err(Failure::failed(&unclean.status));
+    }
+    Ok(())
 }
 
 /// Prints the greeting when the cluster is ready, and then each change of the metadata.
@@ -134,9 +144,11 @@ async fn report(root: &Root, statuses: watch::Receiver<Vec<NodeStatus>>) -> Resu
     while !is_ready(&current()).await? {
         sleep(POLL_INTERVAL).await;
     }
+
     let mut observer = Observer::default();
     let mut known = ClusterView { controller_epoch: 0, ..observer.observe(&current()).await.unwrap_or_default() };
     print(&greeting(root, &current()));
+
     loop {
         if let Some(view) = observer.observe(&current()).await {
             for line in changes::of_metadata(&known, &view).iter() {
@@ -177,6 +189,7 @@ fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
         None => ("nodes", String::new()),
     };
     let [kill, status, restart] = ["kill 2", "status", "restart 2"].map(|action| root.command(action));
+
     format!(
         "\n\
          Yeoul {version} is ready with {count} {kind}: any Kafka client can connect to {addresses}\n\

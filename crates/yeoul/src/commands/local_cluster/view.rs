@@ -51,6 +51,7 @@ impl ClusterView {
                 partitions.insert((topic.name.clone().unwrap_or_default(), partition.partition_index), view);
             }
         }
+
         let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect();
         ClusterView { active_controller, controller_epoch, brokers, partitions, at_witness }
     }
@@ -83,6 +84,7 @@ impl Observer {
         self.sources.retain(|source| nodes.contains(source));
         let new = nodes.iter().filter(|node| node.state == State::Running && !self.sources.contains(node));
         self.sources.extend(new.cloned().collect::<Vec<_>>());
+
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         // The witness reacts to the metadata, so this order prints the cause before the effect.
         self.ask_witness().await;

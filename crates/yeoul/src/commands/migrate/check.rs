@@ -80,14 +80,17 @@ pub async fn run(args: &Check, brokers: &Brokers) -> Result<(), Failure> {
             "add --bootstrap-server with the addresses of the brokers, because controllers do not describe topics";
         return Err(Failure::Usage(reason.to_owned()));
     }
+
     let files = args.config.iter().map(|path| read_file(path)).collect::<Result<_, _>>()?;
     let options = args.controller_config.as_deref().map(|file| client_options(Some(file))).transpose()?;
     let controllers = ControllerAccess { addresses: args.bootstrap_controller.clone(), options };
+
     let cluster =
         connect(brokers, client_options(brokers.command_config.as_deref())?).await.map_err(connection_failure)?;
     let facts = waiting("checking the cluster", survey::take(cluster, &controllers, args.to)).await?;
     let connection_flags = brokers.words().iter().map(|word| config::shell_word(word)).collect::<Vec<_>>().join(" ");
     let facts = Facts { files, connection_flags, ..facts };
+
     let findings = judge(&facts, args.to);
     let printed = match args.form.output {
         Output::Text => writeln!(io::stdout(), "{}", report::text(&facts, &findings, args.to)),
@@ -104,6 +107,7 @@ fn judge(facts: &Facts, target: Program) -> Findings {
     for file in facts.files.iter() {
         node_settings::compare_with_node(facts, file, &mut findings);
     }
+
     match target {
         Program::Yeoul => {
             features::judge(facts, &mut findings);
@@ -128,6 +132,7 @@ fn read_file(path: &Path) -> Result<NodeFile, Failure> {
         let advice = "--config needs the server.properties of a node. For client settings, use --command-config";
         return Err(Failure::Usage(format!("{} contains client settings, but {advice}", path.display())));
     }
+
     let (properties, reference_error) = match resolve_references(&written) {
         Ok(resolved) => (resolved, None),
         Err(error) => (written, Some(error)),

@@ -66,6 +66,7 @@ pub async fn run(args: &Wait, brokers: &Brokers) -> Result<(), Failure> {
 pub async fn until_healthy(brokers: &Brokers, begin: Instant, timeout: Duration) -> Result<String, Failure> {
     let mut cluster = reach(brokers, begin, timeout).await?;
     let survey = wait(&mut cluster, begin, timeout).await?;
+
     let partitions: usize = survey.topics.iter().map(|topic| topic.partitions.len()).sum();
     let brokers = survey.brokers.len();
     let voters = survey.quorum.current_voters.len();
@@ -105,6 +106,7 @@ async fn wait(cluster: &mut Cluster, begin: Instant, timeout: Duration) -> Resul
             Err(error) if error.is_retriable() => Some(error.to_string()),
             Err(error) => return Err(error.into()),
         };
+
         if let Some(obstacles) = obstacles {
             if begin.elapsed() >= timeout {
                 return Err(not_healthy(timeout, &obstacles));

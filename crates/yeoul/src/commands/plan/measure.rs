@@ -36,12 +36,14 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
     let cluster = &mut args.brokers.connect().await?;
     let topics = cluster.topics().await?.into_iter().filter(|topic| !topic.is_internal);
     let topics: BTreeSet<String> = topics.filter_map(|topic| topic.name).collect();
+
     let earlier = groups(cluster, args).await?;
     let sampled = waiting("measuring the traffic", sample(cluster, args.sample_seconds)).await;
     let (mut survey, mut rates) =
         sampled.map_err(|error| failed("the size of the logs", &error, "--write instead of --bootstrap-server"))?;
     survey.partitions.retain(|(topic, _), _| topics.contains(topic));
     rates.retain(|partition, rate| *rate > 0.0 && survey.partitions.contains_key(partition));
+
     let mut workload = layout(&survey, &rates, cluster.options().security.tls().is_some());
     let written = rates.values().sum::<f64>();
     let seconds = args.sample_seconds;
@@ -58,6 +60,7 @@ pub async fn workload(args: &PlanArgs) -> Result<Workload, Failure> {
             "No producer wrote during {seconds} s. Measure longer with --sample-seconds, or give a rate such as --write 10MiB/s."
         )));
     }
+
     args.form.remark(format_args!(
         "Measured for {seconds} s: {}, which store {} without replicas. Producers wrote {}/s.\n\
          The plan counts each active group once. It misses consumers without a group, and idle topics. Flags override the measurements.\n\
@@ -84,6 +87,7 @@ async fn sample(cluster: &mut Cluster, seconds: u16) -> Result<(Survey, Rates), 
             steps.entry(partition.clone()).or_default().push(*rate as f64);
         }
     }
+
     let averages =
         steps.into_iter().map(|(partition, rates)| (partition, rates.iter().sum::<f64>() / rates.len() as f64));
     Ok((survey, averages.collect()))
@@ -149,10 +153,10 @@ async fn kept_bytes(cluster: &mut Cluster, survey: &Survey, rates: &Rates) -> Re
     let mut settings = BTreeMap::new();
     for names in topics.chunks(TOPICS_PER_REQUEST) {
         let configs = cluster.topic_configs(names).await;
-        settings.extend(
-            names.iter().zip(configs.map_err(|error| failed("the settings of the topics", &error, "--retention"))?),
-        );
+        let configs = configs.map_err(|error| failed("the settings of the topics", &error, "--retention"))?;
+        settings.extend(names.iter().zip(configs));
     }
+
     let kept = |(partition, rate): (&TopicPartition, &f64)| {
         let topic = &partition.0;
         let bytes = final_bytes(settings.get(topic).map_or(&[][..], Vec::as_slice), *rate, survey.bytes(partition));

@@ -145,6 +145,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         let items = estimate.missing().join(", ");
         format!("{choice} has no total, because these prices are missing for {region}: {items}.")
     });
+
     let it = &plan.workload;
     let risks = [
         (
@@ -202,6 +203,7 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
         "An own server has 16 cores, 64 GiB, 25 Gbit/s and up to 24 NVMe drives, and writes 2,000 MiB/s. It draws 0.3 kW.",
         "Purchases last 60 months, plus 10 % for spares. The hardware needs 16 hours of work a month.",
     ];
+
     let texts = [
         (
             !it.has_small_batches,

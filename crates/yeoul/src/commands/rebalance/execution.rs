@@ -69,12 +69,14 @@ impl<'a> Execution<'a> {
             sleep(pause).await;
         }
         self.throttles.remove(self.cluster).await?;
+
         for (reason, partitions) in &self.schedule.failures {
             say(format_args!("Cannot move {}: {reason}", some_of(partitions)));
         }
         if !self.schedule.failures.is_empty() {
             return Err(Failure::failed("the plan is incomplete. Repeat the command for a new plan"));
         }
+
         if !self.plan.moves.is_empty() {
             let partitions = counted(self.plan.moves.len(), "partition");
             let time = self.start.elapsed().as_secs_f64();
@@ -87,16 +89,20 @@ impl<'a> Execution<'a> {
         let is_report_due = self.start.elapsed() >= self.next_report;
         let live = retry(async || live_brokers(self.cluster).await).await?;
         self.schedule.admit(&live);
+
         let topics = Vec::from_iter(self.schedule.active().map(|it| it.partition.0.clone()).collect::<BTreeSet<_>>());
         let partitions = retry(async || assignments(self.cluster, Some(&topics)).await).await?;
         let mut observation = Observation { live, partitions, ..Observation::default() };
         if is_report_due {
             self.observe_disks(&mut observation).await;
         }
+
         let requests = self.schedule.advance(&observation, self.start.elapsed());
+        // The throttles come first. Otherwise a new move would start to copy at full speed.
         self.throttles.limit(self.cluster, self.schedule.active(), self.rates, &observation.live).await?;
         self.reassign(requests.reassignments).await?;
         self.elect(&requests.elections).await?;
+
         if is_report_due {
             self.report(&observation);
         }
@@ -107,7 +113,9 @@ impl<'a> Execution<'a> {
     async fn observe_disks(&mut self, observation: &mut Observation) {
         let destinations: BTreeSet<i32> = self.schedule.active().flat_map(Move::added).collect();
         for &id in destinations.intersection(&observation.live) {
-            observation.disks.extend(self.cluster.describe_log_dirs(id).await.map(|it| (id, Disks::of(it))));
+            if let Ok(log_dirs) = self.cluster.describe_log_dirs(id).await {
+                observation.disks.insert(id, Disks::of(log_dirs));
+            }
         }
     }
 
@@ -115,12 +123,14 @@ impl<'a> Execution<'a> {
         if targets.is_empty() {
             return Ok(());
         }
+
         let adds_replicas = self.args.min_replicas.is_some();
         let request = async || match self.cluster.alter_partition_reassignments(&targets, adds_replicas).await {
             // Apache Kafka can protect the replication factor since 4.1.
             Err(ClientError::Encode(_)) => self.cluster.alter_partition_reassignments(&targets, true).await,
             outcome => outcome,
         };
+
         for (partition, result) in retry(request).await? {
             match result {
                 Ok(()) if targets.get(&partition) == Some(&None) => {}
@@ -137,7 +147,9 @@ impl<'a> Execution<'a> {
         }
         let request = async || self.cluster.elect_leaders(ElectionType::Preferred, Some(partitions)).await;
         for (partition, result) in retry(request).await? {
-            result.unwrap_or_else(|error| self.handle_rejection(partition, &error));
+            if let Err(error) = result {
+                self.handle_rejection(partition, &error);
+            }
         }
         Ok(())
     }
@@ -158,6 +170,7 @@ impl<'a> Execution<'a> {
         if left.moves > 0 {
             self.args.remark(&report::progress(Effort::of(self.plan.moves.iter(), self.rates), left, now));
         }
+
         let stuck = self.schedule.stuck(observation, self.rates, now);
         for (reason, partitions) in stuck.iter().filter(|(reason, _)| !self.reasons.contains(*reason)) {
             say(format_args!("Waiting for {}: {reason}.", some_of(partitions)));

@@ -142,19 +142,22 @@ impl Plan {
             (id, BrokerPlan { rack, state, before: Load::default(), after: Load::default() })
         };
         let mut plan = Plan { brokers: survey.brokers().into_iter().map(broker).collect(), ..Plan::default() };
+
         let partitions = plan.planner_partitions(survey);
         let targets = match replicas_min {
             0 => rebalancer::plan(&plan.planner_brokers(survey), &partitions, tolerance),
             _ => rebalancer::grow(&plan.planner_brokers(survey), &partitions, replicas_min, tolerance),
         };
+
         for (((partition, before), load), replicas) in survey.partitions.iter().zip(partitions).zip(targets) {
             let partition = partition.clone();
             let before = before.clone();
             let Partition { bytes, traffic, .. } = load;
-            let mut it = Move { partition, before, replicas, bytes, copied_bytes: 0, traffic };
-            it.update_copied_bytes(&survey.disks);
-            plan.add(it, replicas_min);
+            let mut planned = Move { partition, before, replicas, bytes, copied_bytes: 0, traffic };
+            planned.update_copied_bytes(&survey.disks);
+            plan.add(planned, replicas_min);
         }
+
         plan.warnings = plan.broker_warnings().chain(plan.rack_warning()).collect();
         plan
     }
@@ -199,11 +202,16 @@ impl Plan {
         let candidates = it.replicas.iter().take(1).chain(&it.before.leader).chain(&it.replicas).copied();
         let leader = it.before.leader.and(candidates.filter(can_lead).find(|id| it.replicas.contains(id)));
         for id in it.before.original_replicas() {
-            self.brokers.entry(id).and_modify(|broker| broker.before.add(&it, it.before.leader == Some(id)));
+            if let Some(broker) = self.brokers.get_mut(&id) {
+                broker.before.add(&it, it.before.leader == Some(id));
+            }
         }
         for &id in &it.replicas {
-            self.brokers.entry(id).and_modify(|broker| broker.after.add(&it, leader == Some(id)));
+            if let Some(broker) = self.brokers.get_mut(&id) {
+                broker.after.add(&it, leader == Some(id));
+            }
         }
+
         let is_short = it.replicas.len() < replicas_min;
         if is_short || it.replicas.iter().any(|id| self.brokers[id].state == BrokerState::Draining) {
             let no_broker = "each live broker already has a replica or lacks disk space. Add a broker";
@@ -211,6 +219,7 @@ impl Plan {
             let task = if is_short { "add replicas to" } else { "drain" };
             self.impossible.entry((task, reason)).or_default().push(it.partition.clone());
         }
+
         if it.changes_brokers() || it.replicas != it.before.replicas || it.before.needs_election() {
             self.moves.push(it);
         }

@@ -39,6 +39,7 @@ impl Effort {
                 *received.entry(id).or_default() += bytes / it.added().count() as u64;
             }
         }
+
         let sending = sent.iter().map(|(id, bytes)| *bytes as f64 / rates.sending(*id) as f64);
         let receiving = received.iter().map(|(id, bytes)| *bytes as f64 / rates.receiving(*id) as f64);
         Effort { seconds: sending.chain(receiving).fold(0.0, f64::max), ..effort }
@@ -64,12 +65,14 @@ fn summary(plan: &Plan, rates: &Rates) -> String {
     if plan.moves.is_empty() {
         return "Nothing to move.".to_owned();
     }
+
     let effort = Effort::of(plan.moves.iter(), rates);
     let leaders = plan.moves.iter().filter(|it| it.before.leader != it.replicas.first().copied()).count();
     let leaders = counted(leaders, "leader");
     let Some(rate) = plan.moves.iter().flat_map(Move::added).map(|id| rates.receiving(id)).min() else {
         return format!("The plan changes {leaders}, and copies no records.");
     };
+
     let ongoing = match plan.moves.iter().filter(|it| it.before.reassignment.is_some()).count() {
         0 => String::new(),
         count => format!(" ({count} in progress)"),
@@ -94,6 +97,7 @@ pub fn json(plan: &Plan, rates: &Rates) -> Value {
             "to": it.replicas, "bytes": it.remaining_bytes(), "inProgress": it.before.reassignment.is_some(),
         })
     });
+
     let effort = Effort::of(plan.moves.iter(), rates);
     json!({
         "brokers": Value::from_iter(brokers), "moves": Value::from_iter(moves), "bytes": effort.bytes,

@@ -124,6 +124,7 @@ impl Schedule {
         for id in copying.flat_map(busy_brokers) {
             *busy.entry(id).or_default() += 1;
         }
+
         let is_admitted = |it: &mut Move| {
             let has_capacity = busy_brokers(it).all(|id| busy.get(&id).is_none_or(|n| *n < self.moves_per_broker));
             let starts = it.before.reassignment.is_some() || (has_capacity && is_reachable(it));
@@ -147,11 +148,14 @@ impl Schedule {
             if active.planned.update_copied_bytes(&observation.disks) {
                 self.advanced = now;
             }
+
             let action = active.next_action(observation.partitions.get(&partition), now);
             match action {
-                Action::Cancel => requests.reassignments.extend([(partition.clone(), None)]),
+                Action::Cancel => {
+                    requests.reassignments.insert(partition.clone(), None);
+                }
                 Action::Reassign => {
-                    requests.reassignments.extend([(partition.clone(), Some(active.planned.replicas.clone()))])
+                    requests.reassignments.insert(partition.clone(), Some(active.planned.replicas.clone()));
                 }
                 Action::Wait => {}
                 Action::Elect => requests.elections.push(partition.clone()),
@@ -168,7 +172,9 @@ impl Schedule {
     /// Notes that the controller has accepted a reassignment.
     /// If an operator cancels it, the schedule does not repeat it.
     pub fn accept(&mut self, partition: TopicPartition) {
-        self.active.entry(partition).and_modify(|active| active.is_accepted = true);
+        if let Some(active) = self.active.get_mut(&partition) {
+            active.is_accepted = true;
+        }
     }
 
     /// Ends a move without success.
@@ -189,6 +195,7 @@ impl Schedule {
         let idle = (now >= self.advanced + IDLE_MAX).then_some(idle);
         let active = self.active().map(|it| (it, self.obstacle(it, observation, rates).or_else(|| idle.clone())));
         let waiting = self.waiting.iter().map(|it| (it, fenced_destination(it, observation)));
+
         let mut stuck = BTreeMap::<_, Vec<_>>::new();
         for (it, reason) in active.chain(waiting).filter_map(|(it, reason)| Some((it, reason?))) {
             stuck.entry(reason).or_default().push(it.partition.clone());

@@ -45,6 +45,7 @@ impl StateFile {
         let root = root.map(Path::to_owned).or_else(default);
         let root = root.ok_or_else(|| Failure::failed("cannot find the home directory: set --state-dir"))?;
         let folder = root.join(cluster_id.replace(['/', '.'], "_"));
+
         let directory = fs::create_dir_all(&folder).and_then(|()| File::open(&folder));
         let directory = directory.map_err(|error| unusable(&folder, &error))?;
         directory.try_lock().map_err(|error| match error {
@@ -53,6 +54,7 @@ impl StateFile {
             }
             TryLockError::Error(error) => unusable(&folder, &error),
         })?;
+
         let path = folder.join(NAME);
         let state = read(&path).map_err(|error| unusable(&path, &error))?;
         Ok(StateFile { path, directory, state })

@@ -28,6 +28,7 @@ impl Survey {
             Err(ClientError::Encode(_)) => cluster.describe_nodes(false).await,
             nodes => nodes,
         };
+
         let mut survey = Survey { partitions: assignments(cluster, None).await?, ..Survey::default() };
         for node in nodes?.brokers {
             if !node.is_fenced {
@@ -43,7 +44,9 @@ impl Survey {
     pub fn with_traffic_since(mut self, earlier: &Survey) -> Survey {
         for (partition, assignment) in &earlier.partitions {
             let growth = |id| self.disks.get(id)?.growth_since(earlier.disks.get(id)?, partition);
-            self.traffic.extend(assignment.isr.iter().filter_map(growth).max().map(|rate| (partition.clone(), rate)));
+            if let Some(rate) = assignment.isr.iter().filter_map(growth).max() {
+                self.traffic.insert(partition.clone(), rate);
+            }
         }
         self
     }
@@ -159,6 +162,7 @@ pub async fn assignments(
     let mut ongoing = cluster.partition_reassignments(None).await?;
     let metadata = cluster.metadata(topics, false).await?;
     ongoing.extend(cluster.partition_reassignments(None).await?);
+
     let mut assignments = BTreeMap::new();
     for topic in metadata.topics {
         for it in topic.partitions {

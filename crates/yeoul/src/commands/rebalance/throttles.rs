@@ -138,13 +138,18 @@ impl Throttles<'_> {
         let own = moves.filter(|it| it.changes_brokers() && is_own(it));
         let own: BTreeMap<_, _> = own.map(|it| (it.partition.clone(), throttled_replicas(it))).collect();
         state.moves = own.keys().cloned().collect();
+
         let lists = throttle::topic_configs(&own);
         let brokers = (&throttle::brokers(&own) & live).into_iter().map(Resource::Broker);
         for resource in brokers.chain(lists.keys().cloned().map(Resource::Topic)) {
-            if !state.originals.contains_key(&resource) {
-                state.originals.extend(resource.read(cluster, false).await?.map(|values| (resource, values)));
+            if !state.originals.contains_key(&resource)
+                && let Some(values) = resource.read(cluster, false).await?
+            {
+                state.originals.insert(resource, values);
             }
         }
+
+        // Save the original values before the first change. Otherwise a crash would lose them.
         self.file.save(state.clone())?;
         for (resource, original) in state.originals {
             let values = match &resource {

@@ -34,6 +34,7 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
         text += &aligned(["BROKER", "TOPIC", "PARTITION", "OFFSETS", "STATE"], summary.damaged.iter().map(row));
         text += "\nCheck the disks of these brokers.\n";
     }
+
     for DamagedReplica { broker, topic, partition, obstacle, .. } in &summary.damaged {
         // `printable` would cut the whole advice.
         let sentences = |text: &String| Vec::from_iter(text.split(". ").map(printable)).join(". ");
@@ -41,6 +42,7 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
             |obstacle| format!("{}-{partition} on broker {broker}: {}.\n", printable(topic), sentences(obstacle));
         text.extend(obstacle.iter().map(line));
     }
+
     let lost = summary.damaged.iter().filter(|replica| replica.state == RepairState::Lost);
     for ((topic, partition), lost) in BTreeMap::from_iter(lost.map(|it| ((&it.topic, it.partition), &it.lost))) {
         let accept = Command::new("scrub", connection).option("--topic", topic).option("--partition", partition);
@@ -53,6 +55,7 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
             accept.flag("--accept-data-loss")
         );
     }
+
     let omission =
         |(broker, reason)| format!("This omits replicas of broker {broker}, because {reason}. See `yeoul status`.\n");
     text.extend(summary.omitted.iter().map(omission));

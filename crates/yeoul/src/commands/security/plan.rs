@@ -61,6 +61,7 @@ pub fn nodes(cluster: &[String], names: &[String], first_port: u16) -> Result<Ve
         if host.contains('*') || host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
             return Err(format!("clients cannot connect to `{host}`: name the host or address of the node"));
         }
+
         let port = usize::from(first_port) + 10 * hosts[..index].iter().filter(|earlier| *earlier == host).count();
         let port = u16::try_from(port).ok().filter(|port| *port < u16::MAX - 3);
         let mut names: Vec<String> = names.iter().chain([host]).cloned().chain(LOOPBACK.map(str::to_owned)).collect();
@@ -135,14 +136,21 @@ impl Plan {
             (_, true) => "broker,controller",
             _ => "broker",
         };
+
         let listeners = |address: fn(&Node, u16) -> String| {
-            let all =
-                [("CLIENTS", 0), ("NODES", 2), ("CONTROLLER", 1)].into_iter().take(2 + usize::from(is_controller));
-            let own = all.skip(is_witness.into());
-            own.map(|(name, offset)| format!("{name}://{}", address(node, offset))).collect::<Vec<_>>().join(",")
+            let mut listeners = Vec::new();
+            if !is_witness {
+                listeners.push(format!("CLIENTS://{}", address(node, 0)));
+            }
+            listeners.push(format!("NODES://{}", address(node, 2)));
+            if is_controller {
+                listeners.push(format!("CONTROLLER://{}", address(node, 1)));
+            }
+            listeners.join(",")
         };
         let bound = listeners(Node::bound);
         let advertised = listeners(Node::address);
+
         let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
         let voters = voters.collect::<Vec<_>>().join(",");
         let mechanisms = MECHANISMS.join(",");
@@ -150,6 +158,7 @@ impl Plan {
         let in_sync = self.nodes.len().min(3).div_ceil(2);
         let http = self.http_settings(node);
         let services = self.services.settings(id - 1, (!is_witness).then(|| node.bound(4)));
+
         format!(
             "process.roles={roles}
 node.id={id}
@@ -200,6 +209,7 @@ share.coordinator.state.topic.min.isr={in_sync}
             let all = if node.host.contains(':') { "[::]" } else { "" };
             return format!("{users}\nyeoul.http.listener={all}:{port}\nyeoul.http.ssl.enable=true");
         }
+
         format!(
             "{users} For other machines, set `:{port}` and yeoul.http.ssl.enable=true.\n\
              yeoul.http.listener=127.0.0.1:{port}"
@@ -210,10 +220,11 @@ share.coordinator.state.topic.min.isr={in_sync}
     fn sites(&self) -> String {
         let Some(node) = self.nodes.first() else { return String::new() };
         let mut text = "Sign in to the console with the same name and password".to_owned();
-        text += &match self.services.remote_http {
-            true => format!(": https://{}", node.address(3)),
-            false => format!(", on the machine of the first node: http://127.0.0.1:{}", node.http_port()),
-        };
+        if self.services.remote_http {
+            text += &format!(": https://{}", node.address(3));
+        } else {
+            text += &format!(", on the machine of the first node: http://127.0.0.1:{}", node.http_port());
+        }
         if self.services.registry {
             text += &format!("\nThe schema registry accepts the same users: https://{}", node.address(4));
         }
@@ -228,6 +239,7 @@ share.coordinator.state.topic.min.isr={in_sync}
         let with_password = self.bootstrap_servers(0);
         let with_certificate = self.bootstrap_servers(2);
         let trust = format!("ssl.truststore.type=PEM\nssl.truststore.location={folder}/{AUTHORITY}");
+
         let client = format!(
             "# For Java clients, and the tools of Yeoul and Apache Kafka
 bootstrap.servers={with_password}
@@ -237,6 +249,7 @@ sasl.jaas.config={SCRAM_MODULE} required username=\"{user}\" password=\"{passwor
 {trust}
 "
         );
+
         let certificate = format!(
             "# Logs in with a certificate. For the bootstrap servers {with_certificate}, and for --bootstrap-controller
 security.protocol=SSL
@@ -245,6 +258,7 @@ ssl.keystore.location={folder}/{CLIENT_KEY_STORE}
 {trust}
 "
         );
+
         let librdkafka = format!(
             "# For librdkafka and its bindings, and for `kcat -F`
 bootstrap.servers={with_password}
@@ -255,6 +269,7 @@ sasl.password={password}
 ssl.ca.location={directory}/{AUTHORITY}
 "
         );
+
         [("client.properties", client), ("certificate.properties", certificate), ("librdkafka.properties", librdkafka)]
     }
 
@@ -271,6 +286,7 @@ ssl.ca.location={directory}/{AUTHORITY}
             nodes if nodes.iter().all(Node::is_local) => "Start each node in its own terminal:",
             _ => "Copy each folder node-N to the same path on its host, and start all nodes:",
         };
+
         let starts: String = self.nodes.iter().map(start).collect();
         let sites = self.sites();
         let settings = shell_word(&format!("{directory}/client.properties"));

@@ -34,7 +34,7 @@ pub struct Services {
 /// Checks only the form, because this machine may lack the credentials and the volumes of the nodes.
 fn store_url(text: &str) -> Result<String, &'static str> {
     let is_known = ["s3://", "gs://", "az://", "abfss://", "file:///", "/"].iter().any(|start| text.starts_with(start));
-    is_known.then(|| text.to_owned()).ok_or("start with s3://, gs://, az://, abfss:// or file:///")
+    if is_known { Ok(text.to_owned()) } else { Err("start with s3://, gs://, az://, abfss:// or file:///") }
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {

@@ -22,6 +22,7 @@ fn command_with_limit() -> Option<Command> {
     if !cfg!(target_env = "gnu") || std::env::var_os(VARIABLE).is_some() {
         return None;
     }
+
     let arenas = std::thread::available_parallelism().ok()?.get().div_ceil(CORES_PER_ARENA);
     let program = std::env::current_exe().ok().filter(|path| !is_loader(path))?;
     let mut command = Command::new(program);

@@ -31,6 +31,7 @@ pub fn start() -> Result<(), Failure> {
     let (log, begin) = open(&path).map_err(|error| {
         Failure::failed(format_args!("cannot write the log {}: {error}. Set LOG_DIR to another folder", path.display()))
     })?;
+
     // No other process can open a pipe without a name, so only the broker can report.
     let (reports, reporter) = io::pipe()?;
     let mut broker = Command::new(std::env::current_exe()?)
@@ -43,6 +44,7 @@ pub fn start() -> Result<(), Failure> {
         // The shell ends its own groups when the terminal is closed.
         .process_group(0)
         .spawn()?;
+
     let Some(Ok(remark)) = BufReader::new(reports).lines().next() else {
         return Err(failed_start(&path, begin, broker.wait()?));
     };
@@ -96,7 +98,9 @@ fn last_error(log: &str) -> Option<&str> {
 
 /// Opens the log for appending, and returns its current length too.
 fn open(path: &Path) -> io::Result<(File, u64)> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder)?;
+    }
     let file = File::options().create(true).append(true).open(path)?;
     let length = file.metadata()?.len();
     Ok((file, length))
@@ -106,7 +110,10 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
 fn log_folder(name: &OsString) -> PathBuf {
     let set = std::env::var_os("LOG_DIR").filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let of_scripts = || {
-        let scripts = is_called_as_script().then(|| folder_of(Path::new(name)))??;
+        if !is_called_as_script() {
+            return None;
+        }
+        let scripts = folder_of(Path::new(name))?;
         Some(scripts.join("..").join("logs"))
     };
     set.or_else(of_scripts).unwrap_or_else(|| PathBuf::from("logs"))

@@ -46,6 +46,7 @@ pub fn console_password() -> Option<String> {
 /// The start reports invalid settings later.
 pub fn refuse_other_logins(properties: &Properties) -> Result<(), String> {
     let Ok((config, _)) = BrokerConfig::of_stopped_node(properties) else { return Ok(()) };
+
     let values = config.values();
     let client_auth = |name| values.own_text_of_listener(name, SSL_CLIENT_AUTH).or(values.text(SSL_CLIENT_AUTH));
     let has_console = config.network.listeners.iter().any(|listener| listener.name == "CONSOLE");
@@ -99,6 +100,7 @@ pub fn complete(properties: &mut Properties, data: &Path) -> Result<(), String> 
         replace_zookeeper_authorizer(properties);
         tracing::warn!("Yeoul does not use ZooKeeper: this broker is a cluster of one node, with its own controller");
     }
+
     listeners::derive(properties, expects_zookeeper);
     listeners::add_controller(properties);
     volumes::select(properties, data)
@@ -122,6 +124,7 @@ fn refuse_zookeeper_cluster(properties: &Properties) -> Result<(), String> {
     let Some((key, value)) = properties.iter().find(|(key, value)| counts_nodes(key) && is_several(value)) else {
         return Ok(());
     };
+
     Err(format!(
         "`{key}={value}` suggests several brokers that meet in ZooKeeper, but Yeoul, like Apache Kafka 4, uses KRaft. \
          For a cluster, use the variables of examples/compose/three-nodes.yaml. For a single broker, remove KAFKA_ZOOKEEPER_CONNECT"

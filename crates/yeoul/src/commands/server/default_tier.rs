@@ -17,6 +17,7 @@ pub fn add(properties: &mut Properties) {
     if is_disabled || may_join || properties.text(REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME).is_some() {
         return;
     }
+
     if let Some(url) = properties.get(Tier::URL).map(str::to_owned).or_else(|| folder(properties)) {
         properties.set(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "true");
         properties.set(Tier::URL, url);

@@ -91,6 +91,7 @@ pub fn check_security(properties: &Properties) -> Result<Option<Notice>, String>
     if may_be_secured(properties) {
         return Err(message);
     }
+
     let hint = "no listener has TLS or logins, so you can also remove such variables".to_owned();
     Ok(Some(Notice { key: "listeners".to_owned(), message, hint: Some(hint) }))
 }
@@ -119,6 +120,7 @@ fn refuse_bitnami_security(variables: &BTreeMap<String, String>, properties: &Pr
     if steps.is_empty() {
         return Ok(());
     }
+
     Err(format!(
         "Yeoul does not read Bitnami's variables for TLS and logins, so the node would lack their protection. Replace {}. \
          In the name of a listener or a mechanism, write `__` for `_` and `___` for `-`. List the mechanisms in \
@@ -133,6 +135,7 @@ fn replacement_of(variable: &str) -> Option<String> {
     if let Some(listener) = name.strip_prefix("TLS_").and_then(|rest| rest.strip_suffix("_CLIENT_AUTH")) {
         return Some(format!("KAFKA_LISTENER_NAME_{}_SSL_CLIENT_AUTH", listener.replace('_', "__")));
     }
+
     let setting = match name.rsplit_once('_')? {
         ("TLS_CLIENT", "AUTH") => "KAFKA_SSL_CLIENT_AUTH",
         ("TLS", "TYPE") => "KAFKA_SSL_KEYSTORE_TYPE",
@@ -153,6 +156,7 @@ fn settings(variables: &BTreeMap<String, String>) -> Result<BTreeMap<String, (&s
         let value = unescaped(text).ok_or_else(|| format!("{name} has a malformed \\uxxxx encoding"))?;
         add(&mut found, key, name, value)?;
     }
+
     for (name, key) in FILE_VARIABLES {
         let Some(file) = variables.get(name).filter(|file| !file.is_empty()) else { continue };
         // `check_security` reports an unreadable file.

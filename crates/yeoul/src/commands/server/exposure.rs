@@ -7,10 +7,8 @@ use server::monitoring::inspection::{LoginMode, is_secured};
 
 /// Logs one line for Kafka's listeners, one for the HTTP listener, and one for the console.
 pub fn warn(config: &BrokerConfig) {
-    for warning in [open_listeners(config), open_http_listener(config), console_problem(config).map(str::to_owned)]
-        .into_iter()
-        .flatten()
-    {
+    let warnings = [open_listeners(config), open_http_listener(config), console_problem(config).map(str::to_owned)];
+    for warning in warnings.into_iter().flatten() {
         tracing::warn!("{warning}");
     }
 }
@@ -22,9 +20,10 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
     let has_authorizer = !config.get(AUTHORIZER_CLASS_NAME).is_empty();
     let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
     let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
-    let remedy = match super::container::is_inside() {
-        true => "For TLS and logins, see docs/how-to/operate/containers.md or docs/how-to/operate/kubernetes.md",
-        false => "Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1",
+    let remedy = if super::container::is_inside() {
+        "For TLS and logins, see docs/how-to/operate/containers.md or docs/how-to/operate/kubernetes.md"
+    } else {
+        "Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1"
     };
     Some(format!("{lack}: everyone who can connect to {addresses} {result}. {remedy}"))
 }
@@ -54,8 +53,12 @@ fn open_http_listener(config: &BrokerConfig) -> Option<String> {
 /// Only a configured address causes a warning. The default is on the loopback interface, where the console itself
 /// explains a problem.
 fn console_problem(config: &BrokerConfig) -> Option<&'static str> {
-    let has_console = config.monitoring.has_console && config.node.roles.broker;
-    let is_loopback = config::is_loopback(configured_address(config).filter(|_| has_console)?.0);
+    if !config.monitoring.has_console || !config.node.roles.broker {
+        return None;
+    }
+
+    let (host, _) = configured_address(config)?;
+    let is_loopback = config::is_loopback(host);
     match LoginMode::of(config, is_loopback).ok()? {
         LoginMode::Unavailable(_) if !is_loopback => Some(
             "the console shows no data, because other machines can reach it and no listener has users with passwords. Enable SCRAM or \

@@ -14,6 +14,7 @@ pub fn notify(states: &[NotifyState]) -> io::Result<()> {
     if super::background::report() {
         return Ok(());
     }
+
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => host::os::abstract_socket(name)?,

@@ -49,6 +49,7 @@ pub fn complete(properties: &mut Properties, port: u16) -> Result<(), String> {
     if port != 0 && properties.text(LISTENERS).is_some() {
         return Err("both --port and `listeners` choose the port. Remove one of them".to_owned());
     }
+
     let mut listeners = properties.text(LISTENERS).map_or(format!("PLAINTEXT://127.0.0.1:{port}"), str::to_owned);
     if properties.text(CONTROLLER_LISTENER_NAMES).is_none() && !listeners.to_uppercase().contains("CONTROLLER:") {
         listeners.push_str(",CONTROLLER://127.0.0.1:0");
@@ -95,6 +96,7 @@ pub fn stop_at_end_of_input() -> io::Result<()> {
     if !matches!(FileType::from_raw_mode(fstat(io::stdin())?.st_mode), FileType::Fifo | FileType::Socket) {
         return Ok(());
     }
+
     let watch = || {
         while io::copy(&mut io::stdin(), &mut io::sink()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
             thread::sleep(INPUT_INTERVAL);
@@ -116,6 +118,7 @@ pub fn announce(server: &Server, config: &BrokerConfig, data: &str) -> Result<()
             return Err(format!("cannot listen on the address in `{key}`. Remove the setting to get a free port"));
         }
     }
+
     let line = serde_json::json!({
         "address": server.advertised().first().map(super::host_port),
         "console": server.console_url(),

@@ -26,6 +26,7 @@ impl Decoders {
         let key = record.key.as_deref();
         let value = record.value.as_deref();
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+
         let mut text = None;
         let mut object = None;
         if let Some(key) = key {
@@ -37,6 +38,7 @@ impl Decoders {
                 self.values.decode(value, headers.clone(), |schema, it| rows.typed_value(&**schema, it)).await;
             object = accept(decoded, Part::Value, record, rows)?;
         }
+
         Ok(rows.write_decoded(Record { partition, offset, timestamp, key, value, headers }, text, object, line)?)
     }
 }

@@ -59,6 +59,7 @@ impl<'a> DuckDb<'a> {
             None => (Stdio::piped(), PLAIN_TABLE),
         };
         let script = self.script(&[views, settings, to_file.as_deref().unwrap_or(query)])?;
+
         let mut command = self.command();
         // The user's ~/.duckdbrc could change the format of the result.
         command.args(["-batch", "-bail", "-init", "/dev/null", "-f", &script.path]);
@@ -68,6 +69,7 @@ impl<'a> DuckDb<'a> {
         if let Some(table) = table {
             print(format, table).await?;
         }
+
         let status = process.wait().await?;
         report(status, &String::from_utf8_lossy(&fs::read(&errors.path)?), topics)?;
         if to_file.is_some() { print(format, result.file).await } else { Ok(()) }
@@ -80,6 +82,7 @@ impl<'a> DuckDb<'a> {
         let mut hangup = signal(SignalKind::hangup())?;
         let process =
             Process { child: self.command().args(["-cmd", &format!(".read {}", literal(&script.path))]).spawn()? };
+
         let stopped = |kind: SignalKind| Err(Failure::Interrupted((SIGNALLED + kind.as_raw_value()) as u8));
         tokio::select! {
             status = process.wait() => if status?.success() { Ok(()) } else { Err(Failure::Reported) },
@@ -118,6 +121,7 @@ fn report(status: ExitStatus, messages: &str, topics: &[String]) -> Result<(), F
     let messages = lines.collect::<Vec<_>>().join("\n");
     // DuckDB resets the color after the removed line.
     let messages = messages.trim_start_matches("\x1b[00m").trim();
+
     if status.success() {
         for line in messages.lines() {
             say(format_args!("{line}"));

@@ -82,11 +82,15 @@ impl Table {
         let offsets = counted(self.unstable as usize, "offset");
         let open = format!("Topic `{topic}`: the table ends before an open transaction, and lacks the last {offsets}.");
         let values = self.rows.notices().into_iter().map(|notice| format!("Topic `{topic}`: {notice}."));
-        [(!self.is_complete).then_some(limited), (self.unstable > 0).then_some(open)]
-            .into_iter()
-            .flatten()
-            .chain(values)
-            .collect()
+        let mut notices = Vec::new();
+        if !self.is_complete {
+            notices.push(limited);
+        }
+        if self.unstable > 0 {
+            notices.push(open);
+        }
+        notices.extend(values);
+        notices
     }
 }
 
@@ -137,15 +141,17 @@ impl<'a> Reader<'a> {
             wait_max: FETCH_WAIT_MAX,
             ..consumer_options(settings, Start::Fail)?
         };
+
         let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
         let metadata = cluster.metadata(Some(&[]), false).await?;
         if metadata.controller_id < 0 {
             say(format_args!("The tables can lack the newest records, because {OUTDATED_BROKER}."));
         }
+
         let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
         let cluster_id = metadata.cluster_id.unwrap_or_default();
-        let catalog = catalog.check().await.ok().map(|()| catalog);
+        let catalog = if catalog.check().await.is_ok() { Some(catalog) } else { None };
         let registry = registry.client(settings, &cluster)?;
         Ok(Reader { topics: topics.collect(), cluster, registry, options, scratch, cluster_id, catalog })
     }
@@ -168,6 +174,7 @@ impl<'a> Reader<'a> {
         let watermarks = self.cluster.list_offsets(all(OffsetSpec::Latest), false).await?;
         let ends = self.cluster.list_offsets(all(OffsetSpec::Latest), true).await?;
         let starts = self.cluster.list_offsets(all(OffsetSpec::Earliest), true).await?;
+
         let snapshot = |topic: &String| {
             let mut snapshot = Snapshot { topic: topic.clone(), ranges: Ranges::new(), unstable: 0 };
             for partition in self.partitions(topic) {
@@ -209,6 +216,7 @@ impl<'a> Reader<'a> {
         let mut rows = self.empty_rows(&snapshot.topic).await?;
         let mut files = Vec::new();
         let mut decoders = Decoders::new(&self.registry, &snapshot.topic);
+
         while let Some(offsets) = window.next_step() {
             let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
             let open = parts.filter(|(_, part)| !part.is_empty()).collect();
@@ -219,10 +227,12 @@ impl<'a> Reader<'a> {
                 window.reject(offsets);
                 continue;
             }
+
             window.accept(offsets, step.bytes);
             rows = step.rows;
             files.push(step.file);
         }
+
         if rows.finish() {
             for file in &mut files {
                 *file = self.convert(file, &mut rows).await?;
@@ -232,6 +242,7 @@ impl<'a> Reader<'a> {
             // DuckDB needs a file even for an empty table.
             files.push(self.scratch.file()?);
         }
+
         self.check_identity(&snapshot.topic).await?;
         let topic = snapshot.topic.clone();
         let unstable = snapshot.unstable;
@@ -245,6 +256,7 @@ impl<'a> Reader<'a> {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
             described => described?,
         };
+
         let settings = settings.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect();
         let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None)) };
         Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref()))
@@ -273,9 +285,13 @@ impl<'a> Reader<'a> {
         // The consumer would retry for ever.
         let patience = self.cluster.options().retry_for;
         let mut deadline = Instant::now() + patience;
+
         while !step.open.is_empty() && step.bytes <= bytes_max {
-            let polled = timeout_at(deadline, consumer.poll()).await.ok().filter(|_| Instant::now() < deadline);
-            let records = polled.ok_or_else(|| step.stalled(patience))?.map_err(explain)?;
+            let records = match timeout_at(deadline, consumer.poll()).await {
+                // A poll that is ready at once passes the timeout even after the deadline.
+                Ok(polled) if Instant::now() < deadline => polled.map_err(explain)?,
+                _ => return Err(step.stalled(patience)),
+            };
             step.write(&records, decoders, bytes_max).await?;
             report(step.bytes);
             if step.advance(&mut consumer) {

@@ -36,6 +36,7 @@ pub fn run(args: &BackupArgs) -> Result<(), Failure> {
         let report = state(&args.brokers)
             .await
             .map_err(|failure| Failure::failed(format!("{}\n\n{related}", failure.into_reason())))?;
+
         let passes = report.checks.iter().all(|check| check.passes == Some(true));
         let age = report.backup.as_ref().map(|backup| backup.summary().to_string());
         let text = format!(

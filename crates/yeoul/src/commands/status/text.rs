@@ -19,6 +19,7 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
         None => "It is unknown whether clients can work.",
     };
     let mut text = format!("{} {}.\n\n", say(verdict), in_sync(report, language));
+
     let witness = report.witness.as_ref();
     let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
     text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
@@ -26,11 +27,13 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
         let lines = Vec::from_iter(witness.summary.iter().map(|line| language.say(line, &witness.phrases)));
         text += &format!("\n{}\n", lines.join("\n  "));
     }
+
     let ages = report.backup.iter().map(|it| it.summary()).chain(report.point.iter().flat_map(|it| it.summary()));
     let ages = Vec::from_iter(ages.map(|it| language.say(&it.to_string(), Phrase::of(&it).as_slice())));
     if !ages.is_empty() {
         text += &format!("\n{}\n", ages.join("\n"));
     }
+
     text.extend(report.problems.iter().map(|it| problem(it, language)));
     if report.omitted > 0 {
         text += &format!("\n{} {}\n", say("Further problems:"), report.omitted);
@@ -42,6 +45,7 @@ pub fn status(report: &StatusReport, has_checklist: bool, language: Language) ->
             && report.point.as_ref().is_none_or(|it| it.is_late != Some(true) && !it.is_partial);
         text += &format!("\n{}.\n", say(if is_complete { "No problems" } else { "No known problems" }));
     }
+
     if has_checklist && !report.checks.is_empty() {
         text += &checklist(&report.checks, language);
     } else {
@@ -78,6 +82,7 @@ pub fn obstacle(report: &StatusReport) -> String {
             if witness.state == WitnessState::Full { "full" } else { "away" }
         );
     }
+
     let witness = report.witness.as_ref().map(|witness| witness.state);
     match report.problems.first() {
         Some(problem) if problem.severity == Severity::Critical => problem.title.clone(),
@@ -103,11 +108,13 @@ pub fn checklist(checks: &[Check], language: Language) -> String {
         let result = check.passes.map_or("unknown", |passes| if passes { "ok" } else { "FAILED" });
         vec![check.name.clone(), result.to_owned(), or_missing(check.finding.as_deref().map(finding))]
     };
+
     let mut text = format!("\n{}", aligned(["CHECK", "RESULT", "FINDING"], checks.iter().map(row)));
     for check in checks.iter().filter(|check| !check.fix.is_empty()) {
         text += &format!("\n{} {}\n", say("Fix:"), check.name);
         text.extend(check.fix.iter().map(|line| format!("  {}\n", say(line))));
     }
+
     let is_setting = |line: &String| line.starts_with("  ") && !line.starts_with("  yeoul ");
     if checks.iter().flat_map(|check| &check.fix).any(is_setting) {
         let hint =

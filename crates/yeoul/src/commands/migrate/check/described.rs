@@ -36,11 +36,18 @@ impl NodeSettings {
     fn add(&mut self, key: &str, value: Option<&str>, source: i8) {
         let layers = [Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker];
         let Some(layer) = layers.into_iter().find(|layer| layer.code() == source) else { return };
-        self.hidden.extend(value.is_none().then(|| key.to_owned()));
+        if value.is_none() {
+            self.hidden.insert(key.to_owned());
+        }
+
         let Some(value) = value.or_else(|| placeholder(key)) else { return };
         match layer {
-            Source::DynamicBroker => drop(self.layers.node.insert(key.to_owned(), value.to_owned())),
-            Source::DynamicDefaultBroker => drop(self.layers.cluster.insert(key.to_owned(), value.to_owned())),
+            Source::DynamicBroker => {
+                self.layers.node.insert(key.to_owned(), value.to_owned());
+            }
+            Source::DynamicDefaultBroker => {
+                self.layers.cluster.insert(key.to_owned(), value.to_owned());
+            }
             _ => self.layers.file.set(key, value),
         }
     }
@@ -73,6 +80,7 @@ pub fn resource(scope: Scope, name: String, rows: &[Row]) -> Resource {
     let source = |row: &Row| row.synonyms.first().map_or(row.config_source, |first| first.source);
     let own = rows.iter().filter(|row| sources.contains(&source(row)));
     let effective = |name: &str| rows.iter().find(|row| row.name == name)?.value.as_deref();
+
     Resource {
         scope,
         name,

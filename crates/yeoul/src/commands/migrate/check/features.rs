@@ -17,17 +17,20 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         let remedy = "migrate the cluster to KRaft with Apache Kafka 3.9, then upgrade it to 4.3 or 4.4";
         findings.block(Area::Features, "the cluster", problem, remedy);
     }
+
     for (name, level) in &facts.features {
         if let Err(ApplyError::UnsupportedLevel { min, max, .. }) = check_readable(name, *level) {
             let (problem, remedy) = unsupported_level(facts, name, *level, (min, max));
             findings.block(Area::Features, "the cluster", &problem, &remedy);
         }
     }
+
     for (id, node) in &facts.nodes {
         let subject = format!("node {id}");
         if let Some(level) = node.metadata_version_max {
             judge_release(&subject, level, findings);
         }
+
         let migrates = facts.layers_of(*id).file.get("zookeeper.metadata.migration.enable").map(str::to_lowercase);
         if migrates.as_deref() == Some("true") {
             let remedy =
@@ -44,6 +47,7 @@ fn unsupported_level(facts: &Facts, name: &str, level: i16, (min, max): (i16, i1
         0 => format!("Yeoul does not know the feature `{name}`, which has level {level}"),
         _ => format!("`{name}` has level {level}, but Yeoul supports the levels {min} to {max}"),
     };
+
     let remedy = match name {
         _ if level < min => format!("run `yeoul features {flags} upgrade --feature {feature}={min}`"),
         METADATA_VERSION => {

@@ -85,7 +85,10 @@ impl Findings {
         if has_room && finding.subjects.iter().any(|known| known == subject) {
             return;
         }
-        finding.subjects.extend(has_room.then(|| subject.to_owned()));
+
+        if has_room {
+            finding.subjects.push(subject.to_owned());
+        }
         finding.subject_count += 1;
         finding.has_other_remedies |= finding.remedy != remedy;
     }

@@ -22,7 +22,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     for (id, node) in facts.nodes.iter() {
         judge_node(facts, *id, node, findings);
     }
-    for quorum in facts.quorum.iter() {
+    if let Some(quorum) = &facts.quorum {
         judge_quorum(quorum, findings);
     }
     judge_topics(facts, findings);
@@ -46,6 +46,7 @@ fn judge_gap(facts: &Facts, Gap { part, subject, error }: &Gap, findings: &mut F
         Part::Settings(_) => ("the settings of the subscription", "DescribeConfigs --cluster"),
         Part::Batches => ("the format of the oldest records", "Read --topic '*'"),
     };
+
     let remedy = match part {
         _ if error.is_denied() => format!(
             "as an administrator, run `yeoul acls {} --add --allow-principal User:NAME --operation {permission}`",
@@ -57,6 +58,7 @@ fn judge_gap(facts: &Facts, Gap { part, subject, error }: &Gap, findings: &mut F
         Part::Broker => "start the broker, or run the check on a machine that reaches its advertised address".into(),
         _ => "repeat the check when all nodes run".into(),
     };
+
     let is_optional = matches!(part, Part::Batches | Part::Controller { is_required: false, .. });
     let severity = if is_optional { Severity::Warning } else { Severity::Blocker };
     findings.add(severity, Area::Access, subject, &format!("not checked: {unread}: {error}"), &remedy);
@@ -69,6 +71,7 @@ fn judge_node(facts: &Facts, id: i32, node: &Node, findings: &mut Findings) {
             format!("start the broker. If it is gone for good, run `yeoul cluster {flags} unregister --id {id}`");
         findings.block(Area::Health, &format!("node {id}"), "the broker is fenced", &remedy);
     }
+
     for dir in node.log_dirs.iter().filter(|dir| dir.error_code != 0) {
         let problem = format!("the log directory is offline ({})", ErrorCode::from(dir.error_code).name());
         let remedy = "repair the disk or remove the directory from `log.dirs`, and restart the broker";
@@ -88,6 +91,7 @@ fn judge_quorum(quorum: &PartitionData, findings: &mut Findings) {
             "plan a short halt, or add voters: see docs/how-to/operate/controllers.md",
         );
     }
+
     // The leader reports its own clock as its last fetch.
     let now_ms = voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
     let is_old = |timestamp: i64| now_ms.saturating_sub(timestamp) > VOTER_DELAY_MS_MAX;
@@ -106,6 +110,7 @@ fn judge_topics(facts: &Facts, findings: &mut Findings) {
     let topics = facts.resources.iter().filter(|resource| resource.scope == Scope::Topic);
     let min_isr: BTreeMap<_, _> = topics.filter_map(|topic| Some((&*topic.name, topic.min_insync_replicas?))).collect();
     let moving: BTreeSet<(&str, i32)> = facts.reassignments.iter().map(|(topic, index)| (&**topic, *index)).collect();
+
     for topic in &facts.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         for partition in &topic.partitions {
@@ -114,6 +119,7 @@ fn judge_topics(facts: &Facts, findings: &mut Findings) {
                 findings.block(Area::Health, &format!("{name}-{}", partition.partition_index), problem, remedy);
             }
         }
+
         let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
         if let Some(count) = replicas {
             judge_redundancy(facts, name, count, min_isr.get(name), findings);
@@ -129,8 +135,11 @@ fn partition_problem(partition: &MetadataResponsePartition, is_moving: bool) -> 
         let remedy = "wait until `yeoul reassign-partitions --list` shows no reassignment";
         return Some(("a reassignment of the partition is in progress", remedy));
     }
-    let remedy = "start all brokers, and wait until their replicas are in sync";
-    (partition.isr_nodes.len() < partition.replica_nodes.len()).then_some(("the partition is under-replicated", remedy))
+    if partition.isr_nodes.len() < partition.replica_nodes.len() {
+        let remedy = "start all brokers, and wait until their replicas are in sync";
+        return Some(("the partition is under-replicated", remedy));
+    }
+    None
 }
 
 fn judge_redundancy(facts: &Facts, topic: &str, replicas: usize, min_isr: Option<&usize>, findings: &mut Findings) {

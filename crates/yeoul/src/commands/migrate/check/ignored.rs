@@ -24,6 +24,7 @@ pub fn effect(row: &Setting, value: &str) -> Effect {
     if value.is_empty() || is_default(row, value) {
         return Effect::None;
     }
+
     let blocker = security_or_data(row.name, value).map(|(area, text)| (Severity::Blocker, area, text.to_owned()));
     let warning = || plugin(row.name, value).map(|text| (Severity::Warning, Area::Plugins, text.to_owned()));
     match blocker.or_else(warning).or_else(|| algorithms(row.name, value)) {
@@ -97,6 +98,10 @@ fn plugin(name: &str, value: &str) -> Option<&'static str> {
 fn algorithms(name: &str, value: &str) -> Option<(Severity, Area, String)> {
     let settings = tls::Settings::without_files(|key| (key == name).then(|| value.to_owned()));
     let omitted = settings.omitted_algorithms().join(", ");
+    if omitted.is_empty() {
+        return None;
+    }
+
     let text = format!("Yeoul does not offer {omitted}, so clients that need them cannot connect");
-    (!omitted.is_empty()).then_some((Severity::Warning, Area::Listeners, text))
+    Some((Severity::Warning, Area::Listeners, text))
 }

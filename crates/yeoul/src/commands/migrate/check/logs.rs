@@ -20,6 +20,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             "none. Yeoul reads all message formats of Apache Kafka",
         );
     }
+
     for (id, node) in facts.nodes.iter().filter(|(_, node)| node.program() != Some(Program::Yeoul)) {
         judge_space(*id, node, facts.layers_of(*id).get(YEOUL_JOURNAL_BYTES_MAX).unsigned_abs(), findings);
     }
@@ -55,6 +56,7 @@ fn judge_space(id: i32, node: &Node, journal_bytes_max: u64, findings: &mut Find
             findings.warn(Area::DiskSpace, &subject, problem, &format!("check with `df` that {needed} are free"));
             continue;
         };
+
         // Equal figures mean that the directories share a file system.
         let is_neighbor = |other: &&DescribeLogDirsResult| {
             (other.total_bytes, other.usable_bytes) == (dir.total_bytes, dir.usable_bytes)

@@ -30,6 +30,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         }
         judge_file(&file.path, &file.properties, &file.startup, findings);
     }
+
     for (id, node) in &facts.nodes {
         let Some(settings) = &node.settings else { continue };
         if settings.program == Program::ApacheKafka && facts.file_of(*id).is_none() {
@@ -54,9 +55,11 @@ pub fn compare_with_node(facts: &Facts, file: &NodeFile, findings: &mut Findings
             "unless the node is new, check the path and the cluster's address",
         );
     };
-    let Some(running) = node.settings.as_ref().filter(|_| file.reference_error.is_none()) else {
+    let Some(running) = &node.settings else { return };
+    if file.reference_error.is_some() {
         return;
-    };
+    }
+
     let differs = |(key, value): &(&str, &str)| match file.properties.get(key) {
         // Apache Kafka fills these settings from each other.
         None if matches!(*key, "broker.id" | "node.id") => false,
@@ -85,12 +88,14 @@ fn judge_file(subject: &str, file: &Properties, startup: &Startup, findings: &mu
         let area = if is_plugin { Area::Plugins } else { Area::Settings };
         findings.block(area, subject, &would_not_start(error), &setting_remedy(key, error));
     }
+
     for error in &startup.security_errors {
         findings.block(Area::Listeners, subject, &would_not_start(error), &setting_remedy(None, error));
     }
-    for config in startup.config.iter() {
+    if let Some(config) = &startup.config {
         judge_config(subject, config, findings);
     }
+
     let others = file.iter().filter(|(key, _)| !base_setting(key).is_some_and(|row| rejected.contains(row.name)));
     judge_ignored(subject, others, &|key| format!("remove `{key}` from the properties file"), findings);
 }
@@ -107,6 +112,7 @@ fn judge_config(subject: &str, config: &BrokerConfig, findings: &mut Findings) {
             "set it to org.apache.kafka.common.replica.RackAwareReplicaSelector",
         );
     }
+
     for settings in ListenerSettings::all(config).filter(ListenerSettings::verifies_clients) {
         if settings.text(SSL_TRUSTSTORE_LOCATION).is_empty() && settings.text(SSL_TRUSTSTORE_CERTIFICATES).is_empty() {
             let problem = format!(
@@ -161,6 +167,7 @@ fn judge_ignored<'a>(
             Some(Effect::None) | None => {}
         }
     }
+
     if !harmless.is_empty() {
         let problem = format!("Yeoul ignores {}", harmless.join(", "));
         findings.note(Area::Settings, subject, &problem, "none. docs/reference/settings.md describes each setting");
@@ -191,6 +198,7 @@ fn judge_hidden(subject: &str, settings: &NodeSettings, config: Option<&BrokerCo
         let problem = format!("not checked: Apache Kafka hides the values of {}", keys.join(", "));
         findings.warn(Area::Access, subject, &problem, CHECK_FILE);
     }
+
     if config.is_some_and(|config| protocols(config).any(|protocol| protocol != SecurityProtocol::Plaintext)) {
         let problem =
             "not checked: key stores, passwords, login modules and `super.users`, because only the node can read them";
@@ -206,6 +214,7 @@ fn judge_dynamic(facts: &Facts, id: i32, hidden: &BTreeSet<String>, findings: &m
     let layers = facts.layers_of(id);
     let Some(of_file) = usable_config(&layers.file) else { return };
     let config = of_file.with_dynamic(&layers.cluster, &layers.node);
+
     let levels =
         Facts::dynamic_settings(id, &layers).into_iter().zip([&config.values().node, &config.values().cluster]);
     for ((subject, entity, overrides), in_effect) in levels {
@@ -227,6 +236,7 @@ fn judge_dynamic(facts: &Facts, id: i32, hidden: &BTreeSet<String>, findings: &m
         }
         judge_ignored(&subject, overrides.iter().map(|(key, value)| (&**key, &**value)), &removal, findings);
     }
+
     let static_errors = security_errors(&of_file, Secrets::Hidden);
     for error in security_errors(&config, Secrets::Hidden).iter().filter(|error| !static_errors.contains(error)) {
         let problem = format!("Yeoul rejects the dynamic settings: {}", error.message);

@@ -25,10 +25,13 @@ pub fn text(facts: &Facts, findings: &Findings, target: Program) -> String {
             or_missing(kafka_release(node)),
         ]
     };
+
     let mut parts = vec![aligned(["NODE", "ROLES", "PROGRAM", "ADDRESS", "RELEASE"], facts.nodes.iter().map(row))];
     parts.extend(findings.iter().take(FINDINGS_MAX).map(|(problem, finding)| paragraph(problem, finding)));
     let omitted = findings.iter().len().saturating_sub(FINDINGS_MAX);
-    parts.extend((omitted > 0).then(|| format!("`--output json` shows {omitted} more.\n")));
+    if omitted > 0 {
+        parts.push(format!("`--output json` shows {omitted} more.\n"));
+    }
     parts.push(verdict(facts, findings, target));
     parts.join("\n")
 }
@@ -45,6 +48,7 @@ pub fn json(facts: &Facts, findings: &Findings, target: Program) -> Value {
             "subjects": finding.subjects, "subjectCount": finding.subject_count, "remedy": remedy(finding),
         })
     };
+
     json!({
         "target": target.to_string(),
         "canMove": findings.blockers() == 0,
@@ -58,7 +62,7 @@ fn roles(node: &Node) -> Vec<&'static str> {
 }
 
 fn kafka_release(node: &Node) -> Option<&'static str> {
-    release(node.metadata_version_max.filter(|_| node.program() == Some(Program::ApacheKafka))?)
+    if node.program() == Some(Program::ApacheKafka) { release(node.metadata_version_max?) } else { None }
 }
 
 fn paragraph(problem: &Problem, finding: &Finding) -> String {

@@ -20,8 +20,9 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         if resource.scope == Scope::ClientMetrics {
             judge_subscription(facts, resource, findings);
         }
-        if let Some((bytes, limit)) =
-            resource.max_message_bytes.zip(batch_bytes_max).filter(|(bytes, limit)| bytes > limit)
+        if let Some(bytes) = resource.max_message_bytes
+            && let Some(limit) = batch_bytes_max
+            && bytes > limit
         {
             let problem =
                 format!("`max.message.bytes` is {bytes}, but Yeoul's journal limits a batch to {limit} bytes");
@@ -48,13 +49,17 @@ fn judge_setting(facts: &Facts, resource: &Resource, key: &str, value: &str, fin
     let subject = resource.subject();
     let alter = |change: &str| format!("run {}", facts.alter_command(&resource.entity(), change));
     let removal = || alter(&format!("--delete-config {}", shell_word(key)));
+
     let Some(row) = setting(resource.scope, key) else {
         return findings.note(Area::Settings, &subject, &format!("Yeoul does not know the setting {key}"), &removal());
     };
     // Apache Kafka hides the values of Yeoul's own settings.
-    if let Some(error) = parse_value(row, value).err().filter(|_| !key.starts_with("yeoul.")) {
+    if let Err(error) = parse_value(row, value)
+        && !key.starts_with("yeoul.")
+    {
         return findings.block(Area::Settings, &subject, &format!("Yeoul would use the default: {error}"), &removal());
     }
+
     match effect(row, value) {
         // With Yeoul's feature, the tier is Yeoul's own.
         _ if key == "remote.storage.enable"

@@ -29,11 +29,13 @@ pub async fn sample(cluster: &mut Cluster, facts: &mut Facts) {
         .flat_map(|topic| topic.partitions.iter().map(|it| (it.partition_index, &topic.name, it.leader_id)));
     let mut candidates: Vec<_> = all.filter(|(_, _, leader)| is_read(*leader)).collect();
     candidates.sort_unstable();
+
     let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for (index, topic, leader) in candidates.iter().take(PARTITIONS_MAX) {
         by_leader.entry(*leader).or_default().push(((*topic).clone().unwrap_or_default(), *index));
     }
     facts.unsampled = candidates.len().saturating_sub(PARTITIONS_MAX);
+
     for (leader, partitions) in by_leader {
         if let Err(error) = sample_leader(cluster, leader, partitions, facts).await {
             facts.gaps.push(Gap { part: Part::Batches, subject: format!("node {leader}"), error });
@@ -51,16 +53,20 @@ async fn sample_leader(
     let mut pending = BTreeMap::new();
     for (partition, found) in cluster.list_offsets(wanted, false).await? {
         match found {
-            Ok(found) => drop(pending.insert(partition, found.offset)),
+            Ok(found) => {
+                pending.insert(partition, found.offset);
+            }
             Err(error) => facts.gaps.push(gap(&partition, error)),
         }
     }
+
     let connection = cluster.node(leader).await?;
     // A leader exceeds the limit only for the first partition with records.
     // The other large batches need further requests.
     while let Some(first) = pending.keys().next().cloned() {
         let response = connection.call_up_to(&request(&pending), FETCH_VERSION_MAX).await?;
         succeeded(response.error_code)?;
+
         for (topic, data) in response.responses.iter().flat_map(|it| it.partitions.iter().map(|data| (&it.topic, data)))
         {
             let partition = (topic.clone(), data.partition_index);
@@ -74,6 +80,7 @@ async fn sample_leader(
             }
             pending.remove(&partition);
         }
+        // Each round removes at least this partition, so the loop ends.
         pending.remove(&first);
     }
     Ok(())
@@ -94,6 +101,7 @@ fn request(offsets: &BTreeMap<TopicPartition, i64>) -> FetchRequest {
         };
         topics.entry(topic).or_default().push(partition);
     }
+
     let topic =
         |(topic, partitions): (&String, _)| FetchTopic { topic: topic.clone(), partitions, ..Default::default() };
     FetchRequest { topics: topics.into_iter().map(topic).collect(), ..Default::default() }

@@ -38,6 +38,7 @@ pub async fn take(cluster: Cluster, controllers: &ControllerAccess, target: Prog
     survey.list_brokers_and_topics().await?;
     let versions = survey.cluster.call_any(&api_versions_request()).await?;
     survey.facts.features = versions.finalized_features.into_iter().map(|it| (it.name, it.max_version_level)).collect();
+
     // A cluster with ZooKeeper lacks most of the APIs, and needs a new check after its migration.
     if survey.facts.features.contains_key(METADATA_VERSION) {
         survey.read_health().await;
@@ -58,7 +59,13 @@ struct Survey {
 
 impl Survey {
     fn or_gap<T>(&mut self, part: Part, subject: &str, result: Result<T, ClientError>) -> Option<T> {
-        result.map_err(|error| self.facts.gaps.push(Gap { part, subject: subject.to_owned(), error })).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.facts.gaps.push(Gap { part, subject: subject.to_owned(), error });
+                None
+            }
+        }
     }
 
     async fn list_brokers_and_topics(&mut self) -> Result<(), ClientError> {
@@ -68,14 +75,10 @@ impl Survey {
         for broker in metadata.brokers.iter() {
             self.add_broker(broker.node_id, &broker.host, broker.port, false);
         }
+
         // Version 2 lists fenced brokers (KIP-1073).
-        if self
-            .cluster
-            .any_connection()
-            .await?
-            .version::<DescribeClusterRequest>(i16::MAX)
-            .is_ok_and(|version| version >= 2)
-        {
+        let version = self.cluster.any_connection().await?.version::<DescribeClusterRequest>(i16::MAX);
+        if version.is_ok_and(|version| version >= 2) {
             let brokers = self.cluster.describe_nodes(true).await?.brokers;
             for broker in brokers.iter() {
                 self.add_broker(broker.broker_id, &broker.host, broker.port, broker.is_fenced);
@@ -97,10 +100,11 @@ impl Survey {
                 nodes.iter().find(|node| node.node_id == voter.replica_id).and_then(|node| node.listeners.first());
             let address =
                 endpoint.map(|listener| HostPort(&listener.host, listener.port).to_string()).unwrap_or_default();
-            self.facts.nodes.entry(voter.replica_id).or_insert_with(|| Node { address, ..Node::default() }).is_voter =
-                true;
+            let node = self.facts.nodes.entry(voter.replica_id).or_insert_with(|| Node { address, ..Node::default() });
+            node.is_voter = true;
         }
         self.facts.quorum = Some(state);
+
         let moving = self.cluster.partition_reassignments(None).await;
         self.facts.reassignments =
             self.or_gap(Part::Reassignments, "the cluster", moving).unwrap_or_default().into_keys().collect();
@@ -126,6 +130,7 @@ impl Survey {
         let Some(visit) = self.or_gap(Part::Broker, &subject, visit) else { return };
         let settings = self.or_gap(Part::BrokerSettings, &subject, visit.settings);
         let log_dirs = self.or_gap(Part::LogDirs, &subject, visit.log_dirs).unwrap_or_default();
+
         let node = self.facts.nodes.entry(id).or_default();
         node.metadata_version_max = visit.metadata_version_max;
         node.settings = settings;
@@ -142,7 +147,9 @@ impl Survey {
             let addresses = [&access.addresses[..], std::slice::from_ref(&node.address)].concat();
             async move { (id, visit_controller(id, &addresses, options).await) }
         };
-        for (id, visit) in BTreeMap::from_iter(controllers.map(visit).collect::<JoinSet<_>>().join_all().await) {
+
+        let visits = controllers.map(visit).collect::<JoinSet<_>>().join_all().await;
+        for (id, visit) in BTreeMap::from_iter(visits) {
             if let Some((level, settings)) =
                 self.or_gap(Part::Controller { id, is_required }, &format!("node {id}"), visit)
             {
@@ -167,6 +174,7 @@ impl Survey {
         self.prefer_source_broker(target).await;
         let topics: Vec<String> = self.facts.topics.iter().filter_map(|topic| topic.name.clone()).collect();
         self.describe(Scope::Topic, ConfigResourceType::Topic, &topics).await;
+
         // Version 1 came with Apache Kafka 4.1. An older release is a blocker anyway.
         let connection = self.cluster.any_connection().await;
         if connection
@@ -174,6 +182,7 @@ impl Survey {
         {
             return;
         }
+
         self.find_hidden_topics(&topics.into_iter().collect()).await;
         for (scope, kind) in
             [(Scope::Group, ConfigResourceType::Group), (Scope::ClientMetrics, ConfigResourceType::ClientMetrics)]
@@ -208,14 +217,15 @@ impl Survey {
         if others.is_empty() {
             return;
         }
+
         let metadata = self.cluster.metadata(Some(&others), false).await;
         for topic in self.or_gap(Part::Topics, "the cluster", metadata).map(|it| it.topics).unwrap_or_default() {
-            self.exists(Part::Topics, &subject(Scope::Topic, &topic.name.unwrap_or_default()), topic.error_code);
+            self.note_result(Part::Topics, &subject(Scope::Topic, &topic.name.unwrap_or_default()), topic.error_code);
         }
     }
 
-    /// Whether a response describes its subject. A deleted topic is no gap.
-    fn exists(&mut self, part: Part, subject: &str, code: i16) -> bool {
+    /// Notes an error as a gap, and returns whether the response describes its subject. A deleted topic is no gap.
+    fn note_result(&mut self, part: Part, subject: &str, code: i16) -> bool {
         code != ErrorCode::UnknownTopicOrPartition.code() && self.or_gap(part, subject, succeeded(code)).is_some()
     }
 
@@ -224,7 +234,7 @@ impl Survey {
             let response = self.cluster.call_any(&describe_request(kind, chunk)).await;
             let Some(response) = self.or_gap(Part::Settings(scope), "the cluster", response) else { return };
             for result in response.results {
-                if self.exists(Part::Settings(scope), &subject(scope, &result.resource_name), result.error_code) {
+                if self.note_result(Part::Settings(scope), &subject(scope, &result.resource_name), result.error_code) {
                     self.facts.resources.push(resource(scope, result.resource_name, &result.configs));
                 }
             }
@@ -277,13 +287,15 @@ async fn node_settings(connection: &Connection, id: i32) -> Result<NodeSettings,
     let request = describe_request(ConfigResourceType::Broker, &[id.to_string()]);
     let result = connection.call(&DescribeConfigsRequest { include_synonyms: true, ..request }).await?.results.pop();
     let result = result.ok_or_else(|| ClientError::refused(ErrorCode::UnknownServerError))?;
-    succeeded(result.error_code).map(|()| NodeSettings::of(&result.configs))
+    succeeded(result.error_code)?;
+    Ok(NodeSettings::of(&result.configs))
 }
 
 /// Requests no partitions, because only the directories matter.
 async fn log_dirs(connection: &Connection) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
     let response = connection.call(&DescribeLogDirsRequest { topics: Some(Vec::new()) }).await?;
-    succeeded(response.error_code).map(|()| response.results)
+    succeeded(response.error_code)?;
+    Ok(response.results)
 }
 
 fn describe_request(kind: ConfigResourceType, names: &[String]) -> DescribeConfigsRequest {

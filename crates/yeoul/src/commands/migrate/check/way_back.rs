@@ -50,6 +50,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         let problem = format!("`{METADATA_VERSION}` needs Apache Kafka {release} or newer");
         findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
     }
+
     for resource in &facts.resources {
         if resource.overrides.contains_key(YEOUL_GROWTH_STEPS.name) {
             let problem =
@@ -57,6 +58,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             let remedy = "first wait until the delay has passed, and all groups read the new partitions";
             findings.warn(Area::Settings, &resource.subject(), problem, remedy);
         }
+
         let is_reserved = resource.overrides.contains_key(YEOUL_GROUP_OWNER.name);
         if is_reserved {
             let problem = "the group has a reservation, which Apache Kafka does not enforce";
@@ -67,6 +69,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             );
             findings.block(Area::Access, &resource.subject(), problem, &remedy);
         }
+
         let is_released =
             |key: &str| is_reserved && (key == YEOUL_GROUP_OWNER.name || key.starts_with(CONDITION_PREFIX));
         let own = own_settings(facts, &resource.entity(), &resource.overrides);
@@ -75,6 +78,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
             findings.block(Area::Settings, &resource.subject(), &problem, &remedy);
         }
     }
+
     for file in facts.files.iter() {
         judge_file(&file.path, &file.properties, findings);
     }
@@ -91,6 +95,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
                 );
             }
         }
+
         if node.program() == Some(Program::Yeoul) {
             let problem = "Apache Kafka starts only on log directories that Yeoul has closed";
             let remedy = "stop Yeoul with SIGTERM. After a crash, run `yeoul storage recover -c server.properties`";
@@ -125,6 +130,7 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
             remedy,
         );
     }
+
     let Some(config) = usable_config(file) else {
         let problem = "not checked: the listeners, because the settings are invalid or incomplete";
         return findings.warn(Area::Access, subject, problem, "correct them. `--to yeoul` names the errors");
@@ -143,6 +149,7 @@ fn judge_stores(subject: &str, settings: &ListenerSettings<'_>, findings: &mut F
         (SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_KEY, SSL_KEYSTORE_TYPE, SSL_KEYSTORE_PASSWORD),
         (SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_TYPE, SSL_TRUSTSTORE_PASSWORD),
     ];
+
     for (location, inline, type_name, password) in stores {
         let location = settings.text(location);
         let is_pem = !settings.text(inline).is_empty() || [".pem", ".crt"].iter().any(|end| location.ends_with(end));

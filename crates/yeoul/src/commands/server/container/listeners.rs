@@ -33,6 +33,7 @@ pub fn add_controller(properties: &mut Properties) {
     if has_listener || keys.into_iter().any(|key| properties.text(key).is_some()) {
         return;
     }
+
     add_protocol(properties, "CONTROLLER", "PLAINTEXT");
     if properties.text(LISTENERS).is_some() {
         let address = unused_address(properties);
@@ -49,6 +50,7 @@ pub fn add_console(properties: &mut Properties, password: &str) {
     if !properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("broker")) {
         return;
     }
+
     if properties.text(LISTENER_SECURITY_PROTOCOL_MAP).is_none() {
         // Only the default map has an implied entry for the controllers.
         let controllers = properties.text(CONTROLLER_LISTENER_NAMES).unwrap_or("CONTROLLER").to_owned();
@@ -60,12 +62,14 @@ pub fn add_console(properties: &mut Properties, password: &str) {
     let listener = format!("CONSOLE://{}", unused_address(properties));
     append(properties, LISTENERS.name, &listener);
     append(properties, ADVERTISED_LISTENERS.name, &listener);
+
     let password = password.replace('\\', "\\\\").replace('"', "\\\"");
     properties.set("listener.name.console.sasl.enabled.mechanisms", "PLAIN");
     properties.set(
         "listener.name.console.plain.sasl.jaas.config",
         format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{CONSOLE_USER}=\"{password}\";"),
     );
+
     properties.set("yeoul.console.listener.name", "CONSOLE");
     if properties.text(YEOUL_HTTP_LISTENER).is_none() {
         properties.set(YEOUL_HTTP_LISTENER.name, format!(":{DEFAULT_PORT}"));
@@ -86,11 +90,9 @@ fn unused_address(properties: &Properties) -> String {
 
 fn add_protocol(properties: &mut Properties, name: &str, protocol: &str) {
     let map = properties.text(LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or(DEFAULT_PROTOCOLS).to_owned();
-    if !map
-        .split(',')
-        .filter_map(|entry| entry.split_once(':'))
-        .any(|(known, _)| known.trim().eq_ignore_ascii_case(name))
-    {
+    let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));
+    let is_mapped = entries.any(|(known, _)| known.trim().eq_ignore_ascii_case(name));
+    if !is_mapped {
         properties.set(LISTENER_SECURITY_PROTOCOL_MAP.name, map);
         append(properties, LISTENER_SECURITY_PROTOCOL_MAP.name, &format!("{name}:{protocol}"));
     }

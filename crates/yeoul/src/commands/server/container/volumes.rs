@@ -122,6 +122,7 @@ pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     if existing.len() > 1 {
         existing.retain(|dir| configured.contains(dir) || !metadata.contains(dir));
     }
+
     let dirs = choose(&mounts, &configured, existing.clone(), last_choice(data, &configured).as_deref())?;
     check_unused(&dirs, &existing)?;
     for dir in dirs.iter() {
@@ -130,11 +131,13 @@ pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     if dirs == configured {
         return Ok(());
     }
+
     if properties.text(AUTHORIZER_CLASS_NAME).is_none() {
         for dir in dirs.iter() {
             refuse_secured(dir)?;
         }
     }
+
     let used = listed(&dirs);
     if !configured.is_empty() {
         let hint = "remove KAFKA_LOG_DIRS, or mount the volume there";
@@ -155,6 +158,7 @@ fn refuse_secured(dir: &Path) -> Result<(), String> {
     if !read_properties(&file).is_ok_and(|settings| settings.text(AUTHORIZER_CLASS_NAME).is_some()) {
         return Ok(());
     }
+
     let dir = dir.display();
     let file = file.display();
     Err(format!(
@@ -178,6 +182,7 @@ fn check_unused(dirs: &[PathBuf], existing: &BTreeSet<PathBuf>) -> Result<(), St
     if dirs.iter().any(|dir| existing.contains(dir)) {
         return Ok(());
     }
+
     for unused in existing {
         let new = listed(dirs);
         let old = unused.display();
@@ -211,12 +216,14 @@ fn choose(
     if configured.iter().any(|dir| mounts.is_chosen(dir) || existing.contains(dir)) {
         return Ok(configured.to_vec());
     }
+
     // Only a volume of the user is a reason to depart from a setting.
     let is_eligible = |dir: &PathBuf| configured.is_empty() || mounts.is_chosen(dir);
     existing.retain(is_eligible);
     let state = if existing.is_empty() { "are on volumes" } else { "have data" };
     let choices = [existing, mounts.new_dirs(), data.map(Path::to_owned).into_iter().filter(is_eligible).collect()];
     let dirs: Vec<PathBuf> = choices.into_iter().find(|dirs| !dirs.is_empty()).into_iter().flatten().collect();
+
     match &dirs[..] {
         [] => Ok(configured.to_vec()),
         [_] if configured.len() <= 1 => Ok(dirs),
@@ -243,6 +250,7 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
         let hint = "if it has Kafka's data, run the container as its owner";
         tracing::warn!(hint, "the node may not read {}, so it finds no data there", dir.display());
     }
+
     let counts = |name: &str| name != "lost+found" && !name.starts_with('.');
     let all = listing.into_iter().flatten().flatten();
     all.filter(move |entry| counts(&entry.file_name().to_string_lossy())).map(|entry| entry.path())
