@@ -36,12 +36,14 @@ impl<'a> Blocks<'a> {
         if position >= wanted_end {
             return Ok(&[]);
         }
+
         if position < self.held.start || wanted_end > self.held.end {
             let window_end = (position + WINDOW_BYTES as u64).min(self.end);
             let window = &mut self.window.as_mut_slice()[..(window_end - position) as usize];
             let read = read_up_to(self.file, window, position)?;
             self.held = position..position + read as u64;
         }
+
         let from = (position - self.held.start) as usize;
         let to = wanted_end.min(self.held.end).saturating_sub(self.held.start) as usize;
         Ok(&self.window.as_slice()[from.min(to)..to])

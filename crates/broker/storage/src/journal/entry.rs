@@ -148,7 +148,7 @@ pub(crate) struct DamagedEntry {
 
 /// The entries of one or more frames.
 #[derive(Debug, Default)]
-pub(super) struct Decoded {
+pub(super) struct DecodedEntries {
     pub(super) entries: Vec<ReadEntry>,
     /// Entries with a damaged batch or of an unknown kind.
     pub(super) unusable: Vec<DamagedEntry>,
@@ -156,28 +156,27 @@ pub(super) struct Decoded {
     pub(super) is_exact: bool,
 }
 
-impl Decoded {
+impl DecodedEntries {
     pub(super) fn count(&self) -> u64 {
         (self.entries.len() + self.unusable.len()) as u64
     }
 }
 
 /// Decodes entries.
-pub(super) fn decode(mut bytes: Bytes) -> Decoded {
-    let mut decoded = Decoded::default();
+pub(super) fn decode(mut bytes: Bytes) -> DecodedEntries {
+    let mut decoded = DecodedEntries::default();
     while let Some(head) = Head::parse(&bytes).filter(|head| head.records.end <= bytes.len()) {
         let entry_bytes = bytes.split_to(head.records.end);
         let records = entry_bytes.slice(head.records.clone());
         let damaged_entry = head.damaged_entry(&entry_bytes);
         let Head { log, offset, leader_epoch, .. } = head;
-        let entry = EntryKind::from_id(head.kind)
-            .map(|kind| ReadEntry { kind, log, offset, leader_epoch, records })
-            .filter(ReadEntry::is_valid);
+        let entry = EntryKind::from_id(head.kind).map(|kind| ReadEntry { kind, log, offset, leader_epoch, records });
         match entry {
-            Some(entry) => decoded.entries.push(entry),
-            None => decoded.unusable.push(damaged_entry),
+            Some(entry) if entry.is_valid() => decoded.entries.push(entry),
+            _ => decoded.unusable.push(damaged_entry),
         }
     }
+
     decoded.is_exact = bytes.is_empty();
     decoded
 }
@@ -213,6 +212,7 @@ impl Head {
         let leader_epoch = i32::from_le_bytes(fixed.take()?);
         let name_end = FIXED_BYTES + usize::from(u16::from_le_bytes(fixed.take()?));
         let records = name_end..name_end + u32::from_le_bytes(fixed.take()?) as usize;
+
         let topic: Arc<str> = std::str::from_utf8(bytes.get(FIXED_BYTES..name_end)?).ok()?.into();
         Some(Head { kind, log: TopicIdPartition { topic, topic_id, partition }, offset, leader_epoch, records })
     }
@@ -224,10 +224,12 @@ impl Head {
 
     /// Returns whether this can be the start of an entry. Needed when no checksum protects it.
     fn is_plausible(&self, bytes: &[u8]) -> bool {
+        let Some(kind) = EntryKind::from_id(self.kind) else { return false };
+
         let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let records = bytes.get(self.records.start..).unwrap_or_default();
         let appends_here = || BatchHeader::parse(records).is_ok_and(|first| first.base_offset == self.offset);
-        EntryKind::from_id(self.kind).is_some_and(|kind| kind != EntryKind::Append || appends_here())
+        (kind != EntryKind::Append || appends_here())
             && !self.log.topic.is_empty()
             && self.log.topic.bytes().all(is_legal)
             && self.log.partition >= 0

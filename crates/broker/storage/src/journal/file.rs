@@ -85,6 +85,7 @@ impl Superblock {
         {
             head[index] ^= mask;
         }
+
         let version = head.strip_prefix(&MAGIC)?.first()?.checked_sub(b'0')?;
         let field = |number: usize| head[number * 8..].first_chunk().map(|field| u64::from_le_bytes(*field));
         let superblock = Superblock {
@@ -134,6 +135,7 @@ impl Superblocks {
             let from = (index * BLOCK_BYTES).min(read);
             Superblock::parse(&blocks.as_slice()[from..read])
         });
+
         let intact = || found.iter().flatten();
         let newest = intact().map(|(_, superblock)| *superblock).max_by_key(|superblock| superblock.number);
         Ok(Superblocks {
@@ -170,6 +172,8 @@ pub(super) fn format(
     let file = disk.open(path, OpenMode::DirectSync)?;
     file.set_len(0)?;
     zero(&*file, 0, ring_bytes)?;
+
+    // The superblocks come last. A crash before them leaves a file that counts as never formatted.
     let superblock = Superblock::first(random.next_u64());
     let mut blocks = AlignedBuffer::zeroed(2 * BLOCK_BYTES);
     let (older, newer) = blocks.as_mut_slice().split_at_mut(BLOCK_BYTES);

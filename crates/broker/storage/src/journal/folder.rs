@@ -30,6 +30,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, Unrea
     if disk.exists(&path) {
         return Ok(Some(path));
     }
+
     let is_unfinished = disk.exists(&dir.join(UNFINISHED).join(names::JOURNAL_RING));
     let is_plain_file = disk.list(dir)?.iter().any(|entry| entry.name == JOURNAL_DIR && !entry.is_dir);
     if is_unfinished || is_plain_file { Err(Unreadable::Unreleased) } else { Ok(None) }
@@ -58,6 +59,7 @@ pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         removed => removed?,
     }
     disk.sync_dir(dir)?;
+
     let metadata_dir = dir.join(names::METADATA_DIR);
     match disk.remove_file(&metadata_dir.join(names::METADATA_GUARD)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -71,6 +71,7 @@ impl FrameHeader {
             continues: u32_at(44)? == 1,
             session: u64_at(48)?,
         };
+
         let possible = header[..8] == MAGIC && parsed.payload_bytes as usize <= PAYLOAD_BYTES_MAX;
         possible.then_some(parsed)
     }
@@ -111,7 +112,8 @@ fn repair_bit(frame: &mut [u8]) -> bool {
         }
         // The checksum is between the header and the payload.
         Some(FlippedBit::InMessage { index, mask }) => {
-            frame[if index < CRC_AT { index } else { index + 4 }] ^= mask;
+            let at = if index < CRC_AT { index } else { index + 4 };
+            frame[at] ^= mask;
         }
         None => return false,
     }
@@ -126,17 +128,18 @@ fn checksums(frame: &[u8]) -> Option<(usize, u32, u32)> {
     Some((payload_bytes, stored, checksum(frame.first_chunk()?, payload)))
 }
 
+/// Repairs a flipped bit in the payload length, by trying each of its bits.
 fn repair_length(frame: &mut [u8]) -> bool {
-    (0..32).any(|bit| {
+    for bit in 0..32 {
         let index = LENGTH_AT + bit / 8;
         let mask = 1 << (bit % 8);
         frame[index] ^= mask;
-        let repaired = is_whole(frame);
-        if !repaired {
-            frame[index] ^= mask;
+        if is_whole(frame) {
+            return true;
         }
-        repaired
-    })
+        frame[index] ^= mask;
+    }
+    false
 }
 
 fn checksum(header: &[u8; CRC_AT], payload: &[u8]) -> u32 {
@@ -190,6 +193,7 @@ impl FrameBuffer {
         let end = HEADER_BYTES + self.payload_bytes;
         let frame_end = header.frame_bytes();
         let bytes = &mut self.buffer.as_mut_slice()[..frame_end];
+
         let head = header.to_bytes();
         let crc = checksum(&head, &bytes[HEADER_BYTES..end]);
         bytes[..CRC_AT].copy_from_slice(&head);

@@ -58,6 +58,7 @@ impl Journal {
         let is_on_offer = queue.is_on_offer();
         let is_first = queue.entries.len() == 1;
         drop(queue);
+
         if !is_on_offer {
             self.arrived.notify_one();
         } else if is_first {
@@ -75,6 +76,8 @@ impl Journal {
                 queue.has_standby = false;
             }
             drop(queue);
+
+            // Another thread is still writing in place. A new offer lets a third one take over its duties.
             if self.writer.try_lock().is_none() {
                 self.make_offer();
             }

@@ -45,13 +45,19 @@ pub(super) fn restore(mut frames: Vec<FoundFrame>, newest: Option<Superblock>) -
     let Some(last) = frames.iter().max_by_key(|frame| (frame.header.last_lsn, frame.header.sequence)) else {
         return newest;
     };
+
     let journal_id = last.header.journal_id;
     frames.retain(|frame| frame.header.journal_id == journal_id);
     frames.sort_by_key(|frame| frame.header.sequence);
-    let holds = |superblock: &Superblock| superblock.journal_id == journal_id && !is_overwritten(&frames, superblock);
-    if let Some(newest) = newest.filter(holds) {
+
+    if let Some(newest) = newest
+        && newest.journal_id == journal_id
+        && !is_overwritten(&frames, &newest)
+    {
         return Some(newest);
     }
+
+    // The live frames are the last run of consecutive sequence numbers.
     let follows = |pair: &[FoundFrame]| pair[0].header.sequence + 1 == pair[1].header.sequence;
     let first = frames.windows(2).rposition(|pair| !follows(pair)).map_or(0, |at| at + 1);
     let FoundFrame { position, header } = frames[first];

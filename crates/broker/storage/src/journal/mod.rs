@@ -39,7 +39,7 @@ use meter::{Histogram, HistogramReading, Scale};
 pub(crate) use entry::{DamagedEntry, Entry, EntryKind, Owner, ReadEntry};
 pub(crate) use file::GROWTH_BYTES_MAX;
 pub(crate) use folder::{guard_metadata_log, remove};
-pub(crate) use scan::{Gap, Recovered};
+pub(crate) use scan::{Gap, RecoveredJournal};
 pub(crate) use stall::{Progress, StallDetector};
 
 use crate::error::StorageError;
@@ -181,6 +181,7 @@ impl JournalParts {
             let _ = folder::remove(disk, dir);
             StorageError::io(&path, source)
         })?;
+
         let ring = Ring::empty(limits.ring_bytes_min, superblock.tail_position, superblock.tail_sequence);
         let session = superblock.session;
         let durable = Lsn(superblock.tail_lsn - 1);
@@ -191,7 +192,7 @@ impl JournalParts {
 /// A journal that was found after a crash.
 pub(crate) struct FoundJournal {
     /// The contents of the journal.
-    pub(crate) recovered: Recovered,
+    pub(crate) recovered: RecoveredJournal,
     superblock: file::Superblock,
     path: std::path::PathBuf,
 }
@@ -218,10 +219,12 @@ impl FoundJournal {
     pub(crate) fn open(self, disk: &dyn Disk, dir: &Path) -> Result<JournalParts, StorageError> {
         let FoundJournal { recovered, superblock, path: found } = self;
         let path = dir.join(JOURNAL_DIR);
+
         let opened = disk.open(&found, OpenMode::DirectSync);
         // A kill can have interrupted the start that created the file, before it flushed the name.
         let opened = opened.and_then(|file| disk.sync_dir(&path).map(|()| file));
         let file = opened.map_err(|source| StorageError::io(&path, source))?;
+
         let durable = Lsn(recovered.marks.last().map_or(superblock.tail_lsn - 1, |mark| mark.last_lsn));
         let ring = Ring::with(recovered.ring_bytes, &superblock, recovered.marks);
         let session = recovered.next_session;
@@ -258,6 +261,7 @@ impl Journal {
             release_failure: None,
             closing: false,
         };
+
         Journal {
             file: ArcSwapOption::from_pointee(file),
             path,
@@ -365,11 +369,13 @@ impl Journal {
         if records_bytes as u64 <= self.limits.ring_bytes_min / 4 {
             return Ok(());
         }
+
         let mut state = self.ring.lock();
         let layout = Layout::of_records(records_bytes, state.ring.capacity());
         let fits = state.need(layout);
         let must_grow = state.is_too_small();
         drop(state);
+
         if must_grow {
             (self.callbacks.needs_space)();
         }
@@ -392,11 +398,8 @@ impl Journal {
     /// Returns whether the queue contains an append of a log.
     pub(crate) fn has_queued_append(&self, owner: &dyn Owner) -> bool {
         let is_of_owner = |entry: &Entry| std::ptr::addr_eq(Arc::as_ptr(&entry.owner), owner);
-        self.queue
-            .lock()
-            .entries
-            .iter()
-            .any(|queued| queued.entry.kind == EntryKind::Append && is_of_owner(&queued.entry))
+        let queue = self.queue.lock();
+        queue.entries.iter().any(|queued| queued.entry.kind == EntryKind::Append && is_of_owner(&queued.entry))
     }
 
     /// Queues an entry without records.
@@ -414,6 +417,7 @@ impl Journal {
         for entry in entries {
             queue.push(entry)?;
         }
+
         let last = queue.last_lsn();
         drop(queue);
         self.arrived.notify_one();
@@ -483,19 +487,25 @@ impl Journal {
     /// Frees the ring up to `up_to`, inclusive. The segments must contain these entries, flushed.
     pub(crate) fn release(&self, up_to: Lsn) -> Result<(), StorageError> {
         assert!(up_to <= self.durable(), "the journal releases entries that it has not written");
+
         let mut state = self.ring.lock();
         let Some(superblock) = state.ring.superblock_after(up_to, &state.superblock) else {
             state.release_failure = None;
             return Ok(());
         };
+
         // The writer can continue without the lock, because it only uses space that is already free.
         drop(state);
         self.store_superblock(&superblock)?;
+
+        // Free the space only now. If a new frame overwrote the old tail first, a recovery would start in a frame
+        // that no longer exists.
         state = self.ring.lock();
         state.ring.release(up_to);
         state.superblock = superblock;
         state.release_failure = None;
         drop(state);
+
         self.released.store(superblock.tail_lsn - 1, Ordering::Release);
         self.space_changed.notify_all();
         Ok(())
@@ -530,8 +540,10 @@ impl Journal {
             (state.ring.capacity(), state.ring.larger_capacity(state.needed_bytes, self.limits.ring_bytes_max))
         };
         let Some(target) = larger else { return Ok(()) };
+
         let zeroed = self.with_file(|file| file::zero(file, capacity, target));
         zeroed.map_err(|source| StorageError::io(&self.path, source))?;
+        // The writer gets the new space only after the zeroes, which would otherwise overwrite its frames.
         self.ring.lock().ring.grow(target);
         Ok(())
     }
@@ -587,11 +599,14 @@ impl Journal {
         if let Some(error @ StorageError::Offline { .. }) = self.failure() {
             return Err(error);
         }
+
+        // A new journal id invalidates whatever the failed write has left in the ring.
         let mut state = self.ring.lock();
         let submitted = self.submitted();
         let failed = submitted.min(Lsn(self.durable().0 + 1));
         let superblock = state.superblock.successor(random.next_u64(), submitted);
         self.store_superblock(&superblock)?;
+
         state.ring = Ring::empty(state.ring.capacity(), superblock.tail_position, superblock.tail_sequence);
         state.superblock = superblock;
         state.session = superblock.session;
@@ -599,6 +614,8 @@ impl Journal {
         state.written.suspect_all(ring_end, failed);
         state.release_failure = None;
         drop(state);
+
+        // Accept entries last, so that the waiters never count a new entry among the lost ones.
         self.released.store(submitted.0, Ordering::Release);
         self.waiters.resume_after(submitted);
         self.change_refusals(Queue::resume);

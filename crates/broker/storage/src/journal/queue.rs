@@ -143,6 +143,7 @@ impl Queue {
             self.bytes -= entry.size();
             group.extend(self.entries.pop_front());
         }
+
         if self.entries.is_empty() && self.entries.capacity() > 1024 {
             self.entries.shrink_to(64);
         }
@@ -156,9 +157,10 @@ impl Queue {
         error: StorageError,
     ) -> Vec<QueuedEntry> {
         self.disk_full = Some(error);
-        let keeps = group.iter().any(|queued| !queued.entry.is_essential());
+        let keeps_essential = group.iter().any(|queued| !queued.entry.is_essential());
         let all = group.drain(..).chain(self.entries.drain(..));
-        let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|queued| keeps && queued.entry.is_essential());
+        let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|queued| keeps_essential && queued.entry.is_essential());
+
         self.bytes = kept.iter().map(|queued| queued.entry.size()).sum();
         self.entries = kept.into();
         lost
@@ -166,6 +168,7 @@ impl Queue {
 
     /// Rejects all further entries, and returns the queued ones.
     pub(super) fn refuse(&mut self, error: StorageError) -> VecDeque<QueuedEntry> {
+        // A later error must not replace `Offline`, or the journal could resume on a failed disk.
         if !matches!(self.refusal, Some(StorageError::Offline { .. })) {
             self.refusal = Some(error);
         }

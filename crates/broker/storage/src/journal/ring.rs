@@ -36,6 +36,7 @@ impl FreeSpace {
         match self.tail {
             None => fits(self.head, self.end).or_else(|| fits(RING_START, self.end)),
             Some(tail) if tail < self.head => fits(self.head, self.end).or_else(|| fits(RING_START, tail)),
+            // The live frames wrap around, so only the space between the head and the tail is free.
             Some(tail) => fits(self.head, tail),
         }
     }
@@ -135,7 +136,8 @@ impl Ring {
     pub(super) fn larger_capacity(&self, needed_bytes: u64, bytes_max: u64) -> Option<u64> {
         let capacity = self.capacity();
         let step = (capacity * 2).min(capacity + GROWTH_BYTES_MAX);
-        Some(step.max(needed_bytes).min(bytes_max)).filter(|larger| *larger > capacity)
+        let larger = step.max(needed_bytes).min(bytes_max);
+        (larger > capacity).then_some(larger)
     }
 
     /// Grows the ring. If the frames wrap around, they use the new space only after they reach the old end.

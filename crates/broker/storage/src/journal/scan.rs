@@ -19,7 +19,7 @@ use super::ring::FrameMark;
 
 /// The contents of a journal.
 #[derive(Debug, Default)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredJournal {
     /// The entries, in order.
     pub(crate) entries: Vec<ReadEntry>,
     /// The entries between them that cannot be read.
@@ -32,7 +32,7 @@ pub(crate) struct Recovered {
     pub(super) next_session: u64,
 }
 
-impl Recovered {
+impl RecoveredJournal {
     /// Returns the size of the frames in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.marks.iter().map(|mark| mark.bytes).sum()
@@ -66,12 +66,13 @@ impl From<io::Error> for Unreadable {
 }
 
 /// Reads the journal at `path`. Returns `None` if it was never formatted. Changes nothing on disk.
-pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock, Recovered)>, Unreadable> {
+pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock, RecoveredJournal)>, Unreadable> {
     let file = disk.open(path, OpenMode::DirectSync)?;
     // Some file systems have no direct I/O.
     crate::files::evict_pages_from(&*file, 0);
     let end = file.len()? / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
     let mut blocks = Blocks::new(&*file, end);
+
     let Superblocks { newest, is_doubtful, version, .. } = Superblocks::load(&*file)?;
     if version == UNRELEASED_VERSION {
         return Err(Unreadable::Unreleased);
@@ -79,12 +80,22 @@ pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock
     if version > FORMAT_VERSION {
         return Err(Unreadable::Newer(version));
     }
+
     // If an outdated superblock points at the end of the ring, later frames overwrite its first frame at the start.
-    let is_wrapped = |superblock: &Superblock| is_doubtful && superblock.tail_position >= end;
-    let newest = newest.filter(is_wrapped).map(|found| Superblock { tail_position: RING_START, ..found }).or(newest);
-    let start =
-        if is_doubtful { lost_superblock::restore(lost_superblock::find_frames(&mut blocks)?, newest) } else { newest };
+    let newest = match newest {
+        Some(found) if is_doubtful && found.tail_position >= end => {
+            Some(Superblock { tail_position: RING_START, ..found })
+        }
+        other => other,
+    };
+    let start = if is_doubtful {
+        let frames = lost_superblock::find_frames(&mut blocks)?;
+        lost_superblock::restore(frames, newest)
+    } else {
+        newest
+    };
     let Some(superblock) = start else { return Ok(None) };
+
     let mut reader = RingReader::new(blocks, superblock);
     // Without a valid superblock, the first frame can start in the middle of an entry that was already released.
     reader.may_start_within_entry = start != newest;
@@ -116,7 +127,7 @@ struct RingReader<'a> {
     /// Set while the next frames continue an entry with a missing part.
     skips_entry: bool,
     may_start_within_entry: bool,
-    recovered: Recovered,
+    recovered: RecoveredJournal,
 }
 
 impl<'a> RingReader<'a> {
@@ -133,15 +144,15 @@ impl<'a> RingReader<'a> {
             part_marks: Vec::new(),
             skips_entry: false,
             may_start_within_entry: false,
-            recovered: Recovered { next_session: superblock.session + 1, ..Recovered::default() },
+            recovered: RecoveredJournal { next_session: superblock.session + 1, ..RecoveredJournal::default() },
         }
     }
 
-    fn run(mut self) -> io::Result<(Superblock, Recovered)> {
+    fn run(mut self) -> io::Result<(Superblock, RecoveredJournal)> {
         loop {
-            if let Some(frame) = self.next()? {
+            if let Some(frame) = self.next_frame()? {
                 self.take(frame);
-            } else if let Some(frame) = self.later()? {
+            } else if let Some(frame) = self.later_frame()? {
                 self.note_gap(&frame)?;
                 self.take(frame);
             } else {
@@ -151,13 +162,15 @@ impl<'a> RingReader<'a> {
     }
 
     /// Reads the next frame: after the last one, or at the start of the ring.
-    fn next(&mut self) -> io::Result<Option<Frame>> {
+    fn next_frame(&mut self) -> io::Result<Option<Frame>> {
         for position in [self.position, RING_START] {
             let found = self.blocks.whole_frame(position)?.filter(|header| self.is_next(header));
             if let Some(header) = found {
                 return self.read(position, header).map(Some);
             }
         }
+
+        // Try a repair only if neither position has the intact frame.
         for position in [self.position, RING_START] {
             if let Some(frame) = self.repaired(position)? {
                 return Ok(Some(frame));
@@ -195,6 +208,7 @@ impl<'a> RingReader<'a> {
         if !expected.resembles(self.blocks.bytes(position, BLOCK_BYTES)?) {
             return Ok(None);
         }
+
         let mut bytes = self.blocks.bytes(position, FRAME_BYTES_MAX)?.to_vec();
         if !frame::repair(&mut bytes) {
             return Ok(None);
@@ -202,10 +216,12 @@ impl<'a> RingReader<'a> {
         let Some(header) = FrameHeader::parse(&bytes).filter(|header| self.is_next(header)) else {
             return Ok(None);
         };
+
         let payload = Bytes::copy_from_slice(header.payload(&bytes).unwrap_or_default());
         if !header.continues && !self.is_entries(&header, &payload) {
             return Ok(None);
         }
+
         tracing::warn!(position, "repaired a flipped bit in the journal: check the disk and the memory");
         Ok(Some(Frame { position, header, payload }))
     }
@@ -218,7 +234,7 @@ impl<'a> RingReader<'a> {
     }
 
     /// Finds the first frame that was written after the missing one.
-    fn later(&mut self) -> io::Result<Option<Frame>> {
+    fn later_frame(&mut self) -> io::Result<Option<Frame>> {
         for start in [self.position, RING_START] {
             let mut position = start;
             while position < self.blocks.end() {
@@ -243,6 +259,7 @@ impl<'a> RingReader<'a> {
         // If no entry is missing in between, the frame continues the entry with the missing part.
         self.skips_entry = missing == 0;
         self.recovered.gaps.push(Gap { before: self.recovered.entries.len(), entries: missing.max(1), damaged });
+
         self.parts.clear();
         self.recovered.marks.append(&mut self.part_marks);
         self.sequence = later.header.sequence;
@@ -254,13 +271,14 @@ impl<'a> RingReader<'a> {
     fn damaged_before(&mut self, later: &Frame) -> io::Result<Vec<DamagedEntry>> {
         let mut damaged = entry::damaged_entries(&self.parts);
         // The first missing frame continues an entry that is already included.
-        let mut goes_on = !self.parts.is_empty();
+        let mut continues_entry = !self.parts.is_empty();
         let missing = self.sequence..later.header.sequence;
         let regions = if later.position >= self.position {
             [self.position..later.position, 0..0]
         } else {
             [self.position..self.blocks.end(), RING_START..later.position]
         };
+
         for region in regions {
             let mut position = region.start;
             while position < region.end {
@@ -268,13 +286,18 @@ impl<'a> RingReader<'a> {
                 let bytes = self.blocks.bytes(position, len)?;
                 let header = FrameHeader::parse(bytes);
                 let is_missing = header.is_some_and(|header| missing.contains(&header.sequence));
+
                 // A frame without a readable header is recognized by its position as the first missing one.
-                if (is_missing || (header.is_none() && position == region.start)) && !std::mem::take(&mut goes_on) {
-                    damaged.extend(entry::damaged_entries(payload_in(bytes, header)));
+                if is_missing || (header.is_none() && position == region.start) {
+                    if !continues_entry {
+                        damaged.extend(entry::damaged_entries(payload_in(bytes, header)));
+                    }
+                    continues_entry = false;
                 }
-                position += match header.filter(|_| is_missing) {
-                    Some(header) => header.frame_bytes() as u64,
-                    None => BLOCK_BYTES as u64,
+
+                position += match header {
+                    Some(header) if is_missing => header.frame_bytes() as u64,
+                    _ => BLOCK_BYTES as u64,
                 };
             }
         }
@@ -286,14 +309,17 @@ impl<'a> RingReader<'a> {
         let bytes = header.frame_bytes() as u64;
         let FrameHeader { sequence, last_lsn, session, .. } = header;
         self.part_marks.push(FrameMark { position, bytes, sequence, last_lsn, session });
+
         self.position = position + bytes;
         self.sequence += 1;
         self.session = session;
         self.recovered.next_session = session + 1;
+
         if header.continues {
             self.parts.extend_from_slice(&payload);
             return;
         }
+
         let entries = if self.parts.is_empty() {
             payload
         } else {
@@ -303,6 +329,7 @@ impl<'a> RingReader<'a> {
         if !std::mem::take(&mut self.skips_entry) {
             self.take_entries(entries, &header);
         }
+
         self.recovered.marks.append(&mut self.part_marks);
         self.lsn = last_lsn + 1;
     }
@@ -311,6 +338,7 @@ impl<'a> RingReader<'a> {
         let count = entry_count(header);
         let mut decoded = entry::decode(bytes);
         let may_be_part = std::mem::take(&mut self.may_start_within_entry);
+
         if !decoded.is_exact || decoded.count() > count {
             if may_be_part {
                 self.start_after(header.last_lsn);
@@ -320,6 +348,7 @@ impl<'a> RingReader<'a> {
             }
             return;
         }
+
         self.recovered.entries.append(&mut decoded.entries);
         if !decoded.unusable.is_empty() {
             let before = self.recovered.entries.len();

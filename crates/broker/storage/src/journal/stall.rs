@@ -37,15 +37,18 @@ impl StallDetector {
     pub(crate) fn note(&mut self, now: Duration, progress: Progress) -> Option<Duration> {
         let is_idle = progress.submitted <= progress.durable;
         let has_moved = (progress.durable, progress.written_bytes) != (self.last.durable, self.last.written_bytes);
+
         // A pause of the whole process is no fault of the disk.
         self.moved_at += now.saturating_sub(self.checked_at).saturating_sub(CHECK_INTERVAL_MAX);
         self.last = progress;
         self.checked_at = now;
+
         if is_idle || has_moved {
             self.moved_at = now;
             self.is_reported = false;
             return None;
         }
+
         let stalled_for = now.saturating_sub(self.moved_at);
         if self.is_reported || stalled_for < STALL_MIN {
             return None;
@@ -100,6 +103,7 @@ impl Journal {
         // Rejected and lost entries are not waiting.
         let last = self.submitted();
         let submitted = if self.outcome(last).is_some() { durable } else { last };
+
         let lasts = self.stalls.lock().note(now, Progress { submitted, durable, written_bytes })?;
         self.count_stall();
         Some(Stall { lasts, entries: submitted.0 - durable.0, waits_for: self.waits_for() })

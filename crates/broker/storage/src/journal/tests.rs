@@ -11,7 +11,9 @@ use protocol::records::BatchBuilder;
 
 use super::file::RING_START;
 use super::frame::{FrameHeader, HEADER_BYTES};
-use super::{Entry, EntryKind, FoundJournal, Journal, JournalCallbacks, JournalLimits, JournalParts, Owner, Recovered};
+use super::{
+    Entry, EntryKind, FoundJournal, Journal, JournalCallbacks, JournalLimits, JournalParts, Owner, RecoveredJournal,
+};
 use crate::files::TopicIdPartition;
 
 const DIR: &str = "/data";
@@ -78,7 +80,7 @@ fn journal(value_bytes: &[usize]) -> SimDisk {
     disk
 }
 
-fn read(disk: &SimDisk) -> Recovered {
+fn read(disk: &SimDisk) -> RecoveredJournal {
     FoundJournal::read(disk, Path::new(DIR)).unwrap().expect("there is a journal").recovered
 }
 
@@ -133,7 +135,7 @@ fn a_damaged_frame_before_an_intact_one_is_reported_as_a_gap_with_its_offsets() 
             for bit in [0, 2, 5] {
                 flip(&disk, byte, bit);
             }
-            let Recovered { entries, gaps, .. } = read(&disk);
+            let RecoveredJournal { entries, gaps, .. } = read(&disk);
             let mut expected = whole.clone();
             let lost = expected.remove(damaged);
             assert_eq!(entries, expected, "frame {damaged}, byte {byte}");
@@ -171,7 +173,7 @@ fn a_large_entry_with_a_damaged_part_is_one_gap() {
         for bit in [0, 2, 5] {
             flip(&disk, position + 200, bit);
         }
-        let Recovered { entries, gaps, .. } = read(&disk);
+        let RecoveredJournal { entries, gaps, .. } = read(&disk);
         assert_eq!(entries, [&whole[..1], &whole[2..]].concat());
         assert_eq!((gaps.len(), gaps[0].before, gaps[0].entries), (1, 1, 1), "{gaps:?}");
         for bit in [0, 2, 5] {

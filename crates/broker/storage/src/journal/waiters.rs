@@ -64,6 +64,7 @@ impl Waiters {
         let mut waiting = self.waiting.lock();
         assert!(self.durable() <= durable, "the durable end of the journal falls");
         self.durable.store(durable.0, Ordering::Release);
+
         let later = waiting.callbacks.split_off(&(durable.0 + 1));
         let due = std::mem::replace(&mut waiting.callbacks, later);
         drop(waiting);
@@ -81,6 +82,7 @@ impl Waiters {
                 _ => waiting.lost.push((*lsn..=*lsn, error.clone())),
             }
         }
+
         let due: Vec<Callback> = lsns.iter().filter_map(|lsn| waiting.callbacks.remove(lsn)).flatten().collect();
         drop(waiting);
         for callback in due {
@@ -103,6 +105,7 @@ impl Waiters {
     pub(super) fn resume_after(&self, submitted: Lsn) {
         let mut waiting = self.waiting.lock();
         assert!(self.durable() <= submitted, "the journal resumes before its durable end");
+
         let lost = self.durable().0 + 1..=submitted.0;
         if let Some(error) = waiting.failure.take()
             && !lost.is_empty()

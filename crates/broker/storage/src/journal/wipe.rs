@@ -69,6 +69,7 @@ impl Journal {
         }
         let session = state.session;
         drop(state);
+
         // Recovery can fall back to the older superblock, and would take wiped frames for lost ones. The same holds for
         // a half-wiped entry that an earlier run has not finished.
         // The current session makes recovery ignore its frames.
@@ -86,24 +87,34 @@ impl Journal {
             queue.check(true)?;
             let is_wiping = queue.wipe_up_to.is_some();
             drop(queue);
-            match state.written.has_any(up_to) {
-                false => return Ok(()),
-                true if is_wiping => self.space_changed.wait(&mut state),
-                true => return Err(StorageError::Failing("the disk is too full to overwrite the journal".into())),
+
+            if !state.written.has_any(up_to) {
+                return Ok(());
             }
+            if !is_wiping {
+                return Err(StorageError::Failing("the disk is too full to overwrite the journal".into()));
+            }
+            self.space_changed.wait(&mut state);
         }
     }
 
     /// Writes the next chunk of a wipe. Only the writer may call this.
     pub(super) fn continue_wipe(&self, up_to: Lsn) {
-        let wiped = self.wipe_chunk(up_to);
-        if !matches!(wiped, Ok(true)) {
-            match wiped {
-                // A file system that copies on write needs space for the zeroes.
-                Err(error) if error.is_disk_full() => (self.callbacks.needs_wipe)(),
-                Err(error) => self.fail(std::iter::empty(), error),
-                Ok(_) => {}
+        let has_ended = match self.wipe_chunk(up_to) {
+            Ok(was_left) => !was_left,
+            // A file system that copies on write needs space for the zeroes.
+            Err(error) if error.is_disk_full() => {
+                (self.callbacks.needs_wipe)();
+                true
             }
+            Err(error) => {
+                self.fail(std::iter::empty(), error);
+                true
+            }
+        };
+
+        if has_ended {
+            // A newer wipe can have begun in the meantime, and must continue.
             self.queue.lock().wipe_up_to.take_if(|current| *current == up_to);
         }
         self.wake_wipe_waiters();
@@ -116,6 +127,7 @@ impl Journal {
         let Some(chunk) = state.written.next_chunk(state.ring.head(), up_to, bytes_max) else { return Ok(false) };
         assert!(state.ring.is_free(&chunk), "a wipe would overwrite a live frame");
         drop(state);
+
         self.with_file(|file| file::write_zeroes(file, chunk.start, chunk.end))
             .map_err(|source| StorageError::io(&self.path, source))?;
         self.ring.lock().written.set(chunk, BLANK);

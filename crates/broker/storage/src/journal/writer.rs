@@ -64,15 +64,15 @@ impl Group {
 }
 
 /// The reason why a group was not written.
-enum NotWritten {
+enum WriteFailure {
     /// The disk is full, so the ring has no free space.
     DiskFull(StorageError),
     Failed(StorageError),
 }
 
-impl From<StorageError> for NotWritten {
-    fn from(error: StorageError) -> NotWritten {
-        NotWritten::Failed(error)
+impl From<StorageError> for WriteFailure {
+    fn from(error: StorageError) -> WriteFailure {
+        WriteFailure::Failed(error)
     }
 }
 
@@ -84,10 +84,12 @@ impl Journal {
             while std::mem::take(&mut writer.was_quick) && self.offer.get().is_some() {
                 self.stand_by(&mut writer);
             }
+
             let (_, ring_bytes) = self.ring_usage();
             let Some(queue) = self.await_entries() else { break };
             self.write_next(&mut writer, queue, ring_bytes, clock);
         }
+
         self.has_ended.store(true, Ordering::Release);
         self.waiters.fail(&StorageError::Closed);
         self.wake_wipe_waiters();
@@ -99,9 +101,12 @@ impl Journal {
     fn await_entries(&self) -> Option<MutexGuard<'_, Queue>> {
         let mut queue = self.queue.lock();
         loop {
-            if let Some(up_to) = queue.wipe_up_to.filter(|_| !queue.closing) {
+            if let Some(up_to) = queue.wipe_up_to
+                && !queue.closing
+            {
                 unlocked(&mut queue, || self.continue_wipe(up_to));
             }
+
             if !queue.entries.is_empty() {
                 return Some(queue);
             }
@@ -124,26 +129,30 @@ impl Journal {
     ) {
         let JournalWriter { frame, group, was_quick } = writer;
         let begun = clock.monotonic();
+
         group.first_lsn = self.durable().0 + 1;
         queue.take(frame_payload_bytes(ring_bytes), &mut group.entries);
         self.begin_turns(queue);
         for queued in &mut group.entries {
             queued.entry.omit_flushed();
         }
+
         let written = self.write_group(group, frame, clock);
         // Unlike the time of a frame, this includes the wait for space, which must not happen in place.
         *was_quick = clock.monotonic().saturating_sub(begun) <= QUICK_WRITE_MAX;
+
         match written {
             Ok(()) => self.announce(group),
-            Err(NotWritten::DiskFull(error)) => self.reject_nonessential(group, error),
-            Err(NotWritten::Failed(error)) => self.fail(group.entries.drain(..), error),
+            Err(WriteFailure::DiskFull(error)) => self.reject_nonessential(group, error),
+            Err(WriteFailure::Failed(error)) => self.fail(group.entries.drain(..), error),
         }
     }
 
     /// Writes a group as one frame, or as several if its only entry is too large for one.
-    fn write_group(&self, group: &Group, frame: &mut FrameBuffer, clock: &dyn Clock) -> Result<(), NotWritten> {
+    fn write_group(&self, group: &Group, frame: &mut FrameBuffer, clock: &dyn Clock) -> Result<(), WriteFailure> {
         let layout = Layout::new(group.payload_bytes(), self.ring_usage().1);
         self.wait_for_space(layout, group.is_essential())?;
+
         frame.restart(layout.frame_payload_bytes);
         for QueuedEntry { entry, .. } in &group.entries {
             for mut rest in [&entry.head()[..], &entry.records[..]] {
@@ -165,7 +174,7 @@ impl Journal {
         frame: &mut FrameBuffer,
         continues: bool,
         clock: &dyn Clock,
-    ) -> Result<(), NotWritten> {
+    ) -> Result<(), WriteFailure> {
         let mut header = FrameHeader {
             journal_id: 0,
             sequence: 0,
@@ -177,10 +186,12 @@ impl Journal {
         };
         let bytes = header.frame_bytes() as u64;
         let position = self.complete_header(bytes, &mut header)?;
+
         let begun = clock.monotonic();
         let written = self.with_file(|file| file.write_all_at(frame.finish(header), position));
         written.map_err(|source| StorageError::io(&self.path, source))?;
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+
         let took = clock.monotonic().saturating_sub(begun);
         // The note of a flush follows a large write and waits behind the next ones, so its duration would overstate the
         // cost of a flush.
@@ -188,6 +199,7 @@ impl Journal {
             self.writes.note_duration(took);
             (self.callbacks.written)(bytes, took);
         }
+
         let mark = FrameMark {
             position,
             bytes,
@@ -202,27 +214,32 @@ impl Journal {
     /// Waits until all frames of a group fit into the ring. This must happen before the first frame is written. The
     /// ring cannot release any frame of an entry before the last one is written, so the group would otherwise wait for
     /// itself. Only the writer allocates frames, so free space stays free until the group uses it.
-    fn wait_for_space(&self, layout: Layout, is_essential: bool) -> Result<(), NotWritten> {
+    fn wait_for_space(&self, layout: Layout, is_essential: bool) -> Result<(), WriteFailure> {
         let mut state = self.ring.lock();
         let found = loop {
             if state.closing {
                 break Err(StorageError::Closed.into());
             }
+
             let reserve = if is_essential { 0 } else { layout.reserve_bytes(state.ring.capacity()) };
             if state.ring.has_space_for(layout.frames().chain(chunks(reserve))) {
                 break Ok(());
             }
+
+            // Do not wait for space that neither a checkpoint nor a larger ring can provide.
             if let Some(error) = &state.release_failure {
                 break Err(full_or_failed(error.clone()));
             }
             if let Err(error) = state.need(layout) {
                 break Err(full_or_failed(error));
             }
+
             state.waiting_bytes = layout.frames().sum();
             state.writer_has_waited = true;
             (self.callbacks.needs_space)();
             self.space_changed.wait(&mut state);
         };
+
         state.waiting_bytes = 0;
         found
     }
@@ -233,9 +250,11 @@ impl Journal {
         if state.closing {
             return Err(StorageError::Closed);
         }
+
         header.journal_id = state.superblock.journal_id;
         header.session = state.session;
         header.sequence = state.ring.next_sequence();
+
         let position = state.ring.position_for(bytes).expect("the writer waited until all frames of the group fit");
         assert!(position + bytes <= state.ring.end(), "a frame would exceed the ring");
         Ok(position)
@@ -246,9 +265,10 @@ impl Journal {
         assert_eq!(mark.sequence, state.ring.next_sequence(), "a frame does not follow the last one");
         state.ring.push(mark);
         state.written.set(mark.position..mark.position + mark.bytes, Lsn(mark.last_lsn));
-        let full = state.ring.used_bytes() > state.ring.capacity() / 2;
+        let is_half_full = state.ring.used_bytes() > state.ring.capacity() / 2;
         drop(state);
-        if full {
+
+        if is_half_full {
             (self.callbacks.needs_space)();
         }
     }
@@ -258,6 +278,7 @@ impl Journal {
     fn announce(&self, group: &mut Group) {
         let last_lsn = group.last_lsn();
         let deletes_records = group.deletes_records();
+
         for QueuedEntry { entry, .. } in group.entries.drain(..) {
             match entry.kind {
                 EntryKind::Start => entry.owner.start_at(entry.offset),
@@ -266,6 +287,8 @@ impl Journal {
                 _ => {}
             }
         }
+
+        // The logs come first, so that a woken waiter finds the new durable end of its log.
         self.waiters.advance(Lsn(last_lsn));
         if deletes_records {
             (self.callbacks.needs_wipe)();
@@ -285,6 +308,7 @@ impl Journal {
             }
             lost
         });
+
         let lsns: Vec<u64> = lost.into_iter().map(|queued| queued.lsn).collect();
         self.waiters.lose(&lsns, &refusal);
         self.begin_turns(self.queue.lock());
@@ -325,8 +349,8 @@ fn chunks(bytes: u64) -> impl Iterator<Item = u64> {
     std::iter::repeat_n(bytes / 8, 8)
 }
 
-fn full_or_failed(error: StorageError) -> NotWritten {
-    if error.is_disk_full() { NotWritten::DiskFull(error) } else { NotWritten::Failed(error) }
+fn full_or_failed(error: StorageError) -> WriteFailure {
+    if error.is_disk_full() { WriteFailure::DiskFull(error) } else { WriteFailure::Failed(error) }
 }
 
 /// Creates the error that takes the log directory of this journal offline.
