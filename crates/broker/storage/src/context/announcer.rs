@@ -63,6 +63,7 @@ impl<L: Member> Announcer<L> {
             }
         }
         drop(waiting);
+
         for (callback, outcome) in known {
             callback(outcome);
         }

@@ -29,6 +29,7 @@ impl<L: Member> Context<L> {
                 *offset = limit.min(*offset);
             }
         }
+
         if lowered != *offsets {
             self.store_cleaned_offsets(&lowered)?;
             *offsets = lowered;

@@ -48,11 +48,13 @@ impl<L: Member> Context<L> {
             other => StorageError::Offline { dir: self.dir.clone(), reason: other.to_string().into() },
         };
         let Some(callbacks) = self.health.fail(&error) else { return };
+
         tracing::error!(
             %error,
             "the partitions in this log directory are offline. Repair or replace the disk and restart the broker. All acknowledged \
              records are still in the directory"
         );
+
         self.journal.abandon(error.clone());
         self.work.abandon(&error);
         self.announcer.announce();
@@ -63,9 +65,11 @@ impl<L: Member> Context<L> {
 
     /// Returns why appends are rejected or lost.
     pub(crate) fn failure(&self) -> Option<StorageError> {
-        let failure =
-            self.health.failure().or_else(|| self.journal.failure()).or_else(|| self.journal.disk_full_error());
-        failure.or_else(|| self.journal.has_ended().then_some(StorageError::Closed))
+        self.health
+            .failure()
+            .or_else(|| self.journal.failure())
+            .or_else(|| self.journal.disk_full_error())
+            .or_else(|| self.journal.has_ended().then_some(StorageError::Closed))
     }
 
     /// Returns why even entries that a full disk accepts are rejected.

@@ -42,8 +42,9 @@ impl<L: Member> Context<L> {
         if !is_outdated(&self.stored_high_watermarks.load(), &current) {
             return Ok(());
         }
-        let of = |log: &L| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
-        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of)?;
+
+        let offset_of = |log: &L| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
+        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, offset_of)?;
         self.note_high_watermarks(current);
         Ok(())
     }

@@ -134,6 +134,7 @@ impl<L: Member> Context<L> {
     /// Creates a context without logs, and connects the journal to its queues. Starts no thread.
     pub(crate) fn new(host: Host, path: &Path, limits: Limits, parts: JournalParts) -> Self {
         let reserve = Reserve::new(&*host.disk, path.join(names::RESERVE), limits.space.reserve_bytes);
+
         let work = Arc::new(Work::default());
         let destage_work = work.clone();
         let wipe_work = work.clone();
@@ -153,6 +154,7 @@ impl<L: Member> Context<L> {
             announced: Box::new(move || announced.announce()),
         };
         let journal = Journal::new(parts, limits.journal, callbacks);
+
         Context {
             witness_mark: witness::WitnessMark::load(&*host.disk, path),
             host,

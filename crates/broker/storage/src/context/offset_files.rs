@@ -49,6 +49,7 @@ impl<L: Member> Context<L> {
         let logs = self.all_logs();
         offsets.extend(logs.iter().map(|log| (log.id().topic_partition(), offset(log))));
         offsets.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+
         let entries = offsets.iter().map(|(log, offset)| (&*log.topic, log.partition, *offset));
         let path = self.dir.join(name);
         if entries.len() == 0 && !self.host.disk.exists(&path) {

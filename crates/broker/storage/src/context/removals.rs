@@ -26,9 +26,8 @@ struct Waiting {
 impl Waiting {
     /// Removes and returns the paths that are due.
     fn take_due(&mut self, now: Duration) -> Vec<PathBuf> {
-        let (due, left) = self.paths.drain(..).partition(|(at, _)| *at <= now);
+        let (due, left): (Vec<_>, Vec<_>) = self.paths.drain(..).partition(|(at, _)| *at <= now);
         self.paths = left;
-        let due: Vec<(Duration, PathBuf)> = due;
         due.into_iter().map(|(_, path)| path).collect()
     }
 
@@ -59,11 +58,13 @@ impl Removals {
             if waiting.stopping {
                 return None;
             }
+
             let now = clock.monotonic();
             let due = waiting.take_due(now);
             if !due.is_empty() {
                 return Some(due);
             }
+
             match waiting.next_in(now) {
                 Some(pause) => drop(self.changed.wait_for(&mut waiting, pause)),
                 None => self.changed.wait(&mut waiting),

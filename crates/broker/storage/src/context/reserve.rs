@@ -41,6 +41,7 @@ impl Reserve {
         if disk.space(dir)?.usable_bytes < 2 * self.bytes {
             return Ok(false);
         }
+
         let allocated = disk.open(&self.path, OpenMode::ReadWrite)?.allocate(0, self.bytes);
         if allocated.is_err() {
             disk.remove_file(&self.path)?;

@@ -97,6 +97,7 @@ impl<L> SegmentWriters<L> {
     pub(crate) fn run(&self, write: impl Fn(&Arc<L>) -> bool) {
         while let Some(log) = self.next() {
             let continues = write(&log);
+
             let mut queue = self.queue.lock();
             queue.busy -= 1;
             queue.ended_count += 1;
@@ -105,6 +106,7 @@ impl<L> SegmentWriters<L> {
             }
             let is_idle = queue.busy == 0 && queue.logs.is_empty();
             drop(queue);
+
             if is_idle {
                 self.drained.notify_all();
             }
@@ -129,9 +131,10 @@ impl<L> SegmentWriters<L> {
     /// Stops the threads, after they have written all batches if `drain` is set.
     pub(crate) fn stop(&self, drain: bool) {
         let mut queue = self.queue.lock();
-        while drain && !(queue.busy == 0 && queue.logs.is_empty()) {
+        while drain && (queue.busy > 0 || !queue.logs.is_empty()) {
             self.drained.wait(&mut queue);
         }
+
         queue.is_closing = true;
         let left = std::mem::take(&mut queue.logs);
         drop(queue);
@@ -177,9 +180,10 @@ impl<L: Member> Context<L> {
             self.large_writes.note(bytes, took);
             self.journal.note_segment_write(took);
         }
+
         let before = self.segment_writers.written_bytes.fetch_add(bytes, Ordering::AcqRel);
         if before < self.checkpoint_bytes && before + bytes >= self.checkpoint_bytes {
-            self.work.checkpoint_is_due();
+            self.work.request_checkpoint();
         }
     }
 }

@@ -17,9 +17,12 @@ pub(crate) struct WipeSchedule {
 impl WipeSchedule {
     /// Schedules a wipe. Returns `false` if one is scheduled already.
     pub(super) fn request(&mut self, now: Duration) -> bool {
-        let is_new = self.due.is_none();
-        self.due.get_or_insert(self.earliest.max(now + DELAY));
-        is_new
+        if self.due.is_some() {
+            return false;
+        }
+
+        self.due = Some(self.earliest.max(now + DELAY));
+        true
     }
 
     /// Makes a wipe due at once.

@@ -119,7 +119,8 @@ impl<L> Work<L> {
     /// Records that the disk may have free space now, or that some can be freed.
     pub(crate) fn disk_may_have_space(&self) {
         let mut todo = self.todo.lock();
-        if !std::mem::replace(&mut todo.disk_may_have_space, true) {
+        if !todo.disk_may_have_space {
+            todo.disk_may_have_space = true;
             self.changed.notify_all();
         }
     }
@@ -133,12 +134,12 @@ impl<L> Work<L> {
         }
     }
 
-    pub(crate) fn has_many_logs(&self) {
+    pub(crate) fn request_larger_journal(&self) {
         self.change(|todo| todo.has_many_logs = true);
     }
 
     /// Requests a checkpoint without waiting for it.
-    pub(crate) fn checkpoint_is_due(&self) {
+    pub(crate) fn request_checkpoint(&self) {
         self.change(|todo| todo.checkpoint_is_due = true);
     }
 
@@ -159,6 +160,7 @@ impl<L> Work<L> {
         if todo.stopping {
             return Err(StorageError::Closed);
         }
+
         todo.waiters.push(sender);
         drop(todo);
         self.changed.notify_all();
@@ -171,6 +173,7 @@ impl<L> Work<L> {
         todo.abandoned = Some(error.clone());
         let waiters = std::mem::take(&mut todo.waiters);
         drop(todo);
+
         for waiter in waiters {
             let _ = waiter.send(Err(error.clone()));
         }
@@ -235,7 +238,11 @@ impl<L> Work<L> {
 impl<L: Member> Context<L> {
     /// Returns the size of the next flushed chunk of a segment, or `None` if there is no time for such flushes.
     pub(crate) fn chunk_bytes(&self, throttle: &WriteThrottle) -> Option<usize> {
-        let bytes = throttle.chunk_bytes().filter(|_| !self.work.with(|todo| todo.forbids_pauses()))?;
+        let bytes = throttle.chunk_bytes()?;
+        if self.work.with(|todo| todo.forbids_pauses()) {
+            return None;
+        }
+
         // The flush of a smaller chunk would take longer than its write.
         Some(bytes.max(self.large_writes.threshold_bytes()))
     }
@@ -243,9 +250,11 @@ impl<L: Member> Context<L> {
     /// Pauses after a write to a segment, unless there is urgent work.
     pub(crate) fn pause_after_write(&self, throttle: &mut WriteThrottle, written: usize) {
         self.journal.note_checkpoint_step();
+
         let (used, capacity) = self.journal.ring_usage();
         let now = self.host.clock.monotonic();
         throttle.note(now, self.journal.written_bytes(), RingFill { used, capacity });
+
         let pause = throttle.pause_after(written);
         if !pause.is_zero() && self.journal.failure().is_none() {
             self.work.pause_unless_urgent(pause);

@@ -33,6 +33,7 @@ impl LostOffsets {
         if offsets.is_empty() {
             return;
         }
+
         let ranges = self.0.entry(partition).or_default();
         ranges.push(offsets);
         ranges.sort_by_key(|range| range.start);
@@ -57,6 +58,7 @@ impl fmt::Display for LostOffsets {
                 }
             }
         }
+
         match self.0.len().saturating_sub(NAMED_MAX) {
             0 => Ok(()),
             more => write!(f, "; and {more} more partitions"),
@@ -113,6 +115,7 @@ impl fmt::Display for LostRecords {
             of("the logs were truncated, and acknowledged records are lost", &self.missing),
         ];
         f.write_str(&sentences.into_iter().flatten().collect::<Vec<_>>().join(". Also, "))?;
+
         let mut lost = [&self.unreadable, &self.replaced, &self.missing].into_iter().flat_map(LostOffsets::iter);
         if lost.any(|(partition, _)| partition.to_string() == names::METADATA_DIR) {
             f.write_str(". The metadata log then ends at its first lost record, so newer topics vanish. Their folders get the suffix -stray")?;

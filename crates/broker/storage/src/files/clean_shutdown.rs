@@ -22,9 +22,17 @@ pub(crate) fn decode(text: &str) -> Option<i64> {
     value.get("brokerEpoch")?.as_i64()
 }
 
-/// Returns `None` if there is no file, and otherwise the broker epoch if the file contains it.
-pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Option<i64>>, FileError> {
-    Ok(whole::load_whole(disk, path)?.map(|bytes| decode(&String::from_utf8_lossy(&bytes))))
+/// The contents of the file.
+#[derive(Clone, Copy)]
+pub(crate) struct Marker {
+    /// `None` if the file contains no epoch.
+    pub(crate) broker_epoch: Option<i64>,
+}
+
+/// Reads the file, if it exists.
+pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Marker>, FileError> {
+    let Some(bytes) = whole::load_whole(disk, path)? else { return Ok(None) };
+    Ok(Some(Marker { broker_epoch: decode(&String::from_utf8_lossy(&bytes)) }))
 }
 
 /// Writes the file. It is on disk when this returns.

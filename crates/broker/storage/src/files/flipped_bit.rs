@@ -22,6 +22,7 @@ pub(crate) fn flipped_bit(message_bytes: usize, stored: u32, computed: u32) -> O
     if difference.is_power_of_two() {
         return Some(FlippedBit::InChecksum);
     }
+
     // How the last bit of the message changes the checksum; then the bit before it, and so on.
     let mut effect = POLYNOMIAL;
     for bit in (0..message_bytes * 8).rev() {

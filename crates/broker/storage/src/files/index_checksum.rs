@@ -104,6 +104,7 @@ pub fn decode(bytes: &[u8], fingerprint: PartitionFingerprint) -> Result<IndexCh
     if !crc.starts_with(&crc32c::crc32c_append(fingerprint.0, fields).to_be_bytes()) || fields.get_u8() != VERSION {
         return Err(Malformed::because("the CRC or the version of the index checksum is wrong"));
     }
+
     let last_batch = LastBatch {
         position: fields.get_u64(),
         end_position: fields.get_u64(),

@@ -71,6 +71,7 @@ impl LeaderEpochs {
         if epoch < 0 || start_offset < 0 {
             return false;
         }
+
         let before = self.starts.len();
         let is_known = |last: &EpochStart| last.epoch == epoch && last.start_offset <= start_offset;
         let contradicts = |last: &EpochStart| last.epoch >= epoch || last.start_offset >= start_offset;
@@ -80,6 +81,7 @@ impl LeaderEpochs {
         if self.starts.last().is_some_and(is_known) {
             return self.starts.len() != before;
         }
+
         self.starts.push(EpochStart { epoch, start_offset });
         let newest = &self.starts[self.starts.len().saturating_sub(2)..];
         assert!(are_ascending(newest), "a new leader epoch does not follow the last one: {newest:?}");
@@ -111,8 +113,11 @@ impl LeaderEpochs {
         let start_offset = batches.first()?.start_offset;
         let mut starts = Vec::from_iter(self.starts.iter().copied().filter(|it| it.start_offset < start_offset));
         starts.extend(batches);
-        let next = self.epoch_at(end_offset).filter(|_| end_offset < log_end);
-        starts.extend(next.map(|epoch| EpochStart { epoch, start_offset: end_offset }));
+        if end_offset < log_end
+            && let Some(epoch) = self.epoch_at(end_offset)
+        {
+            starts.push(EpochStart { epoch, start_offset: end_offset });
+        }
         starts.extend(self.starts.iter().filter(|it| it.start_offset >= end_offset));
         starts.dedup_by_key(|it| it.epoch);
         are_ascending(&starts).then_some(LeaderEpochs { starts, last_deleted: self.last_deleted })
@@ -127,6 +132,7 @@ impl LeaderEpochs {
         if self.latest().is_some_and(|last| last.epoch == epoch) {
             return Some((epoch, log_end_offset));
         }
+
         let above = self.starts.partition_point(|entry| entry.epoch <= epoch);
         let end_offset = self.starts.get(above)?.start_offset;
         // An epoch before the first known one ended where that one starts.
@@ -169,11 +175,13 @@ impl LeaderEpochs {
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let last = start_offset - 1;
         self.last_deleted = self.epoch_at(last).map(|epoch| EpochStart { epoch, start_offset: last });
+
         let removed = self.starts.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(last_removed) = removed.checked_sub(1) else { return false };
         if last_removed == 0 && self.starts[0].start_offset == start_offset {
             return false;
         }
+
         self.starts.drain(..last_removed);
         self.starts[0].start_offset = start_offset;
         assert!(are_ascending(&self.starts), "the log start offset {start_offset} has passed a remaining leader epoch");
@@ -217,6 +225,7 @@ pub fn store(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Result<(), 
     // The old checksum would refute the new list after a crash. The next step flushes the directory.
     let _ = disk.remove_file(&path.with_extension(CHECKSUM_EXTENSION));
     whole::store_whole(disk, path, encode(epochs).as_bytes())?;
+
     if let Some(checksum) = checksum(epochs) {
         // It needs no flush. Without it, a start only compares more batches.
         let file = disk.open(&path.with_extension(CHECKSUM_EXTENSION), OpenMode::ReadWrite);
@@ -231,7 +240,10 @@ pub(crate) fn match_checksum(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs
     let computed = checksum(epochs)?;
     let stored = whole::load_whole(disk, &path.with_extension(CHECKSUM_EXTENSION)).ok()??;
     let value = u32::from_be_bytes(*stored.first_chunk::<4>()?);
-    (stored == encode_checksum(value)).then_some(value == computed)
+    if stored != encode_checksum(value) {
+        return None;
+    }
+    Some(value == computed)
 }
 
 fn encode_checksum(checksum: u32) -> Vec<u8> {

@@ -28,6 +28,7 @@ pub(super) fn decode<T>(text: &str, parse: impl Fn(&str) -> Option<T>) -> Result
     if !text.ends_with('\n') {
         return Err(Malformed::because("the last line is incomplete"));
     }
+
     let count = lines.next().and_then(|line| line.trim().parse::<usize>().ok());
     let count = count.ok_or(Malformed::because("the number of entries is missing"))?;
     let entries = lines.map(|line| parse(line).ok_or_else(|| not_an_entry(line))).collect::<Result<Vec<T>, _>>()?;

@@ -47,6 +47,7 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
         ["version", "node.id", "broker.id", "directory.id"].map(|key| properties.get(key));
     // Blanks belong to a cluster id, and `get` would remove them.
     let cluster_id = properties.iter().find_map(|(key, value)| (key == "cluster.id").then_some(value));
+
     let (node_id, missing) = match version {
         Some("0") => (broker_id, "meta.properties lacks broker.id"),
         Some("1") => (node_id, "meta.properties lacks node.id"),
@@ -54,6 +55,7 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
     };
     let node_id = node_id.and_then(|id| id.parse().ok());
     let directory_id = directory_id.map(|id| id.parse()).transpose();
+
     Ok(MetaProperties {
         cluster_id: cluster_id.ok_or(Malformed::because("meta.properties lacks cluster.id"))?.to_owned(),
         node_id: node_id.ok_or(Malformed::because(missing))?,

@@ -80,7 +80,10 @@ pub fn of_offset(offset: i64, suffix: &str) -> String {
 /// Returns the offset in a file name with this suffix, or `None` for other files.
 pub fn offset_in(name: &str, suffix: &str) -> Option<i64> {
     let digits = name.strip_suffix(suffix)?;
-    (digits.len() == 20 && all_digits(digits)).then(|| digits.parse().ok()).flatten()
+    if digits.len() != 20 || !all_digits(digits) {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// Returns the name of a metadata snapshot that contains all records below `end_offset`.

@@ -70,6 +70,8 @@ fn encode_checked<'a>(entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)
     if count == 0 {
         return text;
     }
+
+    // The count in the second line includes the entry with the checksum.
     let text = text.replacen(&format!("\n{count}\n"), &format!("\n{}\n", count + 1), 1);
     let checksum = checksum_line(text.as_bytes());
     text + &checksum
@@ -79,11 +81,15 @@ fn encode_checked<'a>(entries: impl ExactSizeIterator<Item = (&'a str, i32, i64)
 fn correct(bytes: &mut [u8]) -> Result<(), Malformed> {
     let Some((text, line)) = bytes.split_last_chunk_mut::<CHECKSUM_BYTES>() else { return Ok(()) };
     let expected = checksum_line(text);
-    if line.iter().zip(expected.bytes()).map(|(stored, correct)| (stored ^ correct).count_ones()).sum::<u32>() <= 1 {
+    let differing_bits: u32 =
+        line.iter().zip(expected.bytes()).map(|(stored, correct)| (stored ^ correct).count_ones()).sum();
+    if differing_bits <= 1 {
         line.copy_from_slice(expected.as_bytes());
         return Ok(());
     }
+
     let line = String::from_utf8_lossy(line);
+    // A file that Apache Kafka has written has no checksum.
     let Some(rest) = line.strip_prefix(CHECKSUM_TOPIC) else { return Ok(()) };
     let stored = rest.strip_prefix(" 0 ").and_then(|digits| digits.trim().parse().ok());
     match stored.and_then(|stored| flipped_bit(text.len(), stored, crc32c::crc32c(text))) {
@@ -100,6 +106,7 @@ fn decode_checked(path: &Path, stored: &[u8]) -> Result<Vec<PartitionOffset>, Ma
     if bytes != stored {
         tracing::warn!(path = %path.display(), "corrected a flipped bit in a checkpoint: check the disk. {HOW_TO_EDIT}");
     }
+
     let mut entries = decode(&String::from_utf8_lossy(&bytes))?;
     entries.retain(|entry| entry.topic != CHECKSUM_TOPIC);
     Ok(entries)

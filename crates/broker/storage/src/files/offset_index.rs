@@ -40,14 +40,15 @@ impl OffsetEntry {
 
 /// Decodes the entries up to the first invalid one. Used after a crash.
 pub fn decode_prefix(bytes: &[u8]) -> Vec<OffsetEntry> {
-    let mut last = None;
-    let ascending = |chunk: &[u8; ENTRY_BYTES]| {
+    let mut entries: Vec<OffsetEntry> = Vec::new();
+    for chunk in bytes.as_chunks().0 {
         let entry = OffsetEntry::from_bytes(*chunk);
-        let follows = entry.may_follow(last);
-        last = Some(entry);
-        follows.then_some(entry)
-    };
-    bytes.as_chunks().0.iter().map_while(ascending).collect()
+        if !entry.may_follow(entries.last().copied()) {
+            break;
+        }
+        entries.push(entry);
+    }
+    entries
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ pub(crate) fn decode(text: &str) -> Result<Uuid, Malformed> {
     if field("version") != Some("0") {
         return Err(Malformed::because("the version of partition.metadata is not 0"));
     }
+
     let id: Option<Uuid> = field("topic_id").and_then(|id| id.parse().ok());
     match id {
         Some(id) if !id.is_zero() => Ok(id),

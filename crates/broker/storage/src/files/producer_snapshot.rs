@@ -29,6 +29,7 @@ pub fn encode(entries: Vec<ProducerEntry>, fingerprint: Option<PartitionFingerpr
     snapshot.encode(&mut writer, VERSION).expect("every version can encode integers");
     let mut bytes = Vec::from(writer.into_bytes());
     bytes.extend(fingerprint.iter().flat_map(|fingerprint| fingerprint.0.to_be_bytes()));
+
     let crc = crc32c::crc32c(&bytes[CRC_END..]);
     bytes[CRC_AT..CRC_END].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -52,10 +53,12 @@ pub(crate) fn decode_with_fingerprint(
     if reader.i16().map_err(malformed)? != VERSION {
         return Err(Malformed::because("the version of the producer snapshot is not 1"));
     }
+
     let snapshot = ProducerSnapshot::decode(&mut reader, VERSION).map_err(malformed)?;
     if crc32c::crc32c(&bytes[CRC_END..]) != snapshot.crc {
         return Err(Malformed::because("the CRC of the producer snapshot is wrong"));
     }
+
     let fingerprint = match bytes[bytes.len() - reader.remaining()..] {
         [] => None,
         [a, b, c, d] => Some(PartitionFingerprint(u32::from_be_bytes([a, b, c, d]))),

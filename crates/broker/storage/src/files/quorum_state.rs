@@ -70,6 +70,7 @@ pub(crate) fn decode(text: &str) -> Result<QuorumState, Malformed> {
     if leader_epoch == i32::MAX {
         return Err(Malformed::because("leaderEpoch is too large for another election"));
     }
+
     Ok(QuorumState {
         leader_id: integer(&value, "leaderId")?,
         leader_epoch,

@@ -51,6 +51,7 @@ impl SnapshotWriter {
             let version = KRaftVersionRecord { version: 0, k_raft_version: 1 };
             control.extend([ControlRecord::KRaftVersion(version), ControlRecord::KRaftVoters(voters)]);
         }
+
         let out = BytesMut::from(control_batch(0, epoch, now_ms, &control)?);
         Ok(SnapshotWriter { out, batch: data_batch(control.len() as i64, epoch), epoch, now_ms })
     }
@@ -130,16 +131,17 @@ pub struct Snapshot {
 /// # Errors
 /// A batch is damaged or incomplete, a record has no value, or the header or the footer is missing or misplaced.
 pub fn decode(content: &Bytes) -> Result<Snapshot, Malformed> {
-    let mut reading = Reading { snapshot: Snapshot::default(), stage: Stage::Header };
+    let mut decoder = SnapshotDecoder { snapshot: Snapshot::default(), stage: Stage::Header };
     for batch in Batches::new(content) {
         let (header, bytes) = batch.map_err(malformed)?;
         verify(bytes).map_err(malformed)?;
         for record in records(&content.slice_ref(bytes), DECOMPRESSED_BYTES_MAX).map_err(malformed)? {
-            reading.record(header.is_control(), record.map_err(malformed)?)?;
+            decoder.add_record(header.is_control(), record.map_err(malformed)?)?;
         }
     }
-    match reading.stage {
-        Stage::End => Ok(reading.snapshot),
+
+    match decoder.stage {
+        Stage::End => Ok(decoder.snapshot),
         _ => Err(Malformed::because("the snapshot has no footer")),
     }
 }
@@ -151,17 +153,17 @@ enum Stage {
     End,
 }
 
-struct Reading {
+struct SnapshotDecoder {
     snapshot: Snapshot,
     stage: Stage,
 }
 
-impl Reading {
-    fn record(&mut self, control: bool, record: Record) -> Result<(), Malformed> {
+impl SnapshotDecoder {
+    fn add_record(&mut self, is_control: bool, record: Record) -> Result<(), Malformed> {
         let value = record.value.ok_or(Malformed::because("a record of the snapshot has no value"))?;
-        if control {
+        if is_control {
             let key = record.key.unwrap_or_default();
-            return self.control(ControlRecord::decode(&key, &value).map_err(malformed)?);
+            return self.add_control(ControlRecord::decode(&key, &value).map_err(malformed)?);
         }
         if self.stage != Stage::Content {
             return Err(Malformed::because("the snapshot contains a record outside of header and footer"));
@@ -170,7 +172,7 @@ impl Reading {
         Ok(())
     }
 
-    fn control(&mut self, record: ControlRecord) -> Result<(), Malformed> {
+    fn add_control(&mut self, record: ControlRecord) -> Result<(), Malformed> {
         match (self.stage, record) {
             (Stage::Header, ControlRecord::SnapshotHeader(header)) => {
                 self.snapshot.last_contained_log_timestamp = header.last_contained_log_timestamp;

@@ -46,15 +46,17 @@ impl TimeEntry {
 
 /// Decodes the entries up to the first invalid one. Used after a crash.
 pub fn decode_prefix(bytes: &[u8]) -> Vec<TimeEntry> {
-    let mut last = None;
-    let ascending = |chunk: &[u8; ENTRY_BYTES]| {
-        // A first entry of zeroes is not valid: it means that the file was never written.
+    let mut entries: Vec<TimeEntry> = Vec::new();
+    for chunk in bytes.as_chunks().0 {
         let entry = TimeEntry::from_bytes(*chunk);
-        let follows = entry.may_follow(last) && (last.is_some() || *chunk != [0; ENTRY_BYTES]);
-        last = Some(entry);
-        follows.then_some(entry)
-    };
-    bytes.as_chunks().0.iter().map_while(ascending).collect()
+        // A first entry of zeroes is not valid: it means that the file was never written.
+        let is_unwritten = entries.is_empty() && *chunk == [0; ENTRY_BYTES];
+        if is_unwritten || !entry.may_follow(entries.last().copied()) {
+            break;
+        }
+        entries.push(entry);
+    }
+    entries
 }
 
 #[cfg(test)]

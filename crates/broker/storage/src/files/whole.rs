@@ -68,6 +68,7 @@ pub fn make_durable_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     if disk.exists(path) {
         return Ok(());
     }
+
     let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && !disk.exists(dir);
     let new: Vec<&Path> = path.ancestors().take_while(is_new).collect();
     disk.create_dir_all(path)?;
@@ -106,6 +107,7 @@ fn write(
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(suffix);
     let temporary = PathBuf::from(temporary);
+
     let file = disk.open(&temporary, OpenMode::ReadWrite)?;
     file.set_len(0)?;
     let mut position = 0;
@@ -114,6 +116,7 @@ fn write(
         file.write_all_at(part.as_ref(), position)?;
         position += part.as_ref().len() as u64;
     }
+
     file.sync_data()?;
     disk.rename(&temporary, path)?;
     sync_parent(disk, path)

@@ -110,25 +110,30 @@ impl LogDir {
         if config.ack_from_memory {
             self.allow_loss_in_a_crash()?;
         }
+
         let partition = id.topic_partition();
         if let Some(log) = self.log(&partition) {
             return update_existing(log, id, config);
         }
+
         self.check_online()?;
-        let _no_new_copy = self.ignores_case.then(|| self.creating_copy.lock());
+        let _no_new_copy = if self.ignores_case { Some(self.creating_copy.lock()) } else { None };
         // This lock also orders the creations. The list stays unlocked, because its readers must not wait for a disk
         // that hangs.
         let mut deletions = self.deletions.lock();
         self.finish_deletions(&mut deletions)?;
+        // Another thread can have created the log while this one waited for the lock.
         if let Some(log) = self.log(&partition) {
             return update_existing(log, id, config);
         }
+
         self.check_unopened(id)?;
         let dir = self.context.dir.join(id.dir_name());
         self.make_dir(&dir, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, 0);
         self.context.logs.write().insert(partition, log.clone());
         drop(deletions);
+
         request_journal_for_logs(&self.context, &self.options);
         Ok(log)
     }
@@ -143,10 +148,12 @@ impl LogDir {
         // The journal names a log by its topic id, so it must hold nothing of this log.
         self.checkpoint()?;
         log.finish()?;
+
         partition_metadata::store(&*self.context.host.disk, &log.dir().join(partition_metadata::NAME), id.topic_id)?;
         log.delete(|| ());
         let adopted = self.open_again(log, id.clone(), log.dir().to_owned())?;
         adopted.take_producers_of(log);
+
         let mut cleaned_offsets = self.context.cleaned_offsets.lock();
         if let Some(offset) = cleaned_offsets.remove(log.id()) {
             cleaned_offsets.insert(id.clone(), offset);
@@ -172,6 +179,7 @@ impl LogDir {
         if self.ignores_case {
             self.check_case(id)?;
         }
+
         let disk = &*self.context.host.disk;
         let make = || {
             disk.create_dir_all(dir)?;
@@ -181,6 +189,7 @@ impl LogDir {
             // Truncate only if needed: some file systems flush a truncated file when it is closed.
             if metadata.len()? == text.len() as u64 { Ok(()) } else { metadata.set_len(text.len() as u64) }
         };
+
         let is_new = !disk.exists(dir);
         if let Err(source) = make() {
             // The broker may create the log in another directory next, and a partition must have only one folder.
@@ -189,6 +198,7 @@ impl LogDir {
             }
             return Err(StorageError::io(dir, source));
         }
+
         if dir.ends_with(names::METADATA_DIR) {
             let guarded = journal::guard_metadata_log(disk, &self.context.dir);
             guarded.map_err(|source| StorageError::io(dir, source))?;

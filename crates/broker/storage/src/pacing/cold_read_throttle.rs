@@ -39,6 +39,7 @@ impl ColdReadThrottle {
         if bytes > SMALL_WRITE_BYTES {
             return;
         }
+
         let best = self.best.unwrap_or(took);
         self.best = Some(took.min(best + took.saturating_sub(best) / 1024));
         self.recent = (self.recent * 7 + took) / 8;

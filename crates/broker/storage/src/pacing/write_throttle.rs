@@ -54,6 +54,7 @@ impl WriteThrottle {
         if elapsed < SAMPLE_MIN {
             return;
         }
+
         let speed = journal_bytes.saturating_sub(self.journal_bytes) as f64 / elapsed.as_secs_f64();
         self.journal_speed = speed.max((self.journal_speed * 3.0 + speed) / 4.0);
         self.since = now;

@@ -23,10 +23,13 @@ pub(crate) fn checkpoint(context: &Context<Log>, throttle: &Arc<Mutex<WriteThrot
         // The next start needs the journal.
         return Err(error);
     }
+
+    // Read this before the dirty logs, so that the flushes cover every entry that the journal will release.
     let up_to = context.journal.durable();
     context.segment_writers.begin_checkpoint();
     let (dirty, names_unsynced) =
         context.work.with(|todo| (std::mem::take(&mut todo.dirty), std::mem::take(&mut todo.names_unsynced)));
+
     let flushed = flush_logs(&dirty, throttle);
     let named = flushed.and_then(|()| sync_names(context, names_unsynced));
     let done = named.and_then(|()| finish_checkpoint(context, up_to));
@@ -36,6 +39,7 @@ pub(crate) fn checkpoint(context: &Context<Log>, throttle: &Arc<Mutex<WriteThrot
         }
         context.work.with(|todo| todo.names_unsynced |= names_unsynced);
     }
+
     context.announcer.announce();
     context.sweep_tails();
     done
@@ -46,6 +50,7 @@ fn sync_names(context: &Context<Log>, unsynced: bool) -> Result<(), StorageError
     if !unsynced {
         return Ok(());
     }
+
     let synced = context.host.disk.sync_dir(&context.dir);
     if synced.is_err() {
         context.work.name_added();
@@ -57,6 +62,7 @@ fn finish_checkpoint(context: &Context<Log>, up_to: Lsn) -> Result<(), StorageEr
     // A truncation between these two steps would leave neither its entry nor its lower recovery point.
     let _unpinned = context.journal_pin.write();
     context.store_recovery_points()?;
+    // The stored recovery points must confirm the flushes before the journal can reuse its space.
     context.journal.release(up_to)
 }
 
@@ -78,6 +84,7 @@ fn flush_log(log: &Arc<Log>, throttle: &Mutex<WriteThrottle>, is_one_of_many: bo
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
     let flushed = log.flush_acknowledged(throttle);
+
     // Records can be waiting for this flush.
     log.announce_high_watermark();
     if flushed.is_ok() {
@@ -86,6 +93,7 @@ fn flush_log(log: &Arc<Log>, throttle: &Mutex<WriteThrottle>, is_one_of_many: bo
     if log.segments().reserves_space() {
         log.mark_dirty();
     }
+
     // A deleted log needs no flush.
     if log.is_deleted() { Ok(()) } else { flushed }
 }

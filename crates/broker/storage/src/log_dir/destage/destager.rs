@@ -25,7 +25,7 @@ const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
 /// gains no space.
 pub(crate) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
     if needs_journal_for_logs(context, options) {
-        context.work.has_many_logs();
+        context.work.request_larger_journal();
     }
 }
 
@@ -64,8 +64,10 @@ impl Turn {
             stopping: todo.stopping,
             idle: false,
         };
-        let idle = turn.ready.is_empty() && turn.waiters.is_empty();
-        Turn { idle: idle && !turn.needs_space && !turn.broken && !turn.has_many_logs, ..turn }
+
+        let has_work =
+            !turn.ready.is_empty() || !turn.waiters.is_empty() || turn.needs_space || turn.broken || turn.has_many_logs;
+        Turn { idle: !has_work, ..turn }
     }
 }
 
@@ -103,6 +105,7 @@ impl Destager {
     /// Runs the thread until the directory is closed or goes offline.
     pub(crate) fn run(mut self) {
         request_journal_for_logs(&self.context, &self.options);
+
         while self.context.health.failure().is_none() {
             let turn = if self.failing {
                 self.context.work.pause(RETRY, Turn::take)
@@ -112,14 +115,17 @@ impl Destager {
             if turn.stopping || self.context.health.failure().is_some() {
                 return;
             }
+
             if turn.needs_space && self.context.journal.is_too_small() {
                 self.grow();
             }
             self.grow_for_logs();
             self.destage(&turn.ready);
+
             if let Some(error @ StorageError::Offline { .. }) = self.context.journal.failure() {
                 self.context.go_offline(error);
             }
+
             self.must_wipe |= turn.wipe_is_due;
             if self.failing || self.must_wipe || self.must_checkpoint(&turn) {
                 self.checkpoint(turn.waiters);
@@ -151,10 +157,11 @@ impl Destager {
     fn must_checkpoint(&self, turn: &Turn) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
         let options = &self.options;
-        let old = || {
+        let is_old = || {
             let age = self.context.host.clock.monotonic().saturating_sub(self.checkpointed);
             turn.dirty && (turn.idle || age >= options.checkpoint_interval)
         };
+
         !turn.waiters.is_empty()
             || turn.broken
             || turn.checkpoint_is_due
@@ -163,7 +170,7 @@ impl Destager {
             || used + self.context.segment_writers.written_bytes() >= options.checkpoint_bytes.min(capacity / 2)
             || (turn.needs_space && used > 0)
             || (self.context.budget.is_overfull() && turn.dirty)
-            || old()
+            || is_old()
     }
 
     fn checkpoint(&mut self, waiters: Vec<CheckpointWaiter>) {
@@ -176,9 +183,17 @@ impl Destager {
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint
         // does not include.
         let has_failed = self.context.journal.failure().is_some();
-        let done = self.reset_broken().and_then(|()| self.retry_if_full(|| checkpoint(&self.context, &self.throttle)));
-        let done = if has_failed { done.and_then(|()| self.resume()) } else { done };
-        let done = if self.must_wipe { done.and_then(|()| self.context.journal.begin_wipe()) } else { done };
+        let mut done = self.reset_broken();
+        if done.is_ok() {
+            done = self.retry_if_full(|| checkpoint(&self.context, &self.throttle));
+        }
+        if done.is_ok() && has_failed {
+            done = self.resume();
+        }
+        if done.is_ok() && self.must_wipe {
+            done = self.context.journal.begin_wipe();
+        }
+
         if done.is_ok() {
             self.must_wipe = false;
             self.context.reserve.refill(&*self.context.host.disk);
@@ -186,14 +201,17 @@ impl Destager {
                 self.context.journal.clear_disk_full();
             }
         }
+
         self.checkpointed = self.context.host.clock.monotonic();
         match &done {
-            Ok(()) if std::mem::take(&mut self.failing) => {
-                tracing::info!("the disk has free space again: the broker accepts appends")
+            Ok(()) if self.failing => {
+                self.failing = false;
+                tracing::info!("the disk has free space again: the broker accepts appends");
             }
             Ok(()) => {}
             Err(error) => self.note_failure(error),
         }
+
         for waiter in waiters {
             let _ = waiter.send(done.clone());
         }
@@ -224,14 +242,14 @@ impl Destager {
     }
 
     fn grow(&mut self) {
-        match self.context.journal.grow() {
-            Ok(()) => self.growth_failed = false,
-            // The journal still accepts all entries that fit into it.
-            Err(error) if !std::mem::replace(&mut self.growth_failed, true) => {
-                tracing::warn!(%error, "the journal cannot grow");
-            }
-            Err(_) => {}
+        let grown = self.context.journal.grow();
+        // The journal still accepts all entries that fit into it.
+        if let Err(error) = &grown
+            && !self.growth_failed
+        {
+            tracing::warn!(%error, "the journal cannot grow");
         }
+        self.growth_failed = grown.is_err();
     }
 
     /// Truncates the logs that lost appends to their durable ends.
@@ -257,8 +275,10 @@ impl Destager {
     /// Retries later if the disk is full. Takes the directory offline if it failed.
     fn note_failure(&mut self, error: &StorageError) {
         if !error.is_disk_full() && !error.is_closed() {
-            return self.context.go_offline(error.clone());
+            self.context.go_offline(error.clone());
+            return;
         }
+
         if !self.failing {
             tracing::error!(
                 %error,

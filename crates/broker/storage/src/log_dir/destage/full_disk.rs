@@ -12,6 +12,7 @@ pub(crate) fn free_space(context: &Context<Log>, quarantine: &Quarantine) -> boo
     if context.remove_early() {
         return true;
     }
+
     // Without current settings, expired segments can remain. They must go before the last copy of any record.
     let knows_expired = context.has_current_settings();
     let now_ms = context.host.clock.now_ms();
@@ -29,5 +30,6 @@ pub(crate) fn free_space(context: &Context<Log>, quarantine: &Quarantine) -> boo
             }
         }
     }
+
     context.remove_early() || (knows_expired && quarantine.give_up_oldest())
 }

@@ -14,6 +14,7 @@ impl LogDir {
         // Queued entries must not arrive after the wipe. It does not matter whether they are written or lost.
         let up_to = journal.submitted();
         let _ = journal.wait_durable(up_to);
+
         self.context.work.with(|todo| todo.wipes.request_now());
         self.checkpoint()?;
         journal.wait_until_wiped(up_to)

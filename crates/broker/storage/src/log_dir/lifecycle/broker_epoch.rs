@@ -39,16 +39,22 @@ fn incarnation_file_in(dir: &Path) -> PathBuf {
 /// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.
 pub(super) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
     let path = file_in(dir);
-    match disk.exists(&path) {
-        true if is_complete => Ok(clean_shutdown::load(disk, &path)?.flatten()),
-        true => remove_if_there(disk, &path).map(|_| None),
-        false => Ok(None),
+    if !disk.exists(&path) {
+        return Ok(None);
     }
+    if !is_complete {
+        remove_if_there(disk, &path)?;
+        return Ok(None);
+    }
+
+    let marker = clean_shutdown::load(disk, &path)?;
+    Ok(marker.and_then(|marker| marker.broker_epoch))
 }
 
 /// Turns the marker of a clean shutdown into the file for a crash, so that a crash during the start keeps the epoch.
 pub(super) fn keep_marker(disk: &dyn Disk, dir: &Path, marker: &Path) -> std::io::Result<()> {
-    disk.rename(marker, &file_in(dir)).and_then(|()| disk.sync_dir(&dir.join(names::JOURNAL_DIR)))
+    disk.rename(marker, &file_in(dir))?;
+    disk.sync_dir(&dir.join(names::JOURNAL_DIR))
 }
 
 /// Needs no further block on most file systems. A torn write only loses the older epoch.
@@ -79,6 +85,7 @@ impl LogDir {
         if epoch.can_lose_records || epoch.stored == epoch.current {
             return Ok(());
         }
+
         let disk = &*self.context.host.disk;
         let path = file_in(&self.context.dir);
         match clean_shutdown::store(disk, &path, epoch.current) {
@@ -130,8 +137,10 @@ impl LogDir {
         let mut short = checkpoints.into_iter().flatten().filter(|&(partition, offset)| is_short(partition, *offset));
         // The quorum repairs the metadata log itself.
         let has_short_log = short.any(|(partition, _)| partition.to_string() != names::METADATA_DIR);
+
         // Its records can be those of an older topic with the same name.
         let has_unknown_log = self.logs().iter().any(|log| log.id().topic_id.is_zero() && log.log_end_offset() > 0);
+
         if has_short_log || has_unknown_log || !self.context.unopened.read().is_empty() {
             self.forget_broker_epoch()?;
         }
@@ -141,7 +150,8 @@ impl LogDir {
     /// Forgets the epoch, because the directory may lack acknowledged records.
     fn forget_broker_epoch(&self) -> Result<(), StorageError> {
         self.set_broker_epoch(-1);
-        Ok(remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir)).map(drop)?)
+        remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir))?;
+        Ok(())
     }
 
     /// Removes the stored epoch before a log acknowledges from memory.

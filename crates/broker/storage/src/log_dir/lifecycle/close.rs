@@ -37,12 +37,15 @@ impl LogDir {
         for log in &logs {
             log.close();
         }
+
+        // Wait for the caller of `delay_shutdown`, if there is one.
         drop(self.context.repairing.lock());
         if self.failure().is_none() && self.refusal().is_some() {
             // The disk was full. It can have free space now that the destage thread does not know about yet.
             let _ = self.checkpoint();
         }
         self.stop_threads(self.failure().is_none());
+
         // After a failure, logs may have lost appends that are not truncated yet.
         if let Some(error) = self.refusal() {
             return Err(error);
@@ -50,10 +53,12 @@ impl LogDir {
         if self.context.work.with(|todo| !todo.broken.is_empty()) {
             return Err(StorageError::Failing("appends were lost".into()));
         }
+
         self.context.reserve.release(&*self.context.host.disk);
         self.finish_all(&logs)?;
         checkpoint(&self.context, &Arc::default())?;
         self.context.store_high_watermarks()?;
+
         let disk = &*self.context.host.disk;
         // Keep this order: a start recovers the logs while a journal exists.
         let epoch = self.broker_epoch();
@@ -62,6 +67,7 @@ impl LogDir {
         let removed = journal::remove(disk, &self.context.dir);
         removed.map_err(|source| StorageError::io(&self.context.dir, source))?;
         self.remove_notes(&std::mem::take(&mut *self.deletions.lock()).notes)?;
+
         self.context.logs.write().clear();
         self.context.futures.write().clear();
         *self.lock.lock() = None;
@@ -79,7 +85,8 @@ impl LogDir {
 
     fn finish_logs(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         in_parallel(logs.to_vec(), |log| {
-            log.segments().destage(&mut WriteThrottle::default()).and_then(|()| log.finish())
+            log.segments().destage(&mut WriteThrottle::default())?;
+            log.finish()
         })
     }
 
@@ -89,11 +96,14 @@ impl LogDir {
         self.context.memory_writers.stop(drain);
         self.context.segment_writers.stop(drain);
         self.context.journal.stop(drain);
+
         let mut threads = self.threads.lock();
+        // The journal's thread is the last one in the list.
         if drain && let Some(journal) = threads.pop() {
             // The journal may be waiting for space, which the destage thread frees.
             let _ = journal.join();
         }
+
         self.context.work.stop();
         self.context.removals.stop();
         self.context.rebuilds.stop();

@@ -25,13 +25,14 @@ pub(crate) fn find_lost_records(
     if gaps.is_empty() {
         return (entries, LostRecords::default());
     }
+
     let mut search = JournalSearch { directories, ..JournalSearch::default() };
     let mut kept = Vec::with_capacity(entries.len());
     for (index, entry) in entries.into_iter().enumerate() {
-        search.pass(gaps, index);
+        search.pass_gaps(gaps, index);
         search.note(entry, &mut kept);
     }
-    search.pass(gaps, usize::MAX);
+    search.pass_gaps(gaps, usize::MAX);
     (kept, search.lost_records)
 }
 
@@ -47,7 +48,7 @@ struct JournalSearch<'a> {
 
 impl JournalSearch<'_> {
     /// Processes the gaps before an entry.
-    fn pass(&mut self, gaps: &[Gap], index: usize) {
+    fn pass_gaps(&mut self, gaps: &[Gap], index: usize) {
         while let Some(gap) = gaps.get(self.gaps).filter(|gap| gap.before <= index) {
             self.lost_records.unknown_entries += gap.entries.saturating_sub(gap.damaged.len() as u64);
             for damaged_entry in gap.damaged.iter() {
@@ -68,6 +69,7 @@ impl JournalSearch<'_> {
             self.lost_records.unknown_entries += 1;
             return;
         }
+
         self.lose(log, offsets.clone());
         self.logs.insert(log.clone(), LastEntry { end: offsets.end, gaps: self.gaps });
     }
@@ -87,7 +89,8 @@ impl JournalSearch<'_> {
                 if !self.logs.get(&entry.log).is_some_and(is_behind) {
                     self.logs.insert(entry.log.clone(), LastEntry { end: entry.offset, gaps: self.gaps });
                 }
-                return kept.push(entry);
+                kept.push(entry);
+                return;
             }
             EntryKind::Delete | EntryKind::Create | EntryKind::Start => {
                 if entry.kind == EntryKind::Delete {
@@ -96,11 +99,16 @@ impl JournalSearch<'_> {
                     // A log can start again at a higher offset.
                     last.end = last.end.max(entry.offset);
                 }
-                return kept.push(entry);
+                kept.push(entry);
+                return;
             }
         };
+
         let known = self.logs.insert(entry.log.clone(), LastEntry { end, gaps: self.gaps });
-        if let Some(known) = known.filter(|known| known.gaps < self.gaps) {
+        // A gap lies between the previous entry of this log and this one.
+        if let Some(known) = known
+            && known.gaps < self.gaps
+        {
             let named = self.lost_records.unreadable.count();
             self.lose(&entry.log, known.end..entry.offset);
             if self.lost_records.unreadable.count() > named {
@@ -113,6 +121,7 @@ impl JournalSearch<'_> {
                 kept.push(ReadEntry { kind, records: bytes::Bytes::new(), ..entry.clone() });
             }
         }
+
         if self.metadata_ends && is_metadata(&entry.log) {
             self.lost_records.unreadable.add(entry.log.topic_partition(), entry.offset..end);
         } else {

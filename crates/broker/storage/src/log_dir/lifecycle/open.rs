@@ -88,19 +88,24 @@ impl LogDir {
         let lock = lock(&host, path)?;
         let entries = disk.list(path).map_err(|source| StorageError::io(path, source))?;
         check_no_links(&*disk, path, &entries)?;
+
         let space = disk.space(path).map_err(|source| StorageError::io(path, source))?;
         let space_limits = SpaceLimits::of(space.total_bytes);
         let options = options.within(&space_limits);
-        let (parts, end) = open_journal(&host, path, &entries, &options)?;
+
+        let (parts, last_shutdown) = open_journal(&host, path, &entries, &options)?;
         let context = Arc::new(Context::new(host, path, options.limits(space_limits), parts));
-        let mut report =
-            RecoveryReport { clean: end.clean, broker_epoch: end.broker_epoch, ..RecoveryReport::default() };
+        let mut report = RecoveryReport {
+            clean: last_shutdown.clean,
+            broker_epoch: last_shutdown.broker_epoch,
+            ..RecoveryReport::default()
+        };
         let log_dir = Arc::new(LogDir {
             context: context.clone(),
             options,
             quarantine: Arc::new(Quarantine::new(disk.clone())),
             threads: Mutex::default(),
-            broker_epoch: Mutex::new(BrokerEpoch::new(end.broker_epoch)),
+            broker_epoch: Mutex::new(BrokerEpoch::new(last_shutdown.broker_epoch)),
             creating_copy: Mutex::default(),
             creating_stray: RwLock::default(),
             erasing_former_logs: Mutex::default(),
@@ -108,22 +113,26 @@ impl LogDir {
             ignores_case: disk.exists(&path.join(LOCK_FILE.to_ascii_uppercase())),
             lock: Mutex::new(Some(lock)),
         });
-        log_dir.open_logs(&entries, end, &mut report)?;
+
+        log_dir.open_logs(&entries, last_shutdown, &mut report)?;
         context.reserve.refill(&*context.host.disk);
         context.journal.upgrade()?;
+
         if report.verified_bytes + report.journal_bytes >= log_dir.options.checkpoint_bytes / 2 {
             // Otherwise, each of several crashes in a row would add to the bytes that the next start reads.
-            context.work.checkpoint_is_due();
+            context.work.request_checkpoint();
         }
         if report.had_journal {
             // The crash can have come between a deletion and its wipe.
             context.work.journal_needs_wipe();
         }
+
         // Keep this order: a checkpoint raises the recovery points before it stores them.
         let notes = log_dir.logs().iter().filter_map(Log::recovery_note).collect();
         log_dir.start_threads().map_err(|source| StorageError::io(path, source))?;
         log_dir.journal_recovery_notes(notes)?;
         log_dir.try_to_finish_deletions(&mut log_dir.deletions.lock())?;
+
         report.unopened_logs = context.unopened.read().len();
         report.took = context.host.clock.monotonic().saturating_sub(started);
         Ok((log_dir, report))
@@ -134,6 +143,7 @@ impl LogDir {
         if notes.is_empty() {
             return Ok(());
         }
+
         let journal = &self.context.journal;
         match journal.submit_all(notes.into_iter()).and_then(|last| journal.wait_durable(last)) {
             // A full disk must not prevent the start. Each log repeats its note before its next write.
@@ -149,11 +159,11 @@ impl LogDir {
     fn open_logs(
         &self,
         entries: &[DirEntry],
-        end: LastShutdown,
+        last_shutdown: LastShutdown,
         report: &mut RecoveryReport,
     ) -> Result<(), StorageError> {
         let mut replays = Replays::default();
-        if let Some(JournalContent { entries, bytes, lost_records }) = end.journal {
+        if let Some(JournalContent { entries, bytes, lost_records }) = last_shutdown.journal {
             report.had_journal = true;
             report.journal_bytes = bytes;
             report.lost_records = lost_records;
@@ -164,17 +174,20 @@ impl LogDir {
                 replays.add(entry);
             }
         }
+
         let recovery_points = self.load_offsets(offset_checkpoint::RECOVERY_POINT)?;
         let has_lost_recovery_points = recovery_points.is_empty() && self.has_lost_recovery_points();
         let log_starts = self.load_offsets(offset_checkpoint::LOG_START)?;
+
         if replays.by_log.values().any(|replay| replay.deleted) {
             // The next start would delete a new log of the same partition, unless the journal has its records.
             self.context.last_deletion.store(self.context.journal.durable().0, Ordering::Release);
         }
+
         let journaled = replays.unfinished_logs();
         let truncations = replays.truncations(entries);
         let mut opening = Opening {
-            clean: end.clean,
+            clean: last_shutdown.clean,
             journaled,
             replays,
             recovery_points,
@@ -184,19 +197,23 @@ impl LogDir {
             dirs_with_saved_files: Vec::new(),
             report,
         };
+
         let mut progress = Progress::new(&self.context, entries.len());
         let (copies, mut others): (Vec<_>, Vec<_>) =
             entries.iter().filter(|entry| entry.is_dir).partition(|entry| copied_partition(&entry.name).is_some());
         // On a full disk, a recovery can need the space of deleted logs.
         others.sort_by_key(|entry| !names::is_deleted_dir(&entry.name));
+        // The copies come last, because a copy is incomplete if its original log is here too.
         for entry in others.into_iter().chain(copies) {
             self.open_entry(&entry.name, &mut opening)?;
             progress.step(&self.context);
         }
+
         self.create_missing_logs(&mut opening)?;
         check_lost_records(&self.context.dir, &self.options, &opening.report.lost_records)?;
         // Until the operator accepts a loss, the saved files must show it to each start.
         opening.report.saved_dirs = self.move_all_saved_files(&opening.dirs_with_saved_files)?;
+
         let is_stored = |log: &Arc<Log>| {
             log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
         };
@@ -204,13 +221,16 @@ impl LogDir {
             && self.context.all_logs().iter().all(|log| log.log_end_offset() == 0);
         if has_lost_recovery_points && is_new {
             self.context.store_offset_file(&self.path().join(offset_checkpoint::RECOVERY_POINT), &[])?;
-        } else if has_lost_recovery_points || (end.clean && !self.logs().iter().all(is_stored)) {
+        } else if has_lost_recovery_points || (last_shutdown.clean && !self.logs().iter().all(is_stored)) {
             // The next start needs the recovery points to recognize the gaps of compacted logs.
-            self.context.work.checkpoint_is_due();
+            self.context.work.request_checkpoint();
         }
+
         let high_watermarks = self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?;
         self.verify_broker_epoch([&opening.recovery_points, &high_watermarks], &truncations)?;
-        opening.report.broker_epoch.take_if(|epoch| *epoch != self.broker_epoch());
+        if opening.report.broker_epoch.is_some_and(|epoch| epoch != self.broker_epoch()) {
+            opening.report.broker_epoch = None;
+        }
         self.context.note_high_watermarks(high_watermarks);
         self.context.lower_high_watermarks()?;
         self.note_cleaned_offsets(&opening.cleaned_offsets)?;
@@ -260,11 +280,11 @@ impl LogDir {
             };
         } else if let Some(partition) = copied_partition(name).filter(|name| is_partition(name)) {
             let known = names::partition_in(partition).map(|(topic, number)| TopicPartition::new(topic, number));
-            return match known.is_some_and(|known| self.log(&known).is_some()) {
+            if known.is_some_and(|known| self.log(&known).is_some()) {
                 // The original log is here too, so the copy was not complete.
-                true => self.rename_and_remove(&dir, Duration::ZERO),
-                false => self.open_log(partition, dir, &self.context.futures, opening),
-            };
+                return self.rename_and_remove(&dir, Duration::ZERO);
+            }
+            return self.open_log(partition, dir, &self.context.futures, opening);
         }
         Ok(())
     }
@@ -280,13 +300,12 @@ impl LogDir {
         let known = names::partition_in(name).map(|(topic, number)| TopicPartition::new(topic, number));
         let is_saved = self.context.host.disk.exists(&dir.join(names::INCOMPLETE));
         let Some(partition) = known.filter(|partition| is_saved || !opening.journaled.contains(partition)) else {
-            let is_metadata = name == names::METADATA_DIR;
-            return Err(if is_metadata {
-                StorageError::Unopened { dir, reason: error.to_string().into() }
-            } else {
-                error
-            });
+            if name == names::METADATA_DIR {
+                return Err(StorageError::Unopened { dir, reason: error.to_string().into() });
+            }
+            return Err(error);
         };
+
         let disk = &*self.context.host.disk;
         let log = UnopenedLog {
             topic_id: partition_metadata::load(disk, &dir.join(partition_metadata::NAME)).ok().flatten(),
@@ -312,21 +331,25 @@ impl LogDir {
         if finish_deletion(&self.context.host.disk, &dir, &entries)? {
             entries = list()?;
         }
+
         let known_id = self.load_topic_id(&dir, &partition, opening)?;
         let (topic_id, mut replay) = opening.replays.take(&partition, known_id);
         if replay.deleted {
             opening.report.deleted_logs += 1;
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
+
         let mark = dir.join(names::INCOMPLETE);
         if entries.iter().any(|entry| entry.name == names::INCOMPLETE) {
             return Err(incomplete(&mark));
         }
+
         let has_start = opening.log_starts.contains_key(&partition);
         if topic_id.is_zero() && replay.is_empty() && !has_start && is_unused(&entries) {
             // The broker creates the partition again, with the topic id from the cluster metadata.
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
+
         let log_start = opening.log_starts.get(&partition).copied().unwrap_or(0);
         let mut recovery_point = opening.recovery_points.get(&partition).copied().unwrap_or(0);
         if !dir.ends_with(name) && is_unused(&entries) {
@@ -335,11 +358,12 @@ impl LogDir {
             // Before a first batch that follows a gap, the journal notes that start as the flushed end.
             replay.flushed_end = replay.flushed_end.min(log_start);
         }
+
         // Only another replica can restore missing segments.
         let is_served = dir.ends_with(name) && topic_id != Uuid::METADATA_TOPIC_ID;
         let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
         replay.refuses_gap = is_served && self.options.has_peers && !opening.clean;
-        let journalled = replay.refuses_gap.then(|| replay.batches());
+        let journaled_batches = if replay.refuses_gap { Some(replay.batches()) } else { None };
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
             dir,
@@ -352,7 +376,8 @@ impl LogDir {
             clean: opening.clean,
             replay,
         };
-        match (self.add_log(files, logs, opening), journalled) {
+
+        match (self.add_log(files, logs, opening), journaled_batches) {
             (Err(error), Some(batches))
                 if error.is_damaged_batch() || matches!(error, StorageError::Unopened { .. }) =>
             {
@@ -382,6 +407,7 @@ impl LogDir {
             Err(FileError::Malformed { .. }) if reserved.is_some() && opening.clean => Uuid::ZERO,
             _ => return Ok(reserved),
         };
+
         let topic_id = reserved.unwrap_or_else(|| opening.replays.correct_topic_id(partition, stored));
         if topic_id != stored {
             tracing::warn!(path = %path.display(), %stored, %topic_id, "the broker corrects a damaged topic id");
@@ -395,16 +421,19 @@ impl LogDir {
         // deleted at once.
         let retention = RetentionRules::KEEP;
         let config = LogConfig { retention, ..self.options.default_config.clone() };
+
         let flushed_end = files.flushed_end();
         // A crash can have interrupted the previous recovery.
         let had_saved_files = files.entries.iter().any(saved::is_saved);
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
         opening.report.add(&partition, &recovery);
+
         let has_saved_files = had_saved_files || recovery.saved_bytes > 0;
         if has_saved_files {
             opening.dirs_with_saved_files.push(log.dir().to_owned());
         }
+
         let log_end_offset = log.log_end_offset();
         let is_future = !log.dir().ends_with(log.id().dir_name());
         let is_served_without_peers = !is_future && !self.options.has_peers;
@@ -418,6 +447,7 @@ impl LogDir {
                  replica, new records get their offsets"
             );
         }
+
         logs.write().insert(partition, log);
         Ok(())
     }
@@ -430,6 +460,7 @@ impl LogDir {
             if replay.deleted || is_here {
                 continue;
             }
+
             let dir = self.context.dir.join(id.dir_name());
             if self.context.host.disk.exists(&self.note_of(&id)) {
                 let log = Log::create(self.context.clone(), id, dir, self.options.default_config.clone(), 0);
@@ -439,22 +470,19 @@ impl LogDir {
             if replay.is_empty() {
                 continue;
             }
+
             self.make_dir(&dir, &id)?;
             opening.report.recreated_logs += 1;
-            let entries = Vec::new();
-            let recovery_point = 0;
-            let log_start = 0;
-            let clean = false;
             let files = LogFiles {
                 was_compacted: false,
                 id,
                 dir,
-                entries,
-                recovery_point,
+                entries: Vec::new(),
+                recovery_point: 0,
                 has_lost_recovery_point: false,
-                log_start,
+                log_start: 0,
                 knows_log_start: false,
-                clean,
+                clean: false,
                 replay,
             };
             self.add_log(files, &self.context.logs, opening)?;
@@ -473,10 +501,11 @@ impl LogDir {
             }
             loaded => loaded?,
         };
+
         // A full disk must not prevent the start. The next checkpoint also replaces the file.
         let _ = offset_checkpoint::repair(&*self.context.host.disk, &path);
-        let of = |PartitionOffset { topic, partition, offset }| (TopicPartition::new(topic, partition), offset);
-        Ok(entries.into_iter().map(of).collect())
+        let to_pair = |PartitionOffset { topic, partition, offset }| (TopicPartition::new(topic, partition), offset);
+        Ok(entries.into_iter().map(to_pair).collect())
     }
 
     fn start_threads(&self) -> io::Result<()> {
@@ -488,6 +517,7 @@ impl LogDir {
         let remover = threads::spawn("yeoul-remove", move || context.remove_what_is_due())?;
         let context = self.context.clone();
         let rebuilder = threads::spawn("yeoul-rebuild", move || rebuild_indexes(&context))?;
+
         let mut threads = self.threads.lock();
         for _ in 0..FLUSHING_THREADS {
             let context = self.context.clone();
@@ -497,6 +527,8 @@ impl LogDir {
             let context = self.context.clone();
             threads.push(threads::spawn("yeoul-memory", move || context.memory_writers.run(Log::write_segment))?);
         }
+
+        // `stop_threads` expects the journal's thread at the end.
         threads.extend([destager, remover, rebuilder, journal]);
         Ok(())
     }
@@ -505,8 +537,10 @@ impl LogDir {
 /// Refuses a symbolic link to a partition directory.
 /// A listing shows it as a file, so a new log would replace its records.
 fn check_no_links(disk: &dyn Disk, path: &Path, entries: &[DirEntry]) -> Result<(), StorageError> {
-    let mut files = entries.iter().filter(|it| !it.is_dir && is_partition(&it.name)).map(|it| path.join(&it.name));
+    let mut files =
+        entries.iter().filter(|entry| !entry.is_dir && is_partition(&entry.name)).map(|entry| path.join(&entry.name));
     let Some(link) = files.find(|file| disk.list(file).is_ok()) else { return Ok(()) };
+
     let advice = "a partition directory must not be a symbolic link. Replace the link with the directory. \
                   To use another disk, add it to `log.dirs`";
     Err(StorageError::io(&link, io::Error::other(advice)))
@@ -556,19 +590,26 @@ fn open_journal(
     let marker_path = path.join(clean_shutdown::NAME);
     let marker = clean_shutdown::load(disk, &marker_path)?;
     let io_error = |source| StorageError::io(path, source);
+
     let mut found = FoundJournal::read(disk, path)?;
     let journal = found.as_mut().map(|found| take_content(found, entries));
     if let Some(journal) = &journal {
         check_lost_records(path, options, &journal.lost_records)?;
     }
+
     let has_no_gap = journal.as_ref().is_some_and(|journal| journal.lost_records == LostRecords::default());
     let is_complete = has_no_gap && options.accepted_lost_records == 0;
     let crashed_epoch = broker_epoch::recover(disk, path, is_complete)?;
-    let marked_epoch = marker.flatten().filter(|_| journal.is_none() || is_complete);
+    let marked_epoch = match marker {
+        Some(marker) if journal.is_none() || is_complete => marker.broker_epoch,
+        _ => None,
+    };
+
     let parts = match found {
         Some(found) => found.open(disk, path)?,
         None => JournalParts::format(disk, path, &*host.random, &options.journal_limits())?,
     };
+
     // Keep this order: if the disk has no space for the journal, the marker must preserve the broker epoch.
     if marked_epoch.is_some() {
         broker_epoch::keep_marker(disk, path, &marker_path).map_err(io_error)?;
@@ -578,6 +619,7 @@ fn open_journal(
     // One flush covers the removed marker and the new journal.
     disk.sync_dir(path).map_err(io_error)?;
     journal::guard_metadata_log(disk, path).map_err(io_error)?;
+
     // A clean shutdown writes the marker and then removes the journal.
     // A marker next to a journal therefore proves only the epoch.
     let clean = marker.is_some() && journal.is_none();
@@ -611,25 +653,26 @@ impl Replays {
     /// Corrects a flipped bit of a stored topic id.
     /// Topic ids are random, so the ids of two topics differ in many bytes.
     fn correct_topic_id(&self, partition: &TopicPartition, stored: Uuid) -> Uuid {
-        let others = self.topic_ids.get(partition).filter(|ids| !ids.contains(&stored));
-        others
-            .into_iter()
-            .flatten()
-            .copied()
-            .find(|id| partition_metadata::differing_bytes(*id, stored) == 1)
-            .unwrap_or(stored)
+        let Some(ids) = self.topic_ids.get(partition) else { return stored };
+        if ids.contains(&stored) {
+            return stored;
+        }
+
+        ids.iter().copied().find(|id| partition_metadata::differing_bytes(*id, stored) == 1).unwrap_or(stored)
     }
 
     /// Returns the ends of the logs that the broker has just truncated, and 0 for the logs that it has deleted.
     fn truncations(&self, entries: &[DirEntry]) -> Offsets {
         let new_end = |replay: &Replay| if replay.deleted { Some(0) } else { replay.end_after_truncation() };
         let journaled = self.by_log.iter().filter_map(|(id, replay)| Some((id.topic_partition(), new_end(replay)?)));
+
         // A new topic can have the name of a deleted one.
         let live = self.by_log.iter().filter(|(_, replay)| new_end(replay).is_none() && !replay.is_empty());
         let live: HashSet<_> = live
             .filter(|(id, _)| self.topic_ids[&id.topic_partition()].len() > 1)
             .map(|(id, _)| id.topic_partition())
             .collect();
+
         // A full disk keeps a deletion out of the journal.
         let noted = entries.iter().filter_map(|entry| Some((delete::noted_partition(&entry.name)?, 0)));
         journaled.chain(noted).filter(|(partition, end)| *end > 0 || !live.contains(partition)).collect()
@@ -650,6 +693,7 @@ impl Replays {
             let logs = self.by_log.iter().filter(|(id, _)| same(id));
             logs.min_by_key(|(_, replay)| replay.deleted).map(|(id, _)| id.topic_id)
         };
+
         let topic_id = known_id.or_else(in_journal).unwrap_or(Uuid::ZERO);
         let id = TopicIdPartition::new(partition.topic.clone(), topic_id, partition.partition);
         (topic_id, self.by_log.remove(&id).unwrap_or_default())
@@ -660,20 +704,20 @@ impl Replays {
 struct Progress {
     total: usize,
     done: usize,
-    said: Duration,
+    logged_at: Duration,
 }
 
 impl Progress {
     fn new(context: &Context<Log>, total: usize) -> Progress {
-        Progress { total, done: 0, said: context.host.clock.monotonic() }
+        Progress { total, done: 0, logged_at: context.host.clock.monotonic() }
     }
 
     fn step(&mut self, context: &Context<Log>) {
         self.done += 1;
         let now = context.host.clock.monotonic();
-        if now.saturating_sub(self.said) >= PROGRESS {
+        if now.saturating_sub(self.logged_at) >= PROGRESS {
             tracing::info!(done = self.done, total = self.total, "recovering logs");
-            self.said = now;
+            self.logged_at = now;
         }
     }
 }

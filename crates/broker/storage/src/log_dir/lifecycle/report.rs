@@ -60,6 +60,7 @@ impl RecoveryReport {
             };
             lost.add(partition.clone(), offsets.clone());
         }
+
         self.logs += 1;
         self.verified_bytes += log.verified_bytes;
         self.truncated_bytes += log.truncated_bytes;
@@ -73,6 +74,7 @@ impl fmt::Display for RecoveryReport {
         let logs = format!("{} {}", self.logs, if self.logs == 1 { "log" } else { "logs" });
         let batches = if self.replayed_batches == 1 { "batch" } else { "batches" };
         let took = self.took.as_millis();
+
         let saved: Vec<String> = self.saved_dirs.iter().map(|dir| dir.display().to_string()).collect();
         let work: Vec<String> = [
             (self.verified_bytes, format!("{} bytes verified", self.verified_bytes)),
@@ -89,6 +91,7 @@ impl fmt::Display for RecoveryReport {
         .into_iter()
         .filter_map(|(count, text)| (count > 0).then_some(text))
         .collect();
+
         match (self.clean, self.logs) {
             (true, _) => write!(f, "opened {logs} after a clean shutdown in {took} ms"),
             (false, 0) => write!(f, "opened a log directory without partitions in {took} ms"),

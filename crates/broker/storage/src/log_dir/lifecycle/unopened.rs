@@ -27,6 +27,7 @@ fn last_resort(error: &StorageError) -> String {
                 the broker again. The offsets then restart at 0. Keep the folder, because it has the only copy"
             .to_owned();
     }
+
     format!(
         "keep the records before the damage: stop the broker, delete the file {} in the log directory, and start the \
          broker again",
@@ -48,6 +49,7 @@ impl LogDir {
             self.context.unopened.write().insert(partition, log);
             return;
         }
+
         tracing::error!(
             %partition, dir = %dir.display(), %error,
             "the broker cannot open this log, and leaves its files unchanged. It copies the partition again if enough other replicas are \

@@ -15,12 +15,14 @@ impl LogDir {
         if offsets.len() == stored.len() {
             return Ok(());
         }
+
         match self.context.store_cleaned_offsets(&offsets) {
             // With the old file, a new log of the same name would count as cleaned.
             // Without a file, all logs count as dirty.
             Err(error) if error.is_disk_full() => {
                 let path = self.path().join(offset_checkpoint::CLEANER);
-                Ok(remove_if_there(&*self.context.host.disk, &path).map(drop)?)
+                remove_if_there(&*self.context.host.disk, &path)?;
+                Ok(())
             }
             stored => stored,
         }
@@ -37,6 +39,7 @@ impl LogDir {
         if log.segments().is_truncated_since(version) {
             return Ok(false);
         }
+
         offsets.insert(log.id().clone(), offset);
         self.context.store_without_deleted(&mut offsets)?;
         Ok(true)

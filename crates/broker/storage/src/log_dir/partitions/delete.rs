@@ -63,7 +63,8 @@ impl LogDir {
         self.remove_unopened(partitions, |dir| self.rename_and_remove(dir, Duration::ZERO))?;
         let deleted: Vec<Arc<Log>> = partitions.iter().filter_map(|partition| self.log(partition)).collect();
         let delay = |log: &Log| Duration::from_millis(u64::try_from(log.config().file_delete_delay_ms).unwrap_or(0));
-        self.delete_from(&self.context.logs, &deleted, delay).map(|()| deleted.len())
+        self.delete_from(&self.context.logs, &deleted, delay)?;
+        Ok(deleted.len())
     }
 
     /// Deletes some of the logs or of the copies. Their files stay for the `delay`, unless the disk is full.
@@ -76,20 +77,26 @@ impl LogDir {
         if deleted.is_empty() {
             return Ok(());
         }
+
         let mut deletions = self.deletions.lock();
         let is_journaled = match self.log_deletions(deleted) {
+            Ok(()) => true,
             Err(StorageError::Failing(_)) => false,
-            logged => logged.map(|()| true)?,
+            Err(error) => return Err(error),
         };
+
         let unfinished = deletions.begin();
         let mut outcome = Ok(());
         for log in deleted {
             if !is_journaled {
                 unfinished.unjournaled.push(log.clone());
             }
-            let renamed = log.delete(|| match is_journaled {
-                true => self.rename_and_remove(log.dir(), delay(log)),
-                false => self.rename_to_note(log, unfinished),
+            let renamed = log.delete(|| {
+                if is_journaled {
+                    self.rename_and_remove(log.dir(), delay(log))
+                } else {
+                    self.rename_to_note(log, unfinished)
+                }
             });
             // Checkpoints must store the recovery point as long as a crash can bring the log back.
             logs.write().remove(&log.id().topic_partition());
@@ -98,7 +105,9 @@ impl LogDir {
             }
             outcome = outcome.and(renamed);
         }
-        outcome.and_then(|()| self.try_to_finish_deletions(&mut deletions))
+        outcome?;
+
+        self.try_to_finish_deletions(&mut deletions)
     }
 
     fn rename_to_note(&self, log: &Arc<Log>, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
@@ -130,15 +139,19 @@ impl LogDir {
         if !unfinished.has_outdated_checkpoints {
             return Ok(());
         }
+
         self.check_online()?;
         self.log_deletions(&unfinished.unjournaled)?;
         unfinished.unjournaled.clear();
+
         for dir in unfinished.unrenamed.iter().filter(|dir| self.context.host.disk.exists(dir)) {
             self.rename_and_remove(dir, Duration::ZERO)?;
         }
+
         self.context.store_recovery_points()?;
         self.context.lower_high_watermarks()?;
         self.context.remove_deleted_cleaned_offsets()?;
+        // The notes go last. Until the journal has the deletions, only they keep a start from replaying these logs.
         self.remove_notes(&unfinished.notes)?;
         *unfinished = UnfinishedDeletions::default();
         Ok(())
@@ -169,10 +182,12 @@ impl LogDir {
         if deleted.is_empty() {
             return Ok(());
         }
-        let mut last = Lsn(0);
-        for log in deleted.iter() {
+
+        for log in deleted {
             log.begin_deletion();
         }
+
+        let mut last = Lsn(0);
         for log in deleted {
             last = last.max(self.context.journal.submit(log.entry(EntryKind::Delete, 0))?);
         }
@@ -190,16 +205,19 @@ impl LogDir {
         if partitions.is_empty() {
             return Ok(());
         }
+
         // After the checkpoint, all records are in the segments, and the journal no longer holds any of these logs.
         self.checkpoint()?;
         let mut deletions = self.deletions.lock();
         // If a later rename fails, the checkpoint files must still lose the offsets of the renamed logs.
         let unfinished = deletions.begin();
+
         for log in partitions.iter().filter_map(|partition| self.log(partition)) {
             log.close();
             log.delete(|| self.rename_stray(log.dir()))?;
             self.context.logs.write().remove(&log.id().topic_partition());
         }
+
         self.remove_unopened(partitions, |dir| self.rename_stray(dir))?;
         self.finish_deletions(unfinished)
     }

@@ -46,6 +46,7 @@ impl LogDir {
             return Ok(copy);
         }
         self.finish_deletions(&mut self.deletions.lock())?;
+
         let mut bits = [0; 16];
         self.context.host.random.fill(&mut bits);
         // The name must be complete, because recovery reads the partition from it.
@@ -53,9 +54,11 @@ impl LogDir {
         let dir = self.context.dir.join(name);
         let unfinished = self.make_unfinished_copy(&dir, &bits, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, start_offset);
+
         // The journal may still hold the deletion of an earlier log of this partition. Recovery would apply it to a
         // directory that already has its final name.
         log.journal_creation()?;
+
         let disk = &*self.context.host.disk;
         let renamed = disk.rename(&unfinished, log.dir()).and_then(|()| disk.sync_dir(&self.context.dir));
         renamed.map_err(|source| StorageError::io(log.dir(), source))?;
@@ -87,9 +90,12 @@ impl LogDir {
     /// Those of [`delete_logs`](LogDir::delete_logs).
     pub fn delete_future_log(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
         // Most calls find no copy, and must not wait for the disk.
-        let _alone = self.future_log(partition).map(|_| self.creating_copy.lock());
+        let has_copy = self.future_log(partition).is_some();
+        let _alone = if has_copy { Some(self.creating_copy.lock()) } else { None };
         let Some(log) = self.future_log(partition) else { return Ok(false) };
-        self.delete_from(&self.context.futures, &[log], |_| Duration::ZERO).map(|()| true)
+
+        self.delete_from(&self.context.futures, &[log], |_| Duration::ZERO)?;
+        Ok(true)
     }
 
     /// Replaces the log of a partition with its complete copy. Returns `None` if there is no copy. The new directory
@@ -100,10 +106,12 @@ impl LogDir {
     /// directory can already have the final name, so that the next start takes it for the log.
     pub fn promote_future_log(&self, partition: &TopicPartition) -> Result<Option<Arc<Log>>, StorageError> {
         let Some(future) = self.future_log(partition) else { return Ok(None) };
+
         future.close();
         // After this, all records are in the segments, as after a clean shutdown.
         self.checkpoint()?;
         future.finish()?;
+
         let creating = self.deletions.lock();
         let log = self.rename_and_open(&future)?;
         log.take_producers_of(&future);
@@ -111,6 +119,7 @@ impl LogDir {
         logs.insert(partition.clone(), log.clone());
         self.context.futures.write().remove(partition);
         drop((logs, creating));
+
         self.context.store_recovery_points()?;
         Ok(Some(log))
     }
@@ -146,7 +155,8 @@ impl LogDir {
             replay: Replay::default(),
         };
         let config = (*finished.config()).clone();
-        Ok(Log::open(self.context.clone(), config, files)?.0)
+        let (log, _) = Log::open(self.context.clone(), config, files)?;
+        Ok(log)
     }
 }
 

@@ -12,7 +12,10 @@ impl LogDir {
     pub fn store_high_watermarks(&self) -> Result<(), StorageError> {
         // The lock keeps a shutdown from releasing the directory in between.
         let lock = self.lock.lock();
-        let is_open = lock.is_some() && !self.context.has_stopped();
-        if is_open { self.context.store_high_watermarks_if(|stored, current| stored != current) } else { Ok(()) }
+        if lock.is_none() || self.context.has_stopped() {
+            return Ok(());
+        }
+
+        self.context.store_high_watermarks_if(|stored, current| stored != current)
     }
 }

@@ -51,18 +51,21 @@ impl History {
             // Otherwise the last new segment would become the active one.
             Segment::create(dir.clone(), offsets.start, 0)?.seal()?;
         }
+
         let entries = dir.disk().list(&dir.path).map_err(|source| StorageError::io(&dir.path, source))?;
         let bases = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::LOG));
         let first = bases.clone().filter(|base| *base <= offsets.start).max().unwrap_or(offsets.start);
         for base in bases.filter(|base| *base < first) {
             Segment::sealed(dir.clone(), base, 0, base).remove_files();
         }
-        if let Some(kept) =
-            entries.iter().find(|it| first < offsets.start && it.name == names::of_offset(first, names::LOG))
+
+        if first < offsets.start
+            && let Some(kept) = entries.iter().find(|entry| entry.name == names::of_offset(first, names::LOG))
         {
             Segment::sealed(dir.clone(), first, kept.len, offsets.end)
                 .for_each_verified::<StorageError>(0..kept.len, |_, _| Ok(()))?;
         }
+
         let (producers, epochs) = Default::default();
         let id = id.clone();
         let log_dir = log_dir.to_owned();
@@ -90,13 +93,15 @@ impl History {
         if !fits_index || size + batch.len() as u64 > SEGMENT_BYTES_MAX {
             self.roll(header.base_offset)?;
         }
+
         let segment = match &mut self.segment {
             Some(segment) => segment,
             none => none.insert(Segment::create(self.dir.clone(), self.end_offset, 0)?),
         };
         let written = segment.log_file()?.write_all_at(batch, segment.append(header, INDEX_INTERVAL_BYTES));
         written.map_err(|source| StorageError::io(&self.dir.path, source))?;
-        let marker = header.is_control().then(|| read_end_txn(batch).ok().flatten()).flatten();
+
+        let marker = if header.is_control() { read_end_txn(batch).ok().flatten() } else { None };
         if let Some(aborted) = self.producers.record(header, marker) {
             segment.append_aborted(aborted);
         }
@@ -111,6 +116,7 @@ impl History {
     /// The disk is full or has failed.
     pub fn finish(mut self, log_start_offset: i64) -> Result<(), StorageError> {
         self.roll(0)?;
+
         let disk = self.dir.disk();
         let path = self.dir.path.join(leader_epochs::NAME);
         for known in leader_epochs::load(disk, &path)?.entries() {
@@ -118,11 +124,13 @@ impl History {
         }
         leader_epochs::store(disk, &path, &self.epochs)?;
         disk.sync_dir(&self.dir.path).map_err(|source| StorageError::io(&self.dir.path, source))?;
+
+        // The start offset comes last, because it makes the new segments a part of the log.
         let path = self.log_dir.join(offset_checkpoint::LOG_START);
         let starts = offset_checkpoint::load(disk, &path)?;
-        let lowered = starts.iter().map(|it| {
-            let is_own = *it.topic == *self.id.topic && it.partition == self.id.partition;
-            (&*it.topic, it.partition, if is_own { log_start_offset } else { it.offset })
+        let lowered = starts.iter().map(|start| {
+            let is_own = *start.topic == *self.id.topic && start.partition == self.id.partition;
+            (&*start.topic, start.partition, if is_own { log_start_offset } else { start.offset })
         });
         Ok(offset_checkpoint::store(disk, &path, lowered)?)
     }

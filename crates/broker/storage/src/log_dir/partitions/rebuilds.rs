@@ -25,9 +25,11 @@ pub(crate) fn rebuild_indexes(context: &Context<Log>) {
         }
         true
     };
+
     while let Some((partition, segment)) = context.rebuilds.next() {
         let Some(log) = context.logs.read().get(&partition).cloned() else { continue };
         let Some(segment) = segment.upgrade() else { continue };
+
         let rebuild = IndexRebuild { log: &log, on_progress: &on_progress };
         if let Err(error) = rebuild.verify(&segment) {
             tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");

@@ -8,7 +8,7 @@ use crate::log::{Log, RetentionPlan};
 use crate::log_dir::LogDir;
 
 /// A log and its expired segments.
-type Planned = (Arc<Log>, RetentionPlan);
+type PlannedLog = (Arc<Log>, RetentionPlan);
 
 /// The failures of single logs. They do not keep the other logs from their retention.
 #[derive(Default)]
@@ -48,6 +48,7 @@ impl LogDir {
         let now_ms = self.context.host.clock.now_ms();
         let mut failures = Failures::default();
         complete_swaps(&self.logs(), &mut failures);
+
         let mut planned = plan(self.logs(), now_ms, &mut failures);
         if planned.iter().any(|(_, plan)| plan.needs_checkpoint) {
             let flushed = self.checkpoint();
@@ -62,6 +63,8 @@ impl LogDir {
                 flushed => flushed?,
             }
         }
+
+        // The new start offsets reach the journal first. Otherwise, a crash would make deleted segments look lost.
         self.move_starts(&planned, &mut failures)?;
         for (log, plan) in &planned {
             match log.drop_segments_below_start() {
@@ -70,12 +73,13 @@ impl LogDir {
                 Err(error) => failures.report(log, &error, "cannot delete expired segments"),
             }
         }
+
         self.try_to_finish_deletions(&mut self.deletions.lock())?;
         Ok(failures.count == 0 && self.has_current_settings())
     }
 
     /// Advances the log start offsets with a single flush.
-    fn move_starts(&self, planned: &[Planned], failures: &mut Failures) -> Result<(), StorageError> {
+    fn move_starts(&self, planned: &[PlannedLog], failures: &mut Failures) -> Result<(), StorageError> {
         let mut last = Lsn(0);
         for (log, plan) in planned {
             match log.begin_retention(plan) {
@@ -100,15 +104,19 @@ fn complete_swaps(logs: &[Arc<Log>], failures: &mut Failures) {
     }
 }
 
-fn plan(logs: Vec<Arc<Log>>, now_ms: i64, failures: &mut Failures) -> Vec<Planned> {
-    let of = |log: Arc<Log>| match log.plan_retention(now_ms) {
-        Ok(plan) => Some((log, plan?)),
-        Err(error) => {
-            failures.report(&log, &error, "cannot determine the expired segments");
-            None
+fn plan(logs: Vec<Arc<Log>>, now_ms: i64, failures: &mut Failures) -> Vec<PlannedLog> {
+    let mut planned = Vec::new();
+    for log in logs {
+        if log.is_deleted() {
+            continue;
         }
-    };
-    logs.into_iter().filter(|log| !log.is_deleted()).filter_map(of).collect()
+        match log.plan_retention(now_ms) {
+            Ok(Some(plan)) => planned.push((log, plan)),
+            Ok(None) => {}
+            Err(error) => failures.report(&log, &error, "cannot determine the expired segments"),
+        }
+    }
+    planned
 }
 
 fn log_deletion(log: &Log, plan: &RetentionPlan) {

@@ -9,10 +9,13 @@ use crate::segment::Segment;
 impl LogDir {
     /// Returns the next segment in which a reader has met damage. Never blocks.
     pub(crate) fn take_suspect(&self) -> Option<(Arc<Log>, Arc<Segment>)> {
-        std::iter::from_fn(|| self.context.suspects.pop()).find_map(|(partition, offset)| {
-            let log = self.log(&partition)?;
-            let segment = log.segments().holding(offset)?;
-            Some((log, segment))
-        })
+        loop {
+            let (partition, offset) = self.context.suspects.pop()?;
+            if let Some(log) = self.log(&partition)
+                && let Some(segment) = log.segments().holding(offset)
+            {
+                return Some((log, segment));
+            }
+        }
     }
 }

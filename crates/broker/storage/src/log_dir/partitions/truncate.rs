@@ -27,9 +27,12 @@ impl LogDir {
     ///
     /// Returns a result for each log, with the errors of [`Log::truncate_fully_and_start_at`].
     pub fn truncate_logs_fully(&self, truncations: &[FullTruncation]) -> Vec<Result<(), AppendError>> {
+        if truncations.len() > 1 && self.truncate_fully_together(truncations).is_ok() {
+            return truncations.iter().map(|_| Ok(())).collect();
+        }
+
         // One bad log must not keep the others from starting.
-        let are_done = truncations.len() > 1 && self.truncate_fully_together(truncations).is_ok();
-        truncations.chunks(1).map(|alone| if are_done { Ok(()) } else { self.truncate_fully_together(alone) }).collect()
+        truncations.chunks(1).map(|alone| self.truncate_fully_together(alone)).collect()
     }
 
     fn truncate_fully_together(&self, truncations: &[FullTruncation]) -> Result<(), AppendError> {
@@ -47,6 +50,7 @@ impl LogDir {
     /// example of a deleted topic, causes `Closed`, but the truncations of the other logs complete.
     pub fn truncate_logs(&self, truncations: &[(Arc<Log>, i64, i32)]) -> Result<(), StorageError> {
         let Err(error) = self.truncate_together(truncations) else { return Ok(()) };
+
         let open: Vec<_> = truncations.iter().filter(|(log, ..)| !log.is_closed()).cloned().collect();
         if open.len() < truncations.len() {
             self.truncate_logs(&open)?;

@@ -14,6 +14,7 @@ impl LogDir {
     pub fn watch_writes(&self) -> Duration {
         let now = self.context.host.clock.monotonic();
         self.watch_journal(now);
+
         let Context { journal, segment_writers, memory_writers, .. } = &*self.context;
         // The segment writers wait for their notes, and the journal can wait long for space on a working disk.
         let segment_stall = if journal.waits_for_space() { None } else { segment_writers.find_stall(now) };
@@ -25,6 +26,7 @@ impl LogDir {
                 lasts.as_secs()
             );
         }
+
         journal.stalled_for().max(segment_writers.stalled_for()).max(memory_writers.stalled_for())
     }
 

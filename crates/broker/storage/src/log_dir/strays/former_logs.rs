@@ -43,9 +43,10 @@ impl LogDir {
         let mut outcome = Ok(());
         for found in self.topic_dirs(topic)? {
             let dir = self.path().join(&found.name);
-            let done = match names::is_deleted_dir(&found.name) {
-                true => self.remove_deleted(&dir, delete::is_note(&found.name)),
-                false => self.may_have_id(&dir, topic_id).and_then(|is_of_topic| {
+            let done = if names::is_deleted_dir(&found.name) {
+                self.remove_deleted(&dir, delete::is_note(&found.name))
+            } else {
+                self.may_have_id(&dir, topic_id).and_then(|is_of_topic| {
                     if delete::is_stray(&found.name) {
                         strays.push(dir.clone());
                     }
@@ -53,7 +54,7 @@ impl LogDir {
                         Some(erased) if is_of_topic => self.erase_in_dir(&dir, &found, erased),
                         _ => Ok(()),
                     }
-                }),
+                })
             };
             outcome =
                 outcome.and(done.map_err(|error| StorageError::FormerLog { dir, reason: error.to_string().into() }));
@@ -73,12 +74,17 @@ impl LogDir {
         let unopened = self.context.unopened.read();
         let entries = self.context.host.disk.list(self.path());
         drop((unopened, deletions, creating));
+
         // A power failure must not undo a rename or a removal that the listing shows.
         let entries = self.context.host.disk.sync_dir(self.path()).and(entries);
         let entries = entries.map_err(|source| StorageError::io(self.path(), source))?;
+
         let open: HashSet<&Path> = logs.iter().filter(|log| !log.is_deleted()).map(|log| log.dir()).collect();
         let of_topic = |DirEntry { name, is_dir, .. }| {
-            let partition = delete::partition_of(topic, &name).filter(|_| is_dir)?;
+            if !is_dir {
+                return None;
+            }
+            let partition = delete::partition_of(topic, &name)?;
             Some(TopicDir { is_open: open.contains(&*self.path().join(&name)), name, partition })
         };
         let mut dirs: Vec<_> = entries.into_iter().filter_map(of_topic).collect();
@@ -104,8 +110,10 @@ impl LogDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !disk.exists(path) => Ok(()),
             removed => removed,
         };
+
         if !is_note {
-            return unless_gone(dir, disk.remove_dir_all(dir)).and_then(|()| disk.sync_dir(self.path()));
+            unless_gone(dir, disk.remove_dir_all(dir))?;
+            return disk.sync_dir(self.path());
         }
         for path in disk.list(dir)?.iter().map(|file| dir.join(&file.name)) {
             unless_gone(&path, disk.remove_file(&path))?;
@@ -117,6 +125,7 @@ impl LogDir {
         if !found.is_open && !delete::is_stray(&found.name) {
             return Err(io::Error::other("this log is not open, and the broker's log has the cause"));
         }
+
         let disk = &*self.context.host.disk;
         let files = disk.list(dir)?;
         // A full disk can keep saved batches in the directory of their log.
@@ -128,6 +137,7 @@ impl LogDir {
         for file in &unfinished {
             disk.remove_file(&dir.join(&file.name))?;
         }
+
         let mut bases = Vec::from_iter(files.iter().filter_map(|file| names::offset_in(&file.name, names::LOG)));
         bases.sort_unstable();
         for file in complete.into_iter().filter(|file| may_contain(&file.name, &bases, erased)) {
@@ -149,12 +159,15 @@ impl LogDir {
             let copy = disk.open(&temporary, OpenMode::ReadWrite)?;
             let undecodable_bytes = Salvage::open(disk, &path, erased)?.copy_to(&*copy)?;
             copy.sync_data()?;
+
             let indexes = files.iter().filter(|it| is_index_of(&file.name, &it.name)).map(|it| dir.join(&it.name));
             for index in indexes {
                 if disk.exists(&index) {
                     disk.remove_file(&index)?;
                 }
             }
+
+            // The indexes must be gone for good before the rename, because their positions do not fit the copy.
             disk.sync_dir(dir)?;
             disk.rename(&temporary, &path)?;
             tracing::info!(path = %path.display(), undecodable_bytes, "removed erased records and undecodable bytes from a file");

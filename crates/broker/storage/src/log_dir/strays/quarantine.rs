@@ -64,9 +64,11 @@ impl LogDir {
         if offset.max(log.local_log_start_offset()) >= log.log_end_offset() {
             return Ok(None);
         }
+
         if log.recovery_point() < log.acknowledged_end() {
             self.checkpoint()?;
         }
+
         let TopicIdPartition { topic_id, partition, .. } = log.id().clone();
         let lagged_ms = self.context.host.clock.now_ms();
         let mut records = QuarantinedRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
@@ -77,23 +79,31 @@ impl LogDir {
                 // end.
                 let is_final = (is_replaced || segment.base_offset() > offset) && index + 1 < segments.len();
                 let target = dir.join(names::of_offset(segment.base_offset().max(offset), names::SAVED));
-                if !is_final || self.context.host.disk.hard_link(&segment.path(names::LOG), &target).is_err() {
-                    match self.copy_from(segment, offset, &target) {
-                        Err(error) if is_replaced => tracing::warn!(%error, "the saved log lacks a part of a segment"),
-                        copied => copied?,
-                    }
+                if is_final && self.context.host.disk.hard_link(&segment.path(names::LOG), &target).is_ok() {
+                    continue;
+                }
+
+                match self.copy_from(segment, offset, &target) {
+                    Err(error) if is_replaced => tracing::warn!(%error, "the saved log lacks a part of a segment"),
+                    copied => copied?,
                 }
             }
             self.quarantine.store_note(dir, &records)
         })?;
+
         self.quarantine.records.lock().push(records.clone());
         Ok(Some(records.dir))
     }
 
     fn copy_from(&self, segment: &Segment, offset: i64, target: &Path) -> Result<(), StorageError> {
         let size = segment.size();
-        // A damaged header hides the position, so the copy starts at the beginning.
-        let start = segment.locate(offset, size).map_or(0, |located| located.map_or(size, |batch| batch.position));
+        let start = match segment.locate(offset, size) {
+            Ok(Some(batch)) => batch.position,
+            Ok(None) => size,
+            // A damaged header hides the position, so the copy starts at the beginning.
+            Err(_) => 0,
+        };
+
         self.check_room_for_copy(target, size - start)?;
         if start < size {
             segment.copy_to(target, start..size)?;
@@ -109,9 +119,12 @@ impl LogDir {
         self.quarantine.records.lock().retain_mut(|records| {
             let age_ms = now_ms - records.lagged_ms;
             if !lags(records.topic_id, records.partition) {
-                return age_ms < KEEP_MS + HOUR_MS
-                    || !self.quarantine.remove(records, "their replica has been in sync for 7 days");
+                let has_expired = age_ms >= KEEP_MS + HOUR_MS;
+                let is_removed =
+                    has_expired && self.quarantine.remove(records, "their replica has been in sync for 7 days");
+                return !is_removed;
             }
+
             if age_ms >= HOUR_MS {
                 records.lagged_ms = now_ms;
                 let _ = self.quarantine.store_note(&records.dir, records);
@@ -123,12 +136,8 @@ impl LogDir {
     /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them.
     /// Never blocks.
     pub fn quarantine_dirs(&self) -> Vec<PathBuf> {
-        let all = self.quarantine.records.try_lock();
-        all.iter()
-            .flat_map(|all| all.iter())
-            .filter(|records| !records.is_replaced)
-            .map(|records| records.dir.clone())
-            .collect()
+        let Some(all) = self.quarantine.records.try_lock() else { return Vec::new() };
+        all.iter().filter(|records| !records.is_replaced).map(|records| records.dir.clone()).collect()
     }
 }
 
@@ -172,8 +181,10 @@ impl Quarantine {
     /// Removes the oldest quarantined records, because the disk is full. Returns whether there were any.
     pub(crate) fn give_up_oldest(&self) -> bool {
         let mut all = self.records.lock();
-        let oldest = (0..all.len()).min_by_key(|index| all[*index].lagged_ms);
-        oldest.is_some_and(|index| self.remove(&all.remove(index), "the disk is full"))
+        let Some(oldest) = (0..all.len()).min_by_key(|index| all[*index].lagged_ms) else { return false };
+
+        let records = all.remove(oldest);
+        self.remove(&records, "the disk is full")
     }
 
     /// Returns whether the directory is gone. An operator may have moved it away.

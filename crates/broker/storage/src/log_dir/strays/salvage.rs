@@ -41,16 +41,14 @@ impl<'a> Salvage<'a> {
     pub(crate) fn open(disk: &dyn Disk, path: &Path, erased: &'a ErasedRecords) -> io::Result<Salvage<'a>> {
         let file = disk.open(path, OpenMode::Read)?;
         let len = file.len()?;
-        let window = Vec::new();
-        let has_erased = false;
         Ok(Salvage {
             file,
             len,
             erased,
             position: 0,
-            window,
+            window: Vec::new(),
             window_start: 0,
-            has_erased,
+            has_erased: false,
             undecodable_bytes: 0,
             wasted_bytes: 0,
         })
@@ -91,6 +89,7 @@ impl<'a> Salvage<'a> {
             self.position += 1;
             return Ok(());
         };
+
         let erased = self.erased;
         let batch = self.bytes(self.position, size)?;
         match erased.erase(batch, *DECOMPRESSED_BYTES_MAX) {
@@ -111,13 +110,22 @@ impl<'a> Salvage<'a> {
         let Ok(header) = BatchHeader::parse(self.bytes(self.position, HEADER_BYTES)?) else { return Ok(None) };
         let size = header.size_in_bytes();
         let end = self.position + size as u64;
-        let is_valid = match header.is_legacy() {
-            _ if end > self.len => return Ok(None),
-            true if !self.has_message_until(end, header.magic)? => return Ok(None),
-            true => verify(self.bytes(self.position, size)?).is_ok(),
-            false => self.checksum_until(end)? == header.crc,
+        if end > self.len {
+            return Ok(None);
+        }
+        if header.is_legacy() && !self.has_message_until(end, header.magic)? {
+            return Ok(None);
+        }
+
+        let is_valid = if header.is_legacy() {
+            verify(self.bytes(self.position, size)?).is_ok()
+        } else {
+            self.checksum_until(end)? == header.crc
         };
-        self.wasted_bytes += if is_valid { 0 } else { size as u64 };
+
+        if !is_valid {
+            self.wasted_bytes += size as u64;
+        }
         if self.wasted_bytes > PASSES_MAX * self.len {
             return Err(io::Error::other("a file has too many damaged batches"));
         }
@@ -126,9 +134,12 @@ impl<'a> Salvage<'a> {
 
     /// Reads the batch in chunks, so that a damaged length costs no memory.
     fn checksum_until(&mut self, end: u64) -> io::Result<u32> {
-        (self.position + CHECKED_FROM..end).step_by(CHUNK_BYTES).try_fold(0, |crc, at| {
-            Ok(crc32c::crc32c_append(crc, self.bytes(at, CHUNK_BYTES.min((end - at) as usize))?))
-        })
+        let mut crc = 0;
+        for at in (self.position + CHECKED_FROM..end).step_by(CHUNK_BYTES) {
+            let chunk = self.bytes(at, CHUNK_BYTES.min((end - at) as usize))?;
+            crc = crc32c::crc32c_append(crc, chunk);
+        }
+        Ok(crc)
     }
 
     /// Returns whether key and value fill a message of format 0 or 1.
@@ -139,7 +150,10 @@ impl<'a> Salvage<'a> {
             let read = if at + 4 <= end { self.file.read_exact_at(&mut length, at) } else { Ok(()) };
             read.map(|()| at + 4 + i32::from_be_bytes(length).max(0) as u64)
         };
-        Ok(skip_field(skip_field(self.position + KEY_AT[usize::from(magic == 1)])?)? == end)
+
+        let key_at = self.position + KEY_AT[usize::from(magic == 1)];
+        let value_at = skip_field(key_at)?;
+        Ok(skip_field(value_at)? == end)
     }
 
     /// Returns `len` bytes at a position, or fewer at the end.

@@ -52,6 +52,7 @@ impl LogDir {
         let disk = &*self.context.host.disk;
         let dir = log.dir();
         let stray = self.create_stray(log, |_| Ok(()))?;
+
         let move_files = || {
             for entry in disk.list(dir)?.iter().filter(|entry| is_saved(entry)) {
                 disk.rename(&dir.join(&entry.name), &stray.join(&entry.name))?;
@@ -60,6 +61,7 @@ impl LogDir {
             disk.sync_dir(dir)
         };
         move_files().map_err(|source| StorageError::io(&stray, source))?;
+
         tracing::error!(
             log = %log.id(), dir = %stray.display(),
             "recovery truncated the log at a damaged or incomplete batch, and saved the rest in this directory. If the disk damaged \
@@ -71,8 +73,10 @@ impl LogDir {
 
     /// Fails with a full disk if a new file of this size would take more than half of the free space.
     pub(crate) fn check_room_for_copy(&self, path: &Path, size_bytes: u64) -> Result<(), StorageError> {
-        let has_room = 2 * size_bytes <= self.space()?.usable_bytes;
-        has_room.then_some(()).ok_or_else(|| StorageError::io(path, std::io::ErrorKind::StorageFull.into()))
+        if 2 * size_bytes > self.space()?.usable_bytes {
+            return Err(StorageError::io(path, std::io::ErrorKind::StorageFull.into()));
+        }
+        Ok(())
     }
 
     /// Creates a stray directory with the topic id of a log, which Apache Kafka expects, and with the files that `fill`
@@ -88,11 +92,13 @@ impl LogDir {
         self.context.host.random.fill(&mut bits);
         let [incomplete, stray] =
             [names::DELETED_DIR, names::STRAY_DIR].map(|suffix| unique_name(log.dir(), &bits, suffix));
+
         disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;
         fill(&incomplete).inspect_err(|_| self.context.remove_after(vec![incomplete.clone()], Duration::ZERO))?;
         if !log.id().topic_id.is_zero() {
             partition_metadata::store(disk, &incomplete.join(partition_metadata::NAME), log.id().topic_id)?;
         }
+
         let renamed = disk.rename(&incomplete, &stray).and_then(|()| disk.sync_dir(&self.context.dir));
         renamed.map_err(|source| StorageError::io(&stray, source))?;
         Ok(stray)
