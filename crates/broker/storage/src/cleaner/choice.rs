@@ -52,6 +52,7 @@ impl LogFacts {
         let within = |offset: &i64| (self.local_log_start_offset..=self.log_end_offset).contains(offset);
         let first_dirty_offset = self.cleaned_offset.filter(within).unwrap_or(self.local_log_start_offset);
         let first_uncleanable_offset = self.cleanable_end(first_dirty_offset, now_ms).max(first_dirty_offset);
+
         let bytes = |wanted: &dyn Fn(&InactiveSegment) -> bool| -> u64 {
             self.segments.iter().filter(|segment| wanted(segment)).map(|segment| segment.size_bytes).sum()
         };
@@ -59,6 +60,7 @@ impl LogFacts {
         let dirty =
             bytes(&|segment| segment.end_offset > first_dirty_offset && segment.end_offset <= first_uncleanable_offset);
         let ratio = if dirty == 0 { 0.0 } else { dirty as f64 / (clean + dirty) as f64 };
+
         let is_due =
             dirty > 0 && (ratio > self.rules.min_cleanable_dirty_ratio || self.is_late(first_dirty_offset, now_ms));
         DirtyPart { first_dirty_offset, first_uncleanable_offset, ratio, is_due }
@@ -67,12 +69,12 @@ impl LogFacts {
     /// Returns the end of the segments that are settled, and either already clean or old enough.
     fn cleanable_end(&self, first_dirty_offset: i64, now_ms: i64) -> i64 {
         let lag_ms = self.rules.min_compaction_lag_ms;
-        let young = |segment: &InactiveSegment| {
+        let is_young = |segment: &InactiveSegment| {
             lag_ms > 0
                 && segment.end_offset > first_dirty_offset
                 && segment.largest_timestamp.is_some_and(|largest| largest > now_ms.saturating_sub(lag_ms))
         };
-        let cleanable = |segment: &&InactiveSegment| segment.end_offset <= self.settled_offset && !young(segment);
+        let cleanable = |segment: &&InactiveSegment| segment.end_offset <= self.settled_offset && !is_young(segment);
         self.segments.iter().take_while(cleanable).last().map_or(i64::MIN, |segment| segment.end_offset)
     }
 

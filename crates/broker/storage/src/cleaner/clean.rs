@@ -88,24 +88,26 @@ pub(super) struct Cleaning<'a> {
 
 /// The result of rewriting segments.
 #[derive(Debug, Default)]
-struct Rewritten {
+struct RewriteTotals {
     bytes_before: u64,
     bytes_after: u64,
     unreadable: Option<UnreadableBatches>,
 }
 
 /// Base offsets of segments that cannot be read to their end. They are kept unchanged.
-type Skipped = BTreeSet<i64>;
+type SkippedSegments = BTreeSet<i64>;
 
 impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, RewriteError> {
         self.prepare()?;
-        let mut skipped = self.damaged()?;
+
+        let mut skipped = self.mark_damaged()?;
         let mut unreadable = None;
         let mut suspects = BTreeSet::new();
         loop {
             match self.run_without(&skipped) {
+                // Each segment causes one more attempt at most, so the loop ends.
                 Err(RewriteError::Unreadable { segment, offset, source }) if suspects.insert(segment) => {
                     if self.confirm_damage(segment)? {
                         skipped.insert(segment);
@@ -133,6 +135,7 @@ impl Cleaning<'_> {
         while let bytes @ 1.. = scan.step()? {
             (self.on_progress)(bytes as usize)?;
         }
+
         let found = segment.findings().filter(|found| found.is_complete).ok_or(RewriteError::Canceled)?;
         if found.has_damaged_bytes() {
             segment.mark()?;
@@ -140,10 +143,13 @@ impl Cleaning<'_> {
         Ok(found.has_damaged_bytes())
     }
 
+    /// Marks the damaged segments, and returns all segments that the cleaning must skip.
+    ///
     /// A new segment would turn the missing end of a file into a gap, and its other corrupt ranges would count as
     /// repaired.
-    fn damaged(&self) -> Result<Skipped, RewriteError> {
-        let mut damaged = Skipped::from_iter(self.log.segments().damaged().map(|segment| segment.base_offset()));
+    fn mark_damaged(&self) -> Result<SkippedSegments, RewriteError> {
+        let mut damaged =
+            SkippedSegments::from_iter(self.log.segments().damaged().map(|segment| segment.base_offset()));
         for segment in self.log.segments().all() {
             if damaged.contains(&segment.base_offset()) {
                 segment.mark()?;
@@ -152,8 +158,11 @@ impl Cleaning<'_> {
                 damaged.insert(segment.base_offset());
                 self.log.segments().suspect(segment.base_offset());
             }
+
             match self.log.segments().check_continues(&segment) {
-                Err(SegmentError::Corrupt { .. }) => _ = damaged.insert(segment.base_offset()),
+                Err(SegmentError::Corrupt { .. }) => {
+                    damaged.insert(segment.base_offset());
+                }
                 checked => checked?,
             }
         }
@@ -167,9 +176,11 @@ impl Cleaning<'_> {
         if cleaned_end < self.dirty_part.first_dirty_offset {
             return Err(RewriteError::Canceled);
         }
+
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
+
         let on_progress = |bytes| (self.on_progress)(bytes).is_ok();
         let rebuild = IndexRebuild { log: self.log, on_progress: &on_progress };
         for segment in self.log.segments().all() {
@@ -180,14 +191,17 @@ impl Cleaning<'_> {
         Ok(())
     }
 
-    fn run_without(&self, skipped: &Skipped) -> Result<Cleaned, RewriteError> {
+    fn run_without(&self, skipped: &SkippedSegments) -> Result<Cleaned, RewriteError> {
         let mut segments = self.log.segments().inactive();
         segments.retain(|(_, end_offset)| *end_offset <= self.dirty_part.first_uncleanable_offset);
+
         let mut reader = SegmentReader::new(self.settings.read_bytes());
-        let map = self.map(&segments, skipped, &mut reader)?;
+        let map = self.build_map(&segments, skipped, &mut reader)?;
         let end_offset = map.latest_offset() + 1;
+
         segments.retain(|(segment, _)| segment.base_offset() < end_offset);
         let rewritten = self.rewrite_groups(&segments, skipped, &map, end_offset, &mut reader)?;
+
         Ok(Cleaned {
             log: self.log.id().clone(),
             first_dirty_offset: self.dirty_part.first_dirty_offset,
@@ -202,10 +216,10 @@ impl Cleaning<'_> {
 
     /// Maps the keys of the dirty part to their last offsets, until the end or until the memory is full. Ignores
     /// unreadable batches: if one contains a key, the last readable record of that key is kept.
-    fn map(
+    fn build_map(
         &self,
         segments: &[Inactive],
-        skipped: &Skipped,
+        skipped: &SkippedSegments,
         reader: &mut SegmentReader,
     ) -> Result<OffsetMap, RewriteError> {
         let DirtyPart { first_dirty_offset, first_uncleanable_offset, .. } = self.dirty_part;
@@ -213,6 +227,7 @@ impl Cleaning<'_> {
         let bytes_max = self.settings.map_bytes();
         let load_factor = self.settings.load_factor;
         let mut map = OffsetMap::new(bytes_max, load_factor, offsets, &self.secret);
+
         let mut transactions = self.transactions(first_dirty_offset)?;
         for (segment, end_offset) in segments.iter().filter(|(_, end)| *end > first_dirty_offset) {
             if skipped.contains(&segment.base_offset()) {
@@ -239,16 +254,20 @@ impl Cleaning<'_> {
             if header.is_control() {
                 transactions.see_control(&header, read_end_txn(bytes).ok().flatten());
             } else if !transactions.see_records(&header) {
-                is_full = !note_keys(map, &header, bytes, from).unwrap_or(true);
+                // An unreadable batch adds no keys, and does not end the mapping.
+                is_full = matches!(note_keys(map, &header, bytes, from), Ok(false));
             }
+
             if transactions.is_contradicted() {
                 return Err(RewriteError::IncompleteIndex(header.base_offset));
             }
+
             if !is_full {
                 map.note_offset(header.last_offset());
             }
             Ok(!is_full)
         };
+
         match locate(segment, from)? {
             Some(position) => reader.read(segment, position, self.on_progress, &mut on_batch)?,
             None => segment.release_file(),
@@ -265,11 +284,11 @@ impl Cleaning<'_> {
     fn rewrite_groups(
         &self,
         segments: &[Inactive],
-        skipped: &Skipped,
+        skipped: &SkippedSegments,
         map: &OffsetMap,
         end_offset: i64,
         reader: &mut SegmentReader,
-    ) -> Result<Rewritten, RewriteError> {
+    ) -> Result<RewriteTotals, RewriteError> {
         let producers = self.log.last_records();
         let epochs = self.log.epochs();
         let rules = self.log.config().compaction;
@@ -280,11 +299,14 @@ impl Cleaning<'_> {
             end_offset,
             keeps_deletions: self.keeps_deletions,
         };
+
         self.log.segments().remove_snapshots_with_transactions(end_offset)?;
         let mut filter = Filter::new(map, &producers, &epochs, self.transactions(i64::MIN)?, round);
-        let mut rewritten = Rewritten::default();
+
+        let mut rewritten = RewriteTotals::default();
         let is_skipped = |(segment, _): &Inactive| skipped.contains(&segment.base_offset());
         for (number, segments) in segments.split(is_skipped).enumerate() {
+            // A skipped segment lies between two parts of the split.
             if number > 0 {
                 filter.pass_unreadable();
             }
@@ -307,6 +329,7 @@ impl Cleaning<'_> {
         let lens: HashMap<&str, u64> = entries.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
         let index_len =
             |base_offset, suffix| lens.get(names::of_offset(base_offset, suffix).as_str()).copied().unwrap_or_default();
+
         let member = |(segment, end_offset): &Inactive| Member {
             base_offset: segment.base_offset(),
             end_offset: *end_offset,
@@ -315,6 +338,7 @@ impl Cleaning<'_> {
             time_index_bytes: index_len(segment.base_offset(), names::TIME_INDEX),
         };
         let members: Vec<Member> = segments.iter().map(member).collect();
+
         let config = self.log.config();
         let segment_bytes = u64::from(config.segment_bytes);
         let index_bytes = u64::from(config.index_bytes);
@@ -327,11 +351,12 @@ impl Cleaning<'_> {
         group: &[Inactive],
         filter: &mut Filter<'_>,
         reader: &mut SegmentReader,
-        rewritten: &mut Rewritten,
+        rewritten: &mut RewriteTotals,
     ) -> Result<(), RewriteError> {
         let [(first, _), ..] = group else { return Ok(()) };
         let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
         let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
+
         let mut bytes_before = 0;
         let (cleaned, is_same) = self.rewrite.write(first.base_offset(), |output| {
             bytes_before = originals.iter().map(|original| original.size()).sum();
@@ -342,12 +367,14 @@ impl Cleaning<'_> {
             }
             Ok(is_same)
         })?;
+
         rewritten.bytes_before += bytes_before;
         if is_same {
             cleaned.remove_files();
             rewritten.bytes_after += bytes_before;
             return Ok(());
         }
+
         self.rewrite.commit(&cleaned, &Replacement::Compacted { originals: &originals, end_offset })?;
         rewritten.bytes_after += cleaned.size();
         Ok(())
@@ -384,9 +411,11 @@ impl Cleaning<'_> {
                 UnreadableBatches::add(unreadable, header.base_offset, &format!("{fault}{}", remedy(&fault)));
                 (Outcome::Unchanged, filter.pass_damaged(&header))
             });
+
             if filter.is_contradicted() {
                 return Err(RewriteError::IncompleteIndex(header.base_offset));
             }
+
             is_same &= outcome == Outcome::Unchanged;
             match outcome {
                 Outcome::Unchanged => output.push(&header, bytes, self.on_progress)?,
@@ -396,6 +425,7 @@ impl Cleaning<'_> {
                 }
                 Outcome::Removed => {}
             }
+
             if let Some(entry) = index_entry {
                 output.push_aborted(entry);
             }
@@ -427,9 +457,12 @@ fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, RewriteError> {
 fn note_keys(map: &mut OffsetMap, header: &BatchHeader, batch: &[u8], from: i64) -> Result<bool, BatchError> {
     let (header, payload) = open_batch(header, batch, *DECOMPRESSED_BYTES_MAX)?;
     let records = RecordRefs::new(header.records_count, &payload);
+
+    // Read all records first, so that an unreadable one leaves the map unchanged.
     for record in records.clone() {
-        record.map(drop)?;
+        record?;
     }
+
     for record in records {
         let record = record?;
         let offset = header.base_offset + i64::from(record.offset_delta);

@@ -12,6 +12,7 @@ impl LogFacts {
         let rules = log.config().compaction;
         // A log without a role can end with records that the next leader lacks.
         let settled_offset = log.last_stable_offset().min(log.known_high_watermark()).min(log.recovery_point());
+
         let fact = |(segment, end_offset): Inactive| -> Result<InactiveSegment, StorageError> {
             let largest = if rules.min_compaction_lag_ms > 0 { Some(segment.largest_timestamp()?) } else { None };
             let first = if rules.max_compaction_lag_ms < i64::MAX { first_readable(&segment)? } else { None };
@@ -23,6 +24,7 @@ impl LogFacts {
                 first_timestamp: first,
             })
         };
+
         Ok(LogFacts {
             rules,
             cleaned_offset,

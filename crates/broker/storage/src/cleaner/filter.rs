@@ -44,7 +44,7 @@ impl CleaningRound {
     /// No horizon begins while a replica is behind.
     /// That replica would copy an expired one, and leave its readers no time.
     fn new_horizon_ms(&self, header: &BatchHeader) -> Option<i64> {
-        (!self.keeps(header)).then(|| self.now_ms.saturating_add(self.delete_retention_ms))
+        if self.keeps(header) { None } else { Some(self.now_ms.saturating_add(self.delete_retention_ms)) }
     }
 }
 
@@ -115,7 +115,7 @@ impl<'a> Filter<'a> {
         header: &BatchHeader,
         batch: &[u8],
     ) -> Result<(Outcome, Option<AbortedTransaction>), BatchError> {
-        let verdict = self.check_transaction(header, batch)?;
+        let verdict = self.see_transaction(header, batch)?;
         let outcome = if verdict.discards || header.records_count == 0 {
             self.without_records(header)
         } else {
@@ -125,7 +125,7 @@ impl<'a> Filter<'a> {
         Ok((outcome, verdict.index_entry))
     }
 
-    fn check_transaction(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<TransactionVerdict, BatchError> {
+    fn see_transaction(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<TransactionVerdict, BatchError> {
         if !header.is_control() {
             let discards = self.transactions.see_records(header);
             return Ok(TransactionVerdict { discards, is_idle_marker: false, index_entry: None });
@@ -139,12 +139,10 @@ impl<'a> Filter<'a> {
     }
 
     fn without_records(&self, header: &BatchHeader) -> Outcome {
-        match (self.must_keep_header(header), header.records_count) {
-            (false, _) if self.bounds_epoch(header) => placeholder(header),
-            (false, _) => Outcome::Removed,
-            (true, 0) => Outcome::Unchanged,
-            (true, _) => Outcome::Changed(empty_batch(header)),
+        if self.must_keep_header(header) {
+            return if header.records_count == 0 { Outcome::Unchanged } else { Outcome::Changed(empty_batch(header)) };
         }
+        if self.bounds_epoch(header) { placeholder(header) } else { Outcome::Removed }
     }
 
     /// Returns whether a batch is the first or the last of its leader epoch. No record can diverge before epoch 0.
@@ -179,12 +177,14 @@ impl<'a> Filter<'a> {
         let is_legacy = header.is_legacy();
         let (header, payload) = open_batch(header, batch, *DECOMPRESSED_BYTES_MAX)?;
         let header = &header;
+
         let has_tombstone = self.select_records(header, &payload)?;
         if self.kept.count() == 0 {
             return Ok(self.without_records(header));
         }
-        let unmarked = header.delete_horizon_ms().is_none() && (has_tombstone || is_idle_marker);
-        let horizon = if unmarked { self.round.new_horizon_ms(header) } else { None };
+
+        let needs_horizon = header.delete_horizon_ms().is_none() && (has_tombstone || is_idle_marker);
+        let horizon = if needs_horizon { self.round.new_horizon_ms(header) } else { None };
         if horizon.is_none() && self.kept.count() == header.records_count && !is_legacy {
             return Ok(Outcome::Unchanged);
         }
@@ -212,8 +212,10 @@ impl<'a> Filter<'a> {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let expired = || !self.transactions.has_unreadable() && self.round.has_expired(header);
-        (record.value.is_some() || !expired()) && self.map.get(key).is_none_or(|last| offset >= last)
+
+        let is_expired_tombstone =
+            record.value.is_none() && !self.transactions.has_unreadable() && self.round.has_expired(header);
+        !is_expired_tombstone && self.map.get(key).is_none_or(|last| offset >= last)
     }
 }
 

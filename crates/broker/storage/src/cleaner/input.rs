@@ -76,33 +76,39 @@ impl SegmentReader {
         let mut position = position;
         let mut offset = segment.base_offset();
         let io = |source| StorageError::io(&segment.path(names::LOG), source);
+
         loop {
             let unreadable = |source| RewriteError::Unreadable { segment: segment.base_offset(), offset, source };
             window.fill_and_report(HEADER_BYTES, on_progress, io)?;
             if window.bytes().is_empty() {
                 return Ok(());
             }
+
             let header = BatchHeader::parse(window.bytes()).map_err(unreadable)?;
             let size = header.size_in_bytes();
             if size as u64 > window.left() {
                 let remaining = usize::try_from(window.left()).unwrap_or(usize::MAX);
                 return Err(unreadable(BatchError::Short { needed: size, remaining }));
             }
+
             let next_position = position + size as u64;
             // Check a large length before allocating memory for it.
             if size > window.buffer.len() {
                 check_offsets(segment, &header, offset, next_position)?.map_err(unreadable)?;
             }
+
             window.fill_and_report(size + HEADER_BYTES, on_progress, io)?;
             let bytes = window.bytes().get(..size).unwrap_or_default();
             // Without the adjacent batches, the corrupt range would grow, and a repair could not prove what it had.
             verify(bytes).map_err(unreadable)?;
+
             // The CRC does not cover the offset. After compaction, a damaged offset would look like a gap.
             let next = window.bytes().get(size..).and_then(|next| BatchHeader::parse(next).ok());
             let next_offset = next.map_or(segment.next_offset(), |next| next.base_offset);
             if header.base_offset != offset && check_within(&header, offset..next_offset).is_err() {
                 check_offsets(segment, &header, offset, next_position)?.map_err(unreadable)?;
             }
+
             if !on_batch(ReadBatch { header, bytes })? {
                 return Ok(());
             }
@@ -164,15 +170,18 @@ impl<'a> Window<'a> {
         if self.to.saturating_sub(self.from) >= wanted || self.next >= self.end {
             return Ok(0);
         }
+
         let kept = self.to - self.from;
         self.buffer.copy_within(self.from..self.to, 0);
         if wanted > self.buffer.len() {
             self.buffer.resize(wanted, 0);
         }
+
         let left = usize::try_from(self.end - self.next).unwrap_or(usize::MAX);
         let read = left.min(self.buffer.len() - kept);
         self.file.stream(self.next..self.next + read as u64);
         self.file.read_exact_at(&mut self.buffer[kept..kept + read], self.next)?;
+
         self.from = 0;
         self.to = kept + read;
         self.next += read as u64;

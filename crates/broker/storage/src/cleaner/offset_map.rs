@@ -40,6 +40,7 @@ impl OffsetMap {
         let slots_max = bytes_max / SLOT_BYTES;
         let wanted = (keys_max.min(slots_max) as f64 / load_factor) as usize + 2;
         let slots = wanted.min(slots_max).max(SLOTS_MIN);
+
         OffsetMap {
             slots: bytemuck::zeroed_slice_box(slots),
             used: 0,
@@ -55,10 +56,13 @@ impl OffsetMap {
         if self.used >= self.used_max {
             return false;
         }
+
         let hash = self.hash(key);
         let place = self.find(hash);
         let slot = &mut self.slots[place];
-        self.used += usize::from(slot.after == 0);
+        if slot.after == 0 {
+            self.used += 1;
+        }
         *slot = Slot { hash, after: offset as u64 + 1 };
         self.note_offset(offset);
         true

@@ -10,7 +10,6 @@ use host::{HashMap, HashSet, Host};
 use super::choice::{DirtyPart, LogFacts, filthiest};
 use super::clean::Cleaning;
 use super::{Cleaned, CleanerSettings, UnreadableBatches};
-use crate::error::StorageError;
 use crate::files::TopicIdPartition;
 use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
@@ -69,7 +68,7 @@ impl Uncleanable {
 }
 
 /// The log to clean next.
-struct Chosen<'a> {
+struct ChosenLog<'a> {
     log: Arc<Log>,
     dirty_part: DirtyPart,
     version: LogVersion,
@@ -132,6 +131,7 @@ impl Cleaner {
         let result =
             SegmentRewrite::run(chosen.dir, &chosen.log, chosen.version, |rewrite| self.clean(&chosen, rewrite));
         self.state.lock().in_progress.remove(chosen.log.id());
+
         match result {
             Ok(cleaned) => {
                 self.note_unreadable(&cleaned);
@@ -149,6 +149,7 @@ impl Cleaner {
     fn note_unreadable(&self, cleaned: &Cleaned) {
         let mut state = self.state.lock();
         state.failing.remove(&cleaned.log);
+
         let Some(unreadable) = &cleaned.unreadable else { return };
         let known = state.unreadable.insert(cleaned.log.clone(), unreadable.clone());
         if known.as_ref() != Some(unreadable) {
@@ -161,9 +162,10 @@ impl Cleaner {
     }
 
     /// Returns the dirtiest log, and reserves it for this thread. Logs that have failed recently come last.
-    fn choose(&self) -> Option<Chosen<'_>> {
+    fn choose(&self) -> Option<ChosenLog<'_>> {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
+
         let is_free = |log: &Log| {
             if log.segments().rewrite_slot().is_taken()
                 || log.is_cleaner_paused()
@@ -173,42 +175,58 @@ impl Cleaner {
             }
             state.uncleanable.get(log.id()).is_none_or(|failed| !failed.applies_to(log))
         };
-        let logs = self.dirs.iter().flat_map(|dir| {
-            let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log);
-            let is_online = dir.failure().is_none();
-            let logs = if is_online && dir.has_current_settings() { dir.logs() } else { Vec::new() };
-            logs.into_iter().filter(cleanable).map(move |log| (dir, log))
-        });
-        let dirty_part = logs.filter_map(|(dir, log)| {
-            let version = log.segments().version();
-            if log.segments().is_truncated_since(version) {
-                return None;
+
+        let mut due = Vec::new();
+        for dir in &self.dirs {
+            if dir.failure().is_some() || !dir.has_current_settings() {
+                continue;
             }
-            let facts = LogFacts::of(&log, dir.cleaned_offset(&log));
-            let unreadable = |error: &StorageError| {
-                tracing::warn!(log = %log.id(), %error, "the cleaner cannot determine whether the log needs cleaning");
-                log.handle_disk_error(error);
-            };
-            let facts = facts.inspect_err(unreadable).ok()?;
-            let closed_end = facts.segments.last().map_or(0, |last| last.end_offset);
-            let settled_offset = facts.settled_offset.min(log.cleaner_limit(closed_end, self.host.clock.uptime_ms()));
-            let dirty_part = LogFacts { settled_offset, ..facts }.dirty_part(now_ms);
-            Some(((dir, log, version), dirty_part))
-        });
-        let mut due: Vec<_> = dirty_part.filter(|(_, part)| part.is_due).collect();
+            for log in dir.logs() {
+                if !log.is_cleanable() || !is_free(&log) {
+                    continue;
+                }
+                let version = log.segments().version();
+                if log.segments().is_truncated_since(version) {
+                    continue;
+                }
+
+                let facts = match LogFacts::of(&log, dir.cleaned_offset(&log)) {
+                    Ok(facts) => facts,
+                    Err(error) => {
+                        tracing::warn!(
+                            log = %log.id(), %error,
+                            "the cleaner cannot determine whether the log needs cleaning"
+                        );
+                        log.handle_disk_error(&error);
+                        continue;
+                    }
+                };
+
+                let closed_end = facts.segments.last().map_or(0, |last| last.end_offset);
+                let settled_offset =
+                    facts.settled_offset.min(log.cleaner_limit(closed_end, self.host.clock.uptime_ms()));
+                let dirty_part = LogFacts { settled_offset, ..facts }.dirty_part(now_ms);
+                if dirty_part.is_due {
+                    due.push(((dir, log, version), dirty_part));
+                }
+            }
+        }
+
         let turns_min = due.iter().map(|((_, log, _), _)| state.turns_to_yield(log)).min()?;
         due.retain(|((_, log, _), _)| state.turns_to_yield(log) == turns_min);
         let ((dir, log, version), dirty_part) = filthiest(due)?;
+
         state.turn += 1;
         state.in_progress.insert(log.id().clone());
-        Some(Chosen { log, dirty_part, version, dir })
+        Some(ChosenLog { log, dirty_part, version, dir })
     }
 
-    fn clean(&self, chosen: &Chosen<'_>, rewrite: &SegmentRewrite<'_>) -> Result<Cleaned, RewriteError> {
+    fn clean(&self, chosen: &ChosenLog<'_>, rewrite: &SegmentRewrite<'_>) -> Result<Cleaned, RewriteError> {
         // A pause that began after the choice may have seen no running rewrite.
         if chosen.log.is_cleaner_paused() {
             return Err(RewriteError::Canceled);
         }
+
         let settings = (self.settings)();
         let started = self.host.clock.monotonic();
         let mut secret = [0; 16];
@@ -225,11 +243,13 @@ impl Cleaner {
             secret,
             on_progress: &on_progress,
         };
+
         let mut cleaned = cleaning.run()?;
         let is_stored = chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.version)?;
         if !is_stored {
             return Err(RewriteError::Canceled);
         }
+
         cleaned.took = self.host.clock.monotonic().saturating_sub(started);
         Ok(cleaned)
     }
@@ -241,6 +261,7 @@ impl Cleaner {
         if wait > Duration::ZERO {
             self.wait(wait);
         }
+
         let wanted = log.is_cleanable() && !self.is_stopping();
         if wanted { Ok(()) } else { Err(RewriteError::Canceled) }
     }
@@ -251,6 +272,7 @@ impl Cleaner {
         if let RewriteError::Storage(error) | RewriteError::Interrupted(error) = error {
             log.handle_disk_error(error);
         }
+
         let mut state = self.state.lock();
         match error {
             RewriteError::Canceled => tracing::debug!(log = %id, "the cleaning was canceled"),
@@ -285,6 +307,7 @@ impl Cleaner {
             {
                 tracing::warn!(%error, "cannot start a cleaner thread");
             }
+
             // If the number of threads was reduced, the others only wait.
             let cleaned = if number < settings.threads { self.clean_filthiest() } else { None };
             if cleaned.is_none() {

@@ -46,6 +46,7 @@ impl CleanedTransactions {
         if !batch.is_transactional() {
             return false;
         }
+
         // The marker of an earlier transaction may be in an unreadable segment.
         if let Some((entry, seen)) = self.aborting.get_mut(&batch.producer_id)
             && entry.last_offset >= batch.base_offset
@@ -98,8 +99,7 @@ impl CleanedTransactions {
     pub(super) fn see_damaged(&mut self, batch: &BatchHeader) -> Option<AbortedTransaction> {
         self.see_unreadable();
         self.begin_up_to(batch.last_offset());
-        let is_marker = |(entry, _): &(AbortedTransaction, bool)| entry.last_offset == batch.last_offset();
-        self.aborting.values().find(|aborting| is_marker(aborting)).map(|(entry, _)| *entry)
+        self.aborting.values().map(|(entry, _)| *entry).find(|entry| entry.last_offset == batch.last_offset())
     }
 
     fn begin_up_to(&mut self, offset: i64) {

@@ -53,7 +53,11 @@ pub fn erase_in_logs(
     for log in dir.logs_and_futures() {
         let id = log.id();
         let is_of_topic = id.topic_id == topic_id || (id.topic_id.is_zero() && *id.topic == *topic);
-        let Some(erased) = erased.get(&id.partition).filter(|_| is_of_topic) else { continue };
+        if !is_of_topic {
+            continue;
+        }
+        let Some(erased) = erased.get(&id.partition) else { continue };
+
         let erasure = Erasure { dir, log: &log, erased };
         if let Err(error) = erasure.run() {
             obstacles.insert(id.partition, error);
@@ -80,12 +84,14 @@ impl Erasure<'_> {
     fn run(&self) -> Result<(), ErasureError> {
         // An append that has not seen the erasure ends first.
         self.log.wait_for_appends();
+
         let version = self.log.segments().version();
         let done = SegmentRewrite::run_or_postpone(self.dir, self.log, version, |rewrite| {
             let rewritten = self.erase_in_segments(rewrite);
             if matches!(rewritten, Err(RewriteError::Interrupted(_))) {
                 return rewritten;
             }
+
             // A deletion or a truncation can have taken the records elsewhere, and explains other errors.
             rewrite.check_current()?;
             let removed = self.log.segments().remove_leftovers();
@@ -129,11 +135,13 @@ impl Erasure<'_> {
         let request = ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd };
         let end_offset = self.log.log_end_offset();
         let read = || self.log.load_with(self.log.read_below(&request, end_offset)?, Load::Verified);
+
         let run = match self.log.segments().holding(offset) {
             Some(segment) if segment.has_damaged_bytes(offset) => return Search::PossibleAt(offset),
             Some(segment) if self.log.is_below_tail(offset) => segment.borrow_file(read),
             _ => read(),
         };
+
         match run {
             Ok(Some(run)) => self.search_run(offset, &run),
             Ok(None) => Search::AbsentBelow(end_offset),
@@ -157,6 +165,7 @@ impl Erasure<'_> {
         rewrite.make_replaceable(original)?;
         let aborted = original.aborted()?;
         self.dir.check_room_for_copy(self.log.dir(), original.size())?;
+
         let (new, ()) = rewrite.write(original.base_offset(), |output| {
             let copied = self.copy_remaining(rewrite, original, output);
             if aborted.is_none() {
@@ -169,6 +178,7 @@ impl Erasure<'_> {
             // A scan can have found damage meanwhile.
             self.check_not_corrupt(original)
         })?;
+
         rewrite.commit(&new, &Replacement::Erased { original })?;
         // The size takes a lock. Inside the macro, the log level would change the order of simulated threads.
         let bytes = new.size();
@@ -181,11 +191,10 @@ impl Erasure<'_> {
     /// A new segment would turn a corrupt range into a gap, which no repair fills.
     fn check_not_corrupt(&self, segment: &Arc<Segment>) -> Result<(), RewriteError> {
         self.log.segments().check_continues(segment)?;
-        self.log
-            .segments()
-            .corrupt_ranges_of(segment)
-            .first()
-            .map_or(Ok(()), |range| Err(segment.refusal(range).into()))
+        match self.log.segments().corrupt_ranges_of(segment).first() {
+            Some(range) => Err(segment.refusal(range).into()),
+            None => Ok(()),
+        }
     }
 
     fn copy_remaining(

@@ -88,10 +88,14 @@ impl Export {
         for range in self.log.corrupt_ranges().into_iter().filter(|range| range.start < self.offsets.end) {
             self.log.segments().check_whole(range.start.max(self.offsets.start)).map_err(StorageError::from)?;
         }
+
         let is_stable = || self.log.is_stable_below(self.offsets.end);
         let was_stable = is_stable();
         let aborted = self.checked(self.log.verified_aborted(self.offsets.start, self.offsets.end))?;
-        if was_stable && is_stable() { aborted.ok_or(ExportError::Unverified) } else { Err(ExportError::Changed) }
+        if !was_stable || !is_stable() {
+            return Err(ExportError::Changed);
+        }
+        aborted.ok_or(ExportError::Unverified)
     }
 
     /// Returns about 1 MiB of verified batches without erased records, or `None` at the end.
@@ -106,11 +110,15 @@ impl Export {
             None => self.read_run(),
         };
         let run = self.checked(run)?;
+
         let ends_early = self.backup_start.is_some() && run.is_none() && self.next_offset < self.offsets.end;
-        match self.gap.or(ends_early.then_some(self.next_offset)) {
-            Some(offset) => Err(ExportError::Gap(offset)),
-            None => Ok(run),
+        if let Some(offset) = self.gap {
+            return Err(ExportError::Gap(offset));
         }
+        if ends_early {
+            return Err(ExportError::Gap(self.next_offset));
+        }
+        Ok(run)
     }
 
     /// Ends the export after the last [`read`](Export::read).
@@ -150,16 +158,20 @@ impl Export {
             && (self.next_offset == self.log.local_log_start_offset()
                 || self.backup_start == Some(self.next_offset)
                 || header.records_count == 0);
-        check_within(&header, if may_be_cut { 0 } else { self.next_offset }..self.offsets.end)?;
+        let lowest_offset = if may_be_cut { 0 } else { self.next_offset };
+        check_within(&header, lowest_offset..self.offsets.end)?;
+
         if self.backup_start.is_some() && self.log.has_gap_at(&header, self.next_offset) {
             self.gap.get_or_insert(self.next_offset);
         }
+
         // A replica discards its log if its list has another epoch for the tier's last record.
         if let Some(epoch) = self.log.listed_epoch(header.last_offset())
             && self.epochs.last().is_none_or(|last| last.epoch < epoch)
         {
             self.epochs.push(EpochStart { epoch, start_offset: header.base_offset.max(self.next_offset) });
         }
+
         self.next_offset = header.next_offset();
         Ok(())
     }

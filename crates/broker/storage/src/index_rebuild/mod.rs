@@ -28,6 +28,7 @@ impl IndexRebuild<'_> {
             is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset)?;
             Ok(())
         });
+
         let trust = if matches!(damaged, Ok(true)) { Trust::Unverifiable } else { Trust::Unverified };
         segment.change_trust(&[Trust::Queued, Trust::Unverified], trust);
         damaged.map(|_| !is_canceled)
@@ -43,6 +44,7 @@ impl IndexRebuild<'_> {
         if self.log.segments().settled_version().were_segments_truncated_since(version) {
             return Ok(false);
         }
+
         self.log.segments().suspect_file_of(&error);
         tracing::error!(
             log = %self.log.id(), %error,
@@ -58,6 +60,7 @@ impl IndexRebuild<'_> {
         let version = self.log.segments().settled_version();
         let Some((mut segment, open)) = self.scan_start(base_offset) else { return Ok(false) };
         let mut scan = MarkerScan::after(&open);
+
         loop {
             self.log.segments().check_continues(&segment)?;
             let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, version));
@@ -66,6 +69,7 @@ impl IndexRebuild<'_> {
                 replace_index(&segment, &scan)?;
             }
             scan.forget_ended();
+
             let next = self.log.segments().after(&segment);
             if let Some(next) = &next {
                 next.set_open_at_start(scan.open());
@@ -87,10 +91,16 @@ impl IndexRebuild<'_> {
                 segment.open_at_start().filter(|open| is_snapshot_current(open, segment.base_offset(), &segments))?;
             Some((segment.clone(), open))
         });
+        if known.is_some() {
+            return known;
+        }
+
         // A repair can restore the records before the first segment. Compaction can have removed their markers.
-        let open_at_first =
-            || first.open_at_start().filter(|_| !self.log.segments().may_be_compacted()).unwrap_or_default();
-        known.or_else(|| Some((first.clone(), open_at_first())))
+        let open = match first.open_at_start() {
+            Some(open) if !self.log.segments().may_be_compacted() => open,
+            _ => OpenTransactions::default(),
+        };
+        Some((first.clone(), open))
     }
 
     /// Adds all batches of a segment to a scan. Keeps the segment unchanged from then on.
@@ -111,11 +121,13 @@ impl IndexRebuild<'_> {
             is_canceled.set(!may_continue);
             is_canceled.get()
         };
+
         while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled.get() {
             position = segment.scan_markers(scan, position, &|scan| {
                 cancels_after(scan.last_batch.map_or(0, |last| last.end_position - last.position))
             })?;
         }
+
         // Wait for the last bytes now, because writes must not wait for the rate limit.
         if cancels_after(segment.size().saturating_sub(position)) {
             return Ok(None);
@@ -131,7 +143,12 @@ fn replace_index(segment: &Segment, scan: &MarkerScan) -> Result<(), SegmentErro
     let entries = scan.aborted.clone();
     let aborted = entries.len();
     let path = segment.path(names::TRANSACTION_INDEX);
-    match segment.replace_aborted(entries, scan.last_batch.filter(|_| segment.size() > 0))? {
+    let last_batch = match scan.last_batch {
+        Some(last) if segment.size() > 0 => Some(last),
+        _ => None,
+    };
+
+    match segment.replace_aborted(entries, last_batch)? {
         0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no valid checksum"),
         missing => tracing::warn!(
             path = %path.display(), aborted, missing,

@@ -86,6 +86,7 @@ impl Repair {
         let is_compacted = !is_of_witness && (segments.may_be_compacted() || has_gaps);
         // A broker would adopt a higher log start offset of the witness, and delete the history.
         let may_be_deleted = segment.is_none() && !is_of_witness;
+
         Repair {
             log: Arc::clone(log),
             segment,
@@ -102,7 +103,10 @@ impl Repair {
     /// Returns the next offset to ask the other replicas for, or `None` if the repair takes no more.
     pub fn wanted(&self) -> Option<i64> {
         let has_room = self.patches.iter().map(Patch::size_bytes).sum::<u64>() < PATCH_BYTES_MAX;
-        self.patches.iter().find(|patch| !patch.wanted.is_empty() && has_room).map(|patch| patch.wanted.start)
+        if !has_room {
+            return None;
+        }
+        self.patches.iter().find(|patch| !patch.wanted.is_empty()).map(|patch| patch.wanted.start)
     }
 
     /// Returns whether the [wanted](Repair::wanted) batch is intact, except for its leader epoch. It is never lost.
@@ -121,6 +125,7 @@ impl Repair {
             listed.contains(&Some(header.partition_leader_epoch))
                 || (are_in_sync && header.next_offset() <= self.log.high_watermark())
         };
+
         match (response, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
             (RepairResponse::Batches(records), Some(patch)) => {
                 let range_end = patch.range.offsets.end;
@@ -144,14 +149,17 @@ impl Repair {
 
     /// Returns the offsets that [`apply`](Repair::apply) would give up.
     pub fn lost(&self) -> Vec<Range<i64>> {
-        let lost = self.patches.iter().flat_map(|patch| patch.lost.clone());
-        lost.filter(|_| self.new_log_start().is_none()).collect()
+        if self.new_log_start().is_some() {
+            return Vec::new();
+        }
+        self.patches.iter().flat_map(|patch| patch.lost.clone()).collect()
     }
 
     /// Notes the losses that an operator has accepted. Returns whether they include all [lost](Repair::lost) offsets.
     pub fn accept_loss(&mut self, accepted: &AcceptedLoss) -> bool {
         let contains = |outer: &Range<i64>, inner: &Range<i64>| outer.start <= inner.start && inner.end <= outer.end;
         let are_all = self.lost().iter().all(|lost| accepted.offsets.iter().any(|it| contains(it, lost)));
+
         let is_accepted = |range: &Range<i64>| {
             accepted.offsets.iter().any(|it| contains(range, it))
                 || accepted.mixed_ranges.iter().any(|start| (range.start..=range.end).contains(start))
@@ -178,10 +186,16 @@ impl Repair {
 
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
     fn new_log_start(&self) -> Option<i64> {
-        let patch = self.patches.first().filter(|_| self.may_be_deleted)?;
+        if !self.may_be_deleted {
+            return None;
+        }
+
+        let patch = self.patches.first()?;
         let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
-        let deleted = patch.lost.first().map(|lost| lost.end).filter(|end| *end <= first);
-        deleted.or(patch.batches.is_empty().then_some(first))
+        match patch.lost.first() {
+            Some(lost) if lost.end <= first => Some(lost.end),
+            _ => patch.batches.is_empty().then_some(first),
+        }
     }
 
     /// Writes the new segment, and puts it into the log. The [lost](Repair::lost) offsets stay without records.
@@ -205,37 +219,47 @@ impl Repair {
             return Err(RewriteError::Canceled);
         }
         if let Some(offset) = self.new_log_start() {
-            return Ok(self.log.advance_log_start(offset).map(|()| None)?);
+            self.log.advance_log_start(offset)?;
+            return Ok(None);
         }
+
         if let Some(segment) = &self.segment {
             self.log.segments().restore_name(segment)?;
             rewrite.make_replaceable(segment)?;
         }
+
         // A whole segment before a missing one stays, and the missing batches get a segment of their own.
         let original = self.segment.clone().filter(|segment| {
             segment.size() == 0
                 || self.patches.iter().any(|patch| !patch.range.positions.is_empty() || patch.range.missing_bytes > 0)
         });
-        let aborted =
-            original.as_ref().map_or(Some(Vec::new()), |original| original.aborted_before_damage().ok().flatten());
+        let aborted = match &original {
+            Some(original) => original.aborted_before_damage().ok().flatten(),
+            None => Some(Vec::new()),
+        };
+
         for patch in &self.patches {
             self.log.segments().adopt_epochs(&patch.received_epochs(), patch.range.offsets.end, self.version)?;
         }
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         self.erase_in_patches().map_err(|fault| StorageError::Failing(fault.to_string().into()))?;
+
         let first = self.batches().next().map(|(header, _)| header.base_offset);
         let base_offset = original.as_ref().map(|it| it.base_offset()).or(first).ok_or(RewriteError::Canceled)?;
         let size_bytes = original.iter().map(|it| it.size()).chain(self.patches.iter().map(Patch::size_bytes)).sum();
         dir.check_room_for_copy(self.log.dir(), size_bytes)?;
+
         let (new, saved) = rewrite.write(base_offset, |output| {
             let merged = self.merge(rewrite, original.as_deref(), output);
             self.keep_index(output.segment(), aborted);
             merged?;
+
             let saved = self.save_damaged_bytes(dir)?;
             // The cleaner has not seen the keys of the corrupt ranges. Only therefore has it kept the later tombstones.
             self.log.segments().lower_cleaned_offset(base_offset)?;
             Ok(saved)
         })?;
+
         rewrite.commit(&new, &self.replacement(original.is_some()))?;
         Ok(saved)
     }
@@ -253,7 +277,9 @@ impl Repair {
     fn complete_patches(&mut self, aborted: &[AbortedTransaction]) {
         let producers = self.log.producers();
         for patch in &mut self.patches {
-            if let Some(original) = patch.original_batches().filter(|_| self.is_compacted) {
+            if self.is_compacted
+                && let Some(original) = patch.original_batches()
+            {
                 patch.batches = original.to_vec();
             }
             patch.fill_lost(&self.log.leader_epochs(), aborted, &producers);
@@ -289,10 +315,11 @@ impl Repair {
         if let Some(original) = original {
             let found = original.findings().ok_or(RewriteError::Canceled)?;
             // Another check has found further corrupt ranges meanwhile.
-            if !self.log.segments().corrupt_ranges_of(original).iter().eq(self.patches.iter().map(|patch| &patch.range))
-            {
+            let corrupt_ranges = self.log.segments().corrupt_ranges_of(original);
+            if !corrupt_ranges.iter().eq(self.patches.iter().map(|patch| &patch.range)) {
                 return Err(RewriteError::Canceled);
             }
+
             rewrite.for_each_intact_batch(original, &found, |header, batch| {
                 while let Some((earlier, batch)) = patched.next_if(|(it, _)| it.base_offset < header.base_offset) {
                     output.push(earlier, batch, &on_progress)?;
@@ -300,6 +327,7 @@ impl Repair {
                 output.push(header, batch, &on_progress)
             })?;
         }
+
         for (header, batch) in patched {
             output.push(header, batch, &on_progress)?;
         }
@@ -315,6 +343,7 @@ impl Repair {
         if aborted.is_none() || !aborts.all(|(header, _)| is_known(header.base_offset)) {
             new.doubt_index();
         }
+
         let entries = aborted.into_iter().flatten().filter(|entry| entry.last_offset < new.next_offset());
         for entry in entries {
             new.append_aborted(entry);
@@ -327,7 +356,11 @@ impl Repair {
         let unfilled = self.patches.iter().filter(|patch| patch.lacks_records());
         let corrupt_ranges =
             Vec::from_iter(unfilled.map(|patch| &patch.range).filter(|range| !range.positions.is_empty()));
-        let Some(segment) = self.segment.as_ref().filter(|_| !corrupt_ranges.is_empty()) else { return Ok(None) };
+        let Some(segment) = &self.segment else { return Ok(None) };
+        if corrupt_ranges.is_empty() {
+            return Ok(None);
+        }
+
         let saved = dir.create_stray(&self.log, |stray| {
             let copy = |range: &&CorruptRange| {
                 segment
@@ -338,6 +371,7 @@ impl Repair {
             if corrupt_ranges.iter().try_for_each(copy).is_ok() {
                 return Ok(());
             }
+
             // A copy ends at the first unreadable byte.
             let whole = stray.join(format!("whole{}", names::SAVED));
             disk.hard_link(&path, &whole)

@@ -43,6 +43,7 @@ impl Patch {
             self.wanted.start = self.wanted.end;
             return self.wanted.end;
         }
+
         for (header, batch) in verified(records) {
             let header = header.following(self.wanted.start);
             if header.base_offset > self.wanted.start && !has_gaps {
@@ -51,11 +52,13 @@ impl Patch {
             if header.base_offset >= self.wanted.end {
                 self.wanted.start = self.wanted.end;
             }
+
             // The log start offset can be within a batch.
             let first = self.batches.last().map_or(self.range.offsets.start, |(last, _)| last.next_offset());
             if header.base_offset < first || !self.wanted.contains(&header.last_offset()) || !belongs(&header) {
                 break;
             }
+
             for lost in &mut self.lost {
                 lost.end = lost.end.min(header.base_offset);
             }
@@ -72,6 +75,7 @@ impl Patch {
             self.wanted.start = self.wanted.end;
             return;
         }
+
         let start = self.lost.pop_if(|last| last.end == self.wanted.start).map_or(self.wanted.start, |last| last.start);
         self.wanted.start = offset.clamp(self.wanted.start, self.wanted.end);
         self.lost.push(start..self.wanted.start);
@@ -79,9 +83,13 @@ impl Patch {
 
     /// Returns the leader epoch and the offset of each batch that another replica has.
     pub(super) fn received_epochs(&self) -> Vec<EpochStart> {
+        if self.is_doubted {
+            return Vec::new();
+        }
+
         let headers = self.batches.iter().map(|(header, _)| header);
         let starts = headers.map(|it| EpochStart { epoch: it.partition_leader_epoch, start_offset: it.base_offset });
-        starts.filter(|start| start.epoch >= 0 && !self.is_doubted).collect()
+        starts.filter(|start| start.epoch >= 0).collect()
     }
 
     /// Gives each batch its listed leader epoch.
@@ -126,19 +134,23 @@ impl Patch {
     ) {
         for Range { mut start, end } in self.lost.clone() {
             while start < end {
+                // An empty batch ends before the next leader epoch and before the next abort marker.
                 let abort = aborted.iter().find(|abort| abort.last_offset >= start);
                 let next_epoch = epochs.entries().iter().map(|epoch| epoch.start_offset).find(|offset| *offset > start);
                 let limit = next_epoch.into_iter().chain(abort.map(|abort| abort.last_offset)).fold(end, i64::min);
-                let mut batch = BytesMut::from(match abort.filter(|_| limit == start) {
-                    Some(abort) => abort_marker(abort, producers),
-                    None => without_records(limit - start, LOST_SEQUENCE),
-                });
+                let batch = match abort {
+                    Some(abort) if limit == start => abort_marker(abort, producers),
+                    _ => without_records(limit - start, LOST_SEQUENCE),
+                };
+                let mut batch = BytesMut::from(batch);
+
                 set_base_offset_and_epoch(&mut batch, start, epochs.epoch_at(start).unwrap_or(-1));
                 let header = header_of(&batch);
                 start = header.next_offset();
                 self.batches.push((header, batch.freeze()));
             }
         }
+
         self.batches.sort_by_key(|(header, _)| header.base_offset);
     }
 

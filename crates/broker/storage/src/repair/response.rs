@@ -26,6 +26,7 @@ impl RepairResponse {
         if log.is_truncating() {
             return Err(StorageError::Truncating);
         }
+
         let end = log.acknowledged_end();
         let start = log.segments().missing_start().map_or(log.local_log_start_offset(), |range| range.offsets.end);
         if !(start..end).contains(&offset) {
@@ -34,9 +35,11 @@ impl RepairResponse {
         if let Some(range) = log.corrupt_ranges().iter().find(|range| range.contains(&offset)) {
             return Ok(RepairResponse::DamagedBelow(range.end));
         }
-        let run =
-            log.read_whole_run(offset, end, Load::VerifiedOnDisk)?.filter(|_| offset >= log.local_log_start_offset());
-        let batches = run.and_then(|run| log.without_erased(run).ok());
+
+        let batches = match log.read_whole_run(offset, end, Load::VerifiedOnDisk)? {
+            Some(run) if offset >= log.local_log_start_offset() => log.without_erased(run).ok(),
+            _ => None,
+        };
         batches.map(RepairResponse::Batches).ok_or(StorageError::Failing("the batch is damaged".into()))
     }
 }

@@ -51,14 +51,16 @@ impl Scan {
         let Scan { log, segment, progress, is_suspect } = self;
         let (scan, version) = progress.get_or_insert_with(|| log.segments().begin_scan(segment));
         let bytes = segment.borrow_file(|| scan.step(segment))?;
-        if bytes == 0 {
-            let findings = scan.finish(segment);
-            // The disk is whole, so the reader may have met a damaged page in the cache.
-            if *is_suspect && !findings.has_damaged_bytes() {
-                let _ = segment.borrow_file(|| segment.log_file().map(|file| evict_pages_from(&*file, 0)));
-            }
-            log.segments().end_scan(segment, findings, *version);
+        if bytes > 0 {
+            return Ok(bytes);
         }
-        Ok(bytes)
+
+        let findings = scan.finish(segment);
+        // The disk is whole, so the reader may have met a damaged page in the cache.
+        if *is_suspect && !findings.has_damaged_bytes() {
+            let _ = segment.borrow_file(|| segment.log_file().map(|file| evict_pages_from(&*file, 0)));
+        }
+        log.segments().end_scan(segment, findings, *version);
+        Ok(0)
     }
 }

@@ -54,6 +54,7 @@ impl<'a> SegmentRewrite<'a> {
         if !slot.try_take() {
             return Err(RewriteError::Canceled);
         }
+
         let completed = log.segments().complete_swap().map_err(RewriteError::Interrupted);
         let result = completed.and_then(|()| work(&SegmentRewrite { dir, log, version }));
         slot.release();
@@ -91,12 +92,14 @@ impl<'a> SegmentRewrite<'a> {
         let segments = self.log.segments();
         let is_replaceable =
             || segments.after(segment).is_some_and(|next| next.base_offset() <= self.log.recovery_point());
+
         if !is_replaceable() {
             self.dir.checkpoint()?;
         }
         if segments.after(segment).is_none() {
             self.log.roll()?;
         }
+
         if !is_replaceable() {
             return Err(RewriteError::Canceled);
         }
@@ -112,6 +115,7 @@ impl<'a> SegmentRewrite<'a> {
     ) -> Result<(Arc<Segment>, T), RewriteError> {
         let index_interval_bytes = self.log.config().index_interval_bytes;
         let mut output = Output::create(self.log.segments().partition_dir(), base_offset, index_interval_bytes)?;
+
         let filled = fill(&mut output);
         let new = output.into_segment();
         if filled.is_err() {

@@ -54,6 +54,7 @@ impl Output {
             // Batches can grow when they are compressed again or converted from an old format.
             return Err(RewriteError::TooLarge { segment: self.segment.base_offset() });
         }
+
         for chunk in batch.chunks(WRITE_BYTES) {
             self.buffer.extend_from_slice(chunk);
             if self.buffer.len() >= WRITE_BYTES {
