@@ -38,6 +38,7 @@ fn memory_by(read: impl Fn(&Path) -> Option<String>) -> u64 {
     let text = |name: &str| os::proc_path(name).ok().and_then(|path| read(&path)).unwrap_or_default();
     let machine = total(&text("meminfo")).unwrap_or(UNKNOWN_BYTES);
     let groups = groups(&text("self/cgroup"), &text("self/mountinfo"));
+
     let limits = groups
         .iter()
         .flat_map(|(version, group)| LIMITS[*version].iter().filter_map(|name| limit(&read(&group.join(name))?)));
@@ -90,6 +91,7 @@ fn mount(line: &str) -> Option<(usize, &str, String)> {
     let mut place = place.split(' ').skip(3);
     let root = place.next()?;
     let point = place.next()?;
+
     let mut kind = kind.split(' ');
     let version = match (kind.next()?, kind.nth(1)?) {
         ("cgroup2", _) => 1,

@@ -41,6 +41,7 @@ pub fn other_processes(name: &OsStr) -> Vec<OtherProcess> {
     } else {
         output_lines("lsof", &["-t", "-c", &name.to_string_lossy()])
     };
+
     let ids = ids.iter().filter_map(|id| id.parse::<i32>().ok()).filter(|id| *id != process::id().cast_signed());
     let processes = ids.filter_map(|id| if os::IS_LINUX { read(id) } else { ask_tools(id) });
     processes.filter(|process| process.program.file_name() == Some(name)).collect()
@@ -103,6 +104,7 @@ pub fn end_with_parent(parent: i32) -> io::Result<()> {
     if !has_parent() {
         return Err(io::Error::other("the parent process has ended"));
     }
+
     // Linux's own signal cannot decide this: it arrives when the thread that started this process ends.
     let watch = move || {
         while has_parent() {
@@ -127,6 +129,7 @@ pub fn own_program() -> io::Result<PathBuf> {
 /// If the process has already ended, or belongs to another user.
 pub fn terminate_and_wait(id: i32, timeout: Duration) -> io::Result<bool> {
     terminate(id)?;
+
     let start = Instant::now();
     while Pid::from_raw(id).is_some_and(|id| test_kill_process(id).is_ok()) && state(id) != Some('Z') {
         if start.elapsed() >= timeout {

@@ -57,6 +57,7 @@ impl RealFile {
         if !self.is_durable {
             return Ok(false);
         }
+
         let len_before = self.file.metadata()?.len();
         match os::reserve(&self.file, at, len, keeps_size) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
@@ -83,6 +84,7 @@ impl RealFile {
             OpenMode::Direct => os::DIRECT,
             OpenMode::DirectSync => os::DIRECT_SYNC,
         };
+
         if let Some(flags) = direct_flags {
             match open_with(path, mode, flags) {
                 // tmpfs and some other file systems do not support direct I/O.
@@ -158,6 +160,7 @@ impl File for RealFile {
         let mut slices: Vec<IoSlice<'_>> = buffers.iter().map(|buffer| IoSlice::new(buffer)).collect();
         let mut rest = &mut slices[..];
         IoSlice::advance_slices(&mut rest, 0);
+
         while !rest.is_empty() {
             match pwritev(&self.file, &rest[..rest.len().min(BUFFERS_MAX)], at) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -220,6 +223,7 @@ fn read_blocks(direct: &dyn File, buf: &mut [u8], at: u64) -> io::Result<usize> 
     if [before, buf.as_ptr().addr(), buf.len()].iter().all(|it| it.is_multiple_of(BLOCK_BYTES)) {
         return direct.read_at(buf, at);
     }
+
     let mut blocks = AlignedBuffer::zeroed(before + buf.len());
     let read = direct.read_at(blocks.as_mut_slice(), at - before as u64)?;
     let there = read.saturating_sub(before).min(buf.len());

@@ -16,12 +16,13 @@ pub(crate) fn resident_bytes(paths: &[PathBuf]) -> Vec<Option<u64>> {
 }
 
 fn ask(paths: &[PathBuf]) -> Vec<Option<u64>> {
-    let there: Vec<bool> = paths.iter().map(|path| path.exists()).collect();
-    let asked: Vec<&Path> =
-        paths.iter().zip(&there).filter(|(_, there)| **there).map(|(path, _)| path.as_path()).collect();
-    let answers = fincore(&asked).filter(|answers| answers.len() == asked.len());
+    let exists: Vec<bool> = paths.iter().map(|path| path.exists()).collect();
+    let existing: Vec<&Path> =
+        paths.iter().zip(&exists).filter(|(_, exists)| **exists).map(|(path, _)| path.as_path()).collect();
+
+    let answers = fincore(&existing).filter(|answers| answers.len() == existing.len());
     let mut answers = answers.unwrap_or_default().into_iter();
-    there.into_iter().map(|there| if there { answers.next() } else { None }).collect()
+    exists.into_iter().map(|exists| if exists { answers.next() } else { None }).collect()
 }
 
 /// Runs `fincore`, which prints one line for each file, in the same order.

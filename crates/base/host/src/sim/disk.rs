@@ -105,6 +105,7 @@ impl SimDisk {
         }
         state.locks.clear();
         state.cut_after = None;
+
         self.machine.off.store(false, Ordering::SeqCst);
         self.machine.holds_changed.notify_all();
         self.machine.killed.notify_all();
@@ -135,9 +136,11 @@ impl SimDisk {
         let matching = files(&state.names).filter(|(path, _)| matches(path, path_part));
         let flushed: Vec<_> = matching.filter(|(_, inode)| inode.flushed_bytes() > 0).collect();
         let (path, inode) = flushed[random.next_u64().checked_rem(flushed.len() as u64)? as usize];
+
         let bit = random.next_u64() % (8 * inode.flushed_bytes());
         tracing::debug!(?path, "the disk flips a bit of the flushed byte at {}", bit / 8);
-        inode.flip_bit(bit).ok().map(|()| (path.clone(), bit))
+        inode.flip_bit(bit).ok()?;
+        Some((path.clone(), bit))
     }
 
     /// Returns the files whose path contains `path_part`, in the order of their paths.
@@ -303,6 +306,7 @@ impl Disk for SimDisk {
         if !matches!(state.names.get(path), Some(Node::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
+
         let within = state.names.iter().filter(|(name, _)| name.parent() == Some(path));
         let entry = |(name, node): (&PathBuf, &Node)| {
             let name = name.file_name()?.to_str()?.to_owned();

@@ -34,7 +34,10 @@ pub(super) fn matches(path: &Path, path_part: &str) -> bool {
 type Errors = Vec<(String, io::ErrorKind)>;
 
 fn check(errors: &Errors, path: &Path) -> io::Result<()> {
-    errors.iter().find(|(part, _)| matches(path, part)).map_or(Ok(()), |(_, kind)| Err((*kind).into()))
+    match errors.iter().find(|(part, _)| matches(path, part)) {
+        Some((_, kind)) => Err((*kind).into()),
+        None => Ok(()),
+    }
 }
 
 struct RandomFault {
@@ -75,9 +78,9 @@ impl Faults {
         *self = Faults { counts: self.counts, ..Faults::default() };
     }
 
-    pub(super) fn check_read(&mut self, path: &Path) -> io::Result<()> {
+    pub(super) fn admit_read(&mut self, path: &Path) -> io::Result<()> {
         check(&self.of_reads, path)?;
-        self.check_random(DiskFault::FailedRead, path)
+        self.fail_at_random(DiskFault::FailedRead, path)
     }
 
     pub(super) fn check_change(&self, path: &Path) -> io::Result<()> {
@@ -93,21 +96,24 @@ impl Faults {
     }
 
     /// Returns how many of these bytes the write stores.
-    pub(super) fn check_write(&mut self, path: &Path, bytes: u64) -> io::Result<u64> {
+    pub(super) fn admit_write(&mut self, path: &Path, bytes: u64) -> io::Result<u64> {
         self.check_change(path)?;
-        self.check_random(DiskFault::FailedWrite, path)?;
+        self.fail_at_random(DiskFault::FailedWrite, path)?;
         Ok(self.strike(DiskFault::ShortWrite, path).map_or(bytes, |random| random.below(bytes)))
     }
 
-    pub(super) fn check_flush(&mut self, path: &Path) -> io::Result<()> {
+    pub(super) fn admit_flush(&mut self, path: &Path) -> io::Result<()> {
         match self.of_next_flushes.iter().position(|(part, _)| matches(path, part)) {
             Some(at) => Err(self.of_next_flushes.remove(at).1.into()),
-            None => self.check_random(DiskFault::FailedFlush, path),
+            None => self.fail_at_random(DiskFault::FailedFlush, path),
         }
     }
 
-    fn check_random(&mut self, fault: DiskFault, path: &Path) -> io::Result<()> {
-        self.strike(fault, path).map_or(Ok(()), |_| Err(io::Error::other("simulated I/O error")))
+    fn fail_at_random(&mut self, fault: DiskFault, path: &Path) -> io::Result<()> {
+        match self.strike(fault, path) {
+            Some(_) => Err(io::Error::other("simulated I/O error")),
+            None => Ok(()),
+        }
     }
 
     /// Decides whether an operation has this fault. If so, returns the random numbers for the details.

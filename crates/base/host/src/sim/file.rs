@@ -189,15 +189,17 @@ impl Inode {
     /// Other pages do not differ from the disk, or are dirty.
     fn evict_lost_writes(&self, position: usize) {
         let Content { now, durable, changes, has_lost_writes, .. } = &mut *self.0.lock();
-        if *has_lost_writes && position <= now.len() {
-            let mut stored = durable.clone();
-            for change in changes.iter() {
-                change.apply(&mut stored);
-            }
-            stored.resize(now.len(), 0);
-            now[position..].copy_from_slice(&stored[position..]);
-            *has_lost_writes = position > 0;
+        if !*has_lost_writes || position > now.len() {
+            return;
         }
+
+        let mut stored = durable.clone();
+        for change in changes.iter() {
+            change.apply(&mut stored);
+        }
+        stored.resize(now.len(), 0);
+        now[position..].copy_from_slice(&stored[position..]);
+        *has_lost_writes = position > 0;
     }
 
     /// Flips a bit in both the visible and the flushed content.
@@ -224,6 +226,7 @@ impl Inode {
             overwrite(&mut content.now, &bytes, at);
             content.changes.push(Change::Write { at, bytes });
         }
+
         let Content { now, durable, changes, settled_changes, dirty, allocated_end, .. } = &mut *content;
         *settled_changes += changes.len() as u64;
         if let Some(is_spared) = flips {
@@ -234,6 +237,7 @@ impl Inode {
         for change in changes.drain(..) {
             change.survive(durable, random, path);
         }
+
         now.clone_from(durable);
         *dirty = DirtyBlocks::default();
         *allocated_end = 0;
@@ -265,6 +269,7 @@ impl SimFile {
         if bytes.is_empty() {
             return;
         }
+
         self.inode.0.lock().unfinished_writes.remove(&at);
         self.inode.change(Change::Write { at, bytes: bytes.to_vec() }, self.machine.now_ms());
         if self.mode == OpenMode::DirectSync {
@@ -300,6 +305,7 @@ impl File for SimFile {
         self.machine.wait_while_held(&self.path, self.boot);
         self.machine.start_change(self.boot)?;
         self.machine.check_change(&self.path, len.saturating_sub(self.inode.taken_bytes()))?;
+
         self.machine.trace(&self.path, len);
         tracing::trace!(path = ?self.path, len, "set the length");
         let now_ms = self.machine.now_ms();
@@ -309,7 +315,8 @@ impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.machine.check_power(self.boot)?;
         self.check_aligned(at, buf.len(), buf.as_ptr() as usize)?;
-        self.machine.check_read(&self.path)?;
+        self.machine.admit_read(&self.path)?;
+
         let content = self.inode.0.lock();
         let rest = content.now.get(at as usize..).unwrap_or_default();
         let len = rest.len().min(buf.len());
@@ -335,13 +342,16 @@ impl File for SimFile {
         self.check_writable()?;
         self.check_aligned(at, buf.len(), buf.as_ptr() as usize)?;
         self.machine.wait_while_held(&self.path, self.boot);
+
         let growth = (at + buf.len() as u64).saturating_sub(self.inode.taken_bytes());
         if let Err(cut) = self.machine.start_change(self.boot) {
             self.write(&buf[..cut.torn_bytes.min(buf.len())], at);
             return Err(cut.into());
         }
+
         let accepted = self.machine.accepted_bytes(&self.path, buf.len() as u64, growth)? as usize;
-        let part = &buf[..if self.is_direct() { accepted - accepted % BLOCK_BYTES } else { accepted }];
+        let len = if self.is_direct() { accepted - accepted % BLOCK_BYTES } else { accepted };
+        let part = &buf[..len];
         if !part.is_empty() {
             self.machine.trace(&self.path, (at, part));
             tracing::trace!(path = ?self.path, at, bytes = part.len(), mode = ?self.mode, "write");
@@ -366,7 +376,8 @@ impl File for SimFile {
         self.machine.wait_while_held(&self.path, self.boot);
         self.machine.start_change(self.boot)?;
         self.machine.check_change(&self.path, 0)?;
-        self.machine.check_flush(&self.path).inspect_err(|_| self.inode.forget_writes())?;
+        self.machine.admit_flush(&self.path).inspect_err(|_| self.inode.forget_writes())?;
+
         self.machine.trace(&self.path, "flush");
         tracing::trace!(path = ?self.path, "flush");
         let (dirty_bytes, changes) = self.inode.start_flush();

@@ -56,6 +56,7 @@ impl DiskState {
             }
             None => self.check_parent(path)?,
         }
+
         self.faults.check_name(path)?;
         let inode = Arc::new(Inode::default());
         self.change_names(NameChange::Add(path.to_owned(), Node::File(inode.clone())));
@@ -91,6 +92,7 @@ impl DiskState {
         for change in self.changes.drain(..earlier) {
             change.apply(&mut self.durable);
         }
+
         for change in std::mem::take(&mut self.changes) {
             if change.directory() == Some(dir) {
                 change.apply(&mut self.durable);
@@ -111,11 +113,13 @@ impl DiskState {
         for change in changes[survive..].iter() {
             tracing::debug!("the disk loses a change of names: {change}");
         }
+
         self.names = reachable(&self.durable);
         self.durable = self.names.clone();
         for (path, inode) in files(&self.names) {
             inode.lose_power(random, self.unflushed_flips, path);
         }
+
         self.locks.clear();
         self.cut_after = None;
         self.device.lose_power();
@@ -224,13 +228,13 @@ impl Machine {
     /// Returns how many bytes the disk accepts of a write that extends a file by `growth` bytes.
     pub(super) fn accepted_bytes(&self, path: &Path, bytes: u64, growth: u64) -> io::Result<u64> {
         let mut state = self.state.lock();
-        let accepted = state.faults.check_write(path, bytes)?;
+        let accepted = state.faults.admit_write(path, bytes)?;
         Ok(accepted.min(bytes.saturating_sub(state.missing_bytes(growth))))
     }
 
-    /// Checks whether the disk writes the dirty blocks of a file.
-    pub(super) fn check_flush(&self, path: &Path) -> io::Result<()> {
-        self.state.lock().faults.check_flush(path)
+    /// Decides whether the disk writes the dirty blocks of a file.
+    pub(super) fn admit_flush(&self, path: &Path) -> io::Result<()> {
+        self.state.lock().faults.admit_flush(path)
     }
 
     /// Reserves space for a file up to this end, or fails without reserving any.
@@ -243,9 +247,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Checks whether reads of a file succeed.
-    pub(super) fn check_read(&self, path: &Path) -> io::Result<()> {
-        self.state.lock().faults.check_read(path)
+    /// Decides whether a read of a file succeeds.
+    pub(super) fn admit_read(&self, path: &Path) -> io::Result<()> {
+        self.state.lock().faults.admit_read(path)
     }
 
     /// Changes a file unless its process was killed in the meantime.

@@ -59,6 +59,7 @@ impl NameChange {
         let NameChange::Rename(from, to) = later else {
             return !self.directory().is_some_and(|dir| later.removes(dir));
         };
+
         let paths = match self {
             NameChange::Add(path, _) | NameChange::Remove(path) => vec![path],
             NameChange::Rename(old, new) => vec![old, new],
@@ -77,8 +78,8 @@ impl NameChange {
                 names.insert(path.clone(), node.clone());
             }
             NameChange::Remove(path) => {
-                for name in tree(names, path).iter() {
-                    drop(names.remove(name));
+                for name in tree(names, path) {
+                    names.remove(&name);
                 }
             }
             NameChange::Rename(from, to) => rename(names, from, to),

@@ -59,6 +59,7 @@ impl<T: ?Sized> RwLock<T> {
 /// run then.
 fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
     let Some(scheduler) = scheduler::current() else { return lock() };
+
     scheduler.may_pause();
     let mut guard = try_lock();
     if guard.is_none() {

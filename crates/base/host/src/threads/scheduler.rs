@@ -51,6 +51,7 @@ pub fn simulate<T>(scheduler: Rc<dyn Scheduler>, work: impl FnOnce() -> T) -> T 
             CURRENT.set(self.0.take());
         }
     }
+
     IS_USED.store(true, Ordering::Relaxed);
     let _end = End(CURRENT.replace(Some(scheduler)));
     work()

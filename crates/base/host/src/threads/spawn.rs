@@ -35,6 +35,7 @@ pub fn spawn<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 's
     let Some(scheduler) = scheduler::current() else {
         return Ok(JoinHandle(Running::Real(Builder::new().name(name.to_owned()).spawn(work)?)));
     };
+
     let (sender, result) = channel();
     let work = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
     scheduler.spawn(name, Box::new(work));
