@@ -41,6 +41,7 @@ impl Bucket {
         if url.starts_with("s3") && !is_plain && !settings.iter().any(|(name, _)| name.ends_with("unsigned_payload")) {
             options.push(("unsigned_payload".into(), "true".into()));
         }
+
         // The callers repeat their calls, and must report an outage early.
         let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..RetryConfig::default() };
         Ok(Bucket {
@@ -88,11 +89,14 @@ impl Store for Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
+
         let end = range.end;
         let bytes = (range.end - range.start) as usize;
         let content = self.call(key, bytes, self.objects.get_range(&self.path(key)?, range)).await?;
-        let too_short = || StoreError::Failed(format!("`{key}` has less than {end} bytes"));
-        (content.len() == bytes).then_some(content).ok_or_else(too_short)
+        if content.len() != bytes {
+            return Err(StoreError::Failed(format!("`{key}` has less than {end} bytes")));
+        }
+        Ok(content)
     }
 
     async fn put(&self, key: &str, content: Bytes) -> Result<(), StoreError> {
@@ -111,8 +115,9 @@ impl Store for Bucket {
         let mut objects = self.objects.list(Some(&self.path(prefix)?));
         let mut listed = Vec::new();
         while let Some(object) = self.call(prefix, 0, objects.try_next()).await? {
-            let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
-            listed.extend(key.map(|key| Listed { key: key.into(), bytes: object.size }));
+            if let Some(parts) = object.location.prefix_match(&self.prefix) {
+                listed.push(Listed { key: Path::from_iter(parts).into(), bytes: object.size });
+            }
         }
         listed.sort();
         Ok(listed)
@@ -129,6 +134,7 @@ impl Store for Bucket {
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         self.access.check_write()?;
         let Some(first) = keys.first() else { return Ok(()) };
+
         let paths = keys.iter().map(|key| self.path(key)).collect::<Result<Vec<_>, _>>()?;
         let mut deleted = self.objects.delete_stream(stream::iter(paths).map(Ok).boxed());
         loop {
@@ -144,6 +150,7 @@ impl Store for Bucket {
         let path = self.path(PROBE)?;
         let version = self.call(PROBE, 0, self.objects.put(&path, Bytes::new().into())).await?.version;
         self.delete(&[PROBE.into()]).await?;
+
         if !self.always_has_versions {
             return Ok(version.is_some_and(|version| version != "null"));
         }

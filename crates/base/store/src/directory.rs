@@ -37,6 +37,7 @@ impl Directory {
         if access == Access::Write && Path::new(path).is_relative() {
             return Err(StoreError::Invalid("its URL is a relative path. Use file:///DIRECTORY or s3://BUCKET".into()));
         }
+
         let path = std::path::absolute(path).map_err(|why| StoreError::Invalid(why.to_string()))?;
         let root = Arc::new(Root { path, must_exist: AtomicBool::new(access == Access::Read) });
         let [calls, uploads] = [THREADS_MAX; 2].map(|threads| Arc::new(Semaphore::new(threads)));
@@ -53,14 +54,17 @@ impl Directory {
         let root = self.root.clone();
         let path = self.path(key)?;
         let permit = within(key, 0, threads.clone().acquire_owned()).await?;
+
         let (sender, outcome) = oneshot::channel();
         let run = move || {
-            let result = root.check().and_then(|()| work(&root, &path));
+            let result = root.require_once_seen().and_then(|()| work(&root, &path));
             let _ = sender.send(result.map_err(|why| StoreError::Failed(format!("`{}`: {why}", path.display()))));
             drop(permit);
         };
+
         let started = std::thread::Builder::new().name("store".into()).spawn(run);
-        started.map(|_| outcome).map_err(|why| StoreError::Failed(format!("cannot start a thread: {why}")))
+        started.map_err(|why| StoreError::Failed(format!("cannot start a thread: {why}")))?;
+        Ok(outcome)
     }
 
     async fn call<T: Send + 'static>(
@@ -68,7 +72,8 @@ impl Directory {
         key: &str,
         work: impl FnOnce(&Root, &Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
-        wait(key, 0, &mut self.start(&self.calls, key, work).await?).await
+        let mut outcome = self.start(&self.calls, key, work).await?;
+        wait(key, 0, &mut outcome).await
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, StoreError> {
@@ -76,7 +81,8 @@ impl Directory {
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
-        self.call(key, |_, path| if_found(read(path, range))).await?.ok_or_else(|| StoreError::NotFound(key.into()))
+        let content = self.call(key, |_, path| if_found(read(path, range))).await?;
+        content.ok_or_else(|| StoreError::NotFound(key.into()))
     }
 }
 
@@ -158,7 +164,11 @@ impl FileUpload {
     async fn send(&mut self, step: Step) -> Result<(), StoreError> {
         match within(&self.key, self.part_bytes_max, self.steps.send(step)).await? {
             Ok(()) => Ok(()),
-            Err(_) => wait(&self.key, 0, &mut std::mem::replace(&mut self.outcome, oneshot::channel().1)).await,
+            // The thread has ended, and its outcome has the cause.
+            Err(_) => {
+                let mut outcome = std::mem::replace(&mut self.outcome, oneshot::channel().1);
+                wait(&self.key, 0, &mut outcome).await
+            }
         }
     }
 }
@@ -184,7 +194,8 @@ struct Root {
 }
 
 impl Root {
-    fn check(&self) -> io::Result<()> {
+    /// Fails if the directory is missing although it must exist. Once it is there, it must stay.
+    fn require_once_seen(&self) -> io::Result<()> {
         let must_exist = self.must_exist.load(Ordering::Acquire);
         match if_found(fs::metadata(&self.path))? {
             Some(_) => self.must_exist.store(true, Ordering::Release),
@@ -197,24 +208,33 @@ impl Root {
     fn write(&self, path: &Path, mut steps: mpsc::Receiver<Step>) -> io::Result<()> {
         // A deletion can remove the new folder while it is still empty.
         let mut file = DirectFile::create(path).or_else(|_| DirectFile::create(path))?;
-        self.check()?;
+        self.require_once_seen()?;
+
         loop {
             match steps.blocking_recv() {
                 Some(Step::Write(part)) => file.write(&part)?,
                 Some(Step::Finish) if !steps.is_closed() => break,
+                // The caller has dropped the upload.
                 _ => return Ok(()),
             }
         }
+
         file.finish()?;
         // The higher folders can be new too. The broker may lack the permission to open those above the store.
-        self.path.parent().map(sync_folder);
-        path.ancestors().skip(3).take_while(|folder| folder.starts_with(&self.path)).try_for_each(sync_folder)
+        if let Some(parent) = self.path.parent() {
+            let _ = sync_folder(parent);
+        }
+        for folder in path.ancestors().skip(3).take_while(|folder| folder.starts_with(&self.path)) {
+            sync_folder(folder)?;
+        }
+        Ok(())
     }
 
     fn delete(&self, paths: &[PathBuf]) -> io::Result<()> {
         for path in paths.iter() {
-            if_found(fs::remove_file(path)).map(drop)?;
+            if_found(fs::remove_file(path))?;
         }
+
         for folder in paths.iter().filter_map(|path| path.parent()).collect::<BTreeSet<_>>() {
             if_found(sync_folder(folder))?;
             // A bucket has no empty folders. The first folder with content ends this.
@@ -233,6 +253,7 @@ fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
     let size = file.metadata()?.len();
     let Range { start, end } = range.unwrap_or(0..size);
     let bytes = end.saturating_sub(start);
+
     let mut content = Vec::new();
     content.try_reserve_exact(bytes.min(size) as usize)?;
     file.seek(SeekFrom::Start(start))?;

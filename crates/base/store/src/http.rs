@@ -83,13 +83,16 @@ impl HttpService for Client {
             let name = self.options.name_of("allow.http");
             return Err(permanent(format!("the endpoint does not use HTTPS. To allow that, set {name}=true")));
         }
+
         let length = request.body().content_length();
         if matches!(request.method().as_str(), "PUT" | "POST") {
             request.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
         }
         let request = Request::try_from(request.map(Body::wrap)).map_err(|why| permanent(why.to_string()))?;
+
         let limit = TIMEOUT + Duration::from_secs((length >> 18) as u64);
         let mut response = self.within(limit, HttpErrorKind::Request, self.http.execute(request)).await?;
+
         let mut content =
             Vec::<u8>::with_capacity(response.content_length().unwrap_or(0).min(RESERVED_BYTES_MAX) as usize);
         while let Some(chunk) = self.within(TIMEOUT, HttpErrorKind::Interrupted, response.chunk()).await? {

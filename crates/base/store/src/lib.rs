@@ -147,7 +147,10 @@ impl Access {
     }
 
     fn check_write(self) -> Result<(), StoreError> {
-        (self == Access::Write).then_some(()).ok_or_else(|| StoreError::Invalid("it is read-only".into()))
+        match self {
+            Access::Write => Ok(()),
+            Access::Read => Err(StoreError::Invalid("it is read-only".into())),
+        }
     }
 }
 

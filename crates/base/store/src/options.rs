@@ -41,6 +41,7 @@ impl Options {
             .iter()
             .map(|(name, value)| (plain_name(provider, name), (format!("rsm.config.{name}"), value.clone())));
         let options = Options { provider, origin, entries: variables.chain(settings).collect() };
+
         for (name, (_, value)) in &options.entries {
             options.check(name, value)?;
         }

@@ -34,9 +34,11 @@ pub(crate) fn build(
     for (name, value) in settings.iter() {
         check(name, value)?;
     }
+
     let unknown = || StoreError::Invalid("use a directory, or a URL with s3://, gs://, az:// or abfss://".into());
     let provider = provider(url).ok_or_else(unknown)?;
     let client = http::Client::new(Options::new(provider, origin, variables(url), options)?)?;
+
     // The builders have the same methods, but no common trait.
     macro_rules! build {
         ($builder:ty) => {{
@@ -87,6 +89,7 @@ fn option<Key: FromStr>(name: &str) -> Result<Key, StoreError> {
             "`{name}` has no effect, because the URL names the bucket. Remove it"
         )));
     }
+
     let unknown =
         |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/how-to/operate/tiering.md"));
     normalized(name).parse().map_err(unknown)
@@ -97,6 +100,7 @@ fn check(name: &str, value: &str) -> Result<(), StoreError> {
     let ends_with = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
     let is_endpoint = ends_with(&["endpoint", "endpoint_url", "endpoint_url_s3"]) && !name.contains("use_");
     let is_name = value.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+
     let rule = if is_endpoint && !is_http_url(value) {
         "must have the form https://HOST or http://HOST:PORT, without a login"
     } else if ends_with(&["region", "account_name"]) && !is_name {

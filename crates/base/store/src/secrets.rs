@@ -5,6 +5,7 @@ const HIDDEN: &str = "[hidden]";
 /// Returns a URL without the parts that can contain a credential: the user, the password and the query.
 pub fn printable(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| *scheme != "file") else { return url.into() };
+
     // A password can contain `/`. Azure writes the container in the place of the user.
     let is_login =
         |user: &str| user.contains(':') || !(user.contains('/') || matches!(scheme, "az" | "abfs" | "abfss"));

@@ -39,6 +39,7 @@ impl IoThrottle {
         self.recent.rotate_right(1);
         self.recent[0] = took;
         let fastest = self.recent.into_iter().fold(took, Duration::min);
+
         // A chunk at most doubles, because the first chunks may have been slow by chance.
         let limit = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
         let wanted = usize::try_from(fastest.as_micros() * BYTES_PER_MICROSECOND).unwrap_or(limit);
@@ -67,7 +68,10 @@ pub struct ThrottledFile {
 impl ThrottledFile {
     /// Also creates the file's folder.
     pub fn create(path: &Path) -> io::Result<ThrottledFile> {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if let Some(folder) = path.parent() {
+            fs::create_dir_all(folder)?;
+        }
+
         let mut unfinished = path.to_owned();
         // A crash can leave an unfinished file for the same path.
         unfinished.as_mut_os_string().push(format!("#{}", UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()));
@@ -89,6 +93,7 @@ impl ThrottledFile {
             bytes = rest;
             self.unflushed_bytes = 0;
         }
+
         self.unflushed_bytes += bytes.len();
         self.file.write_all(bytes)
     }
@@ -98,7 +103,10 @@ impl ThrottledFile {
         self.file.sync_all()?;
         fs::rename(&self.unfinished, &self.path)?;
         // The file's folder may be new, also if a killed process has created it.
-        self.path.ancestors().skip(1).take(2).try_for_each(|folder| File::open(folder)?.sync_all())
+        for folder in self.path.ancestors().skip(1).take(2) {
+            File::open(folder)?.sync_all()?;
+        }
+        Ok(())
     }
 }
 
@@ -161,6 +169,7 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     // Readahead would send larger requests than the chunks. The read also works without this advice.
     os::advise(&file, CacheHint::NoReadAhead);
     let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
+
     let mut throttle = IoThrottle::START;
     let mut unread = &mut content[..];
     while let Some(chunk) = unread.split_off_mut(..throttle.chunk_bytes) {
