@@ -124,12 +124,14 @@ impl Budget {
         if self.has_capacity(need) {
             return Poll::Ready(());
         }
+
         let mut waiting = self.whole().waiting.lock();
         if round.0 != waiting.rounds + 1 {
             round.0 = waiting.rounds + 1;
             waiting.wakers.push(cx.waker().clone());
         }
         drop(waiting);
+
         // Units returned before the waker was registered did not wake it.
         if self.has_capacity(need) { Poll::Ready(()) } else { Poll::Pending }
     }
@@ -160,6 +162,7 @@ impl Budget {
             has_room_again |= !whole.can_guarantee_beside(guaranteed) && whole.can_guarantee_beside(guaranteed - freed);
             whole.give_back(units);
         }
+
         if has_room_again {
             let mut waiting = self.whole().waiting.lock();
             waiting.rounds += 1;

@@ -99,6 +99,7 @@ impl FrameReader {
             self.finish(frames);
             return Poll::Ready(Ok(read));
         }
+
         let mut buf = ReadBuf::new(scratch);
         ready!(Pin::new(stream).poll_read(cx, &mut buf))?;
         self.push(buf.filled(), frames)?;
@@ -131,6 +132,7 @@ impl FrameReader {
         if self.length_bytes < LENGTH_BYTES {
             return Ok(false);
         }
+
         let size = self.check(self.length)?;
         let charge = Charge::none(&self.budget);
         self.partial = Some(Partial { size, bytes: Vec::new(), charge });
@@ -193,6 +195,7 @@ impl Partial {
         if capacity - arrived >= least {
             return;
         }
+
         let wanted = capacity_for(arrived + least, trusted).min(self.size);
         self.bytes.reserve_exact(wanted - arrived);
         self.charge.resize(OVERHEAD_BYTES + self.bytes.capacity());

@@ -47,6 +47,7 @@ pub(crate) async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     if let Some(answer) = ANSWERS.lock().get(name, Instant::now()) {
         return answer.map_err(io::Error::other);
     }
+
     let name = name.to_owned();
     tokio::task::spawn_blocking(move || ask(name)).await?
 }

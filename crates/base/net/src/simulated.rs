@@ -112,7 +112,9 @@ impl SimulatedNetwork {
         let listeners: Vec<_> = self.state.lock().listeners.extract_if(.., |bound, _| bound.ip() == address).collect();
         drop(listeners);
         let closers: Vec<_> = self.state.lock().closers.extract_if(.., |(host, _)| *host == address).collect();
-        closers.iter().for_each(|(_, closer)| closer.close(now));
+        for (_, closer) in &closers {
+            closer.close(now);
+        }
     }
 
     fn remember(&self, address: IpAddr, closer: Closer) {
@@ -219,6 +221,7 @@ impl SimulatedHost {
         self.travel((self.address, to.ip())).await;
         let from = SocketAddr::new(self.address, self.network.state.lock().free_port());
         let listener = self.network.state.lock().listeners.get(&to).cloned();
+
         let accepted = match listener {
             // Only the listener's runtime may drop the far end, because this reads the listener's clock.
             Some(Listener { host, streams }) => streams.reserve().await.ok().map(|backlog| {
@@ -230,6 +233,7 @@ impl SimulatedHost {
             }),
             None => None,
         };
+
         self.travel((to.ip(), self.address)).await;
         accepted.map(|near| Stream::Simulated(Box::new(near))).ok_or(io::ErrorKind::ConnectionRefused.into())
     }
@@ -240,6 +244,7 @@ impl SimulatedHost {
         if canonical.ip() != self.address {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
+
         let mut state = self.network.state.lock();
         let port = if port == 0 { state.free_port() } else { port };
         let (sender, streams) = mpsc::channel(BACKLOG);

@@ -94,8 +94,13 @@ pub async fn listen(host: &str, port: u16, options: SocketOptions) -> io::Result
 fn bind(socket: TcpSocket, wanted: SocketAddr, options: SocketOptions) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     let size = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
-    options.send_bytes.map_or(Ok(()), |bytes| socket.set_send_buffer_size(size(bytes)))?;
-    options.receive_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(size(bytes)))?;
+    if let Some(bytes) = options.send_bytes {
+        socket.set_send_buffer_size(size(bytes))?;
+    }
+    if let Some(bytes) = options.receive_bytes {
+        socket.set_recv_buffer_size(size(bytes))?;
+    }
+
     socket.bind(wanted)?;
     socket.listen(options.backlog)
 }

@@ -144,9 +144,11 @@ impl Endpoint {
     /// Ready when this host knows that the peer has closed the connection.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let incoming = self.incoming.lock();
-        let ends_at = incoming.ends_at.filter(|_| incoming.is_closed);
+        let ends_at = if incoming.is_closed { incoming.ends_at } else { None };
         drop(incoming);
-        ends_at.map_or(Poll::Pending, |at| self.poll_arrival(at, false, cx))
+
+        let Some(at) = ends_at else { return Poll::Pending };
+        self.poll_arrival(at, false, cx)
     }
 
     /// Tells the peer that no more bytes follow.
@@ -164,6 +166,7 @@ impl AsyncRead for Endpoint {
         incoming.reader = Some(cx.waker().clone());
         let next = incoming.next_arrival();
         drop(incoming);
+
         let Some(at) = next else { return Poll::Pending };
         ready!(self.poll_arrival(at, true, cx));
         self.incoming.lock().read(buf);
@@ -177,6 +180,7 @@ impl AsyncWrite for Endpoint {
         outgoing.writer = Some(cx.waker().clone());
         let written = buf.len().min(UNREAD_BYTES_MAX - outgoing.unread_bytes);
         drop(outgoing);
+
         if self.poll_closed(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
@@ -186,6 +190,7 @@ impl AsyncWrite for Endpoint {
         if written == 0 {
             return Poll::Pending;
         }
+
         let at = self.host.network.send(self.route, written, self.host.now());
         self.outgoing.lock().push(at, &buf[..written]);
         Poll::Ready(Ok(written))
