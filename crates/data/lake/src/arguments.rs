@@ -64,9 +64,11 @@ impl Flags {
         if self.catalog.is_none() && (self.namespace.is_some() || self.catalog_config.is_some()) {
             return Err("--namespace and --catalog-config need --catalog".into());
         }
+
         let namespace = self.namespace.as_deref().unwrap_or(crate::catalog::NAMESPACE).to_owned();
         let catalog = self.catalog.as_ref().map(|url| Catalog::new(url, namespace, self.catalog_config.clone()));
         let catalog = catalog.transpose()?.map(Into::into);
+
         let location = self.location()?;
         let mut store = Store::open(&location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
         store.catalog = catalog;
@@ -91,6 +93,7 @@ impl Flags {
         if let Some(list) = self.topics.as_ref().filter(|text| text.contains(',') && !text.contains(['{', '['])) {
             return Err(format!("--topics takes a regular expression. Write --topics '{}'", list.replace(',', "|")));
         }
+
         let mut defaults = Settings::default();
         for pair in &self.topic_config {
             let (key, value) =
@@ -98,6 +101,7 @@ impl Flags {
             defaults.set(key, value)?;
         }
         defaults.check()?;
+
         Ok(Selection { pattern: self.topics.as_deref().map(pattern).transpose()?, defaults })
     }
 
@@ -109,10 +113,12 @@ impl Flags {
         for (key, _) in unused.filter(|(key, value)| !remote::is_setting(key) && !is_address(key, value)) {
             tracing::warn!("not supported, ignored: {key}");
         }
+
         let name = properties.text(SECURITY_PROTOCOL).unwrap_or("PLAINTEXT");
         let protocol = SecurityProtocol::from_name(name).ok_or_else(|| {
             format!("security.protocol is `{name}`, but must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;
+
         let modules = || Ok(client::jaas_file()?.section("KafkaClient").unwrap_or_default().to_vec());
         Ok(ClientOptions {
             client_id: properties.text(CLIENT_ID).unwrap_or("yeoul-lake").to_owned(),
@@ -145,11 +151,13 @@ impl Flags {
         let host = format!("//{}:", host_name());
         let default = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
         let url = self.advertised_url.as_ref().unwrap_or(&default).trim_end_matches('/').to_owned();
+
         let parsed =
             Url::parse(&url).ok_or_else(|| format!("set --advertised-url to http[s]://HOST:PORT, not `{url}`"))?;
-        let client = match parsed.is_https() {
-            true => Endpoint::external(parsed, |key| properties.get(key).map(str::to_owned)),
-            false => Ok(Endpoint::new(parsed)),
+        let client = if parsed.is_https() {
+            Endpoint::external(parsed, |key| properties.get(key).map(str::to_owned))
+        } else {
+            Ok(Endpoint::new(parsed))
         };
         Ok((url, client.map_err(|error| error.to_string())?))
     }
@@ -161,12 +169,14 @@ impl Flags {
                            engines on other machines, or --metrics-listen for probes and Prometheus";
             return if self.listen.ip().is_loopback() { Ok(Service::OpenCatalog) } else { Err(refusal.into()) };
         };
+
         let listener = read_properties(file)?;
         for (key, _) in listener.iter() {
             if !tls::Settings::knows(key) && !LISTENER_SETTINGS.contains(&key) && !key.starts_with("config.providers") {
                 return Err(format!("--listener-config does not support `{key}`. Remove it").into());
             }
         }
+
         let tls = Tls::start(listener.clone())?;
         let logins = Logins::new(&self.bootstrap_server, client, &listener, tls.tokens.clone())?;
         Ok(Service::SecuredCatalog(tls, logins.into()))
@@ -186,6 +196,7 @@ pub fn read_properties(file: &Path) -> Result<Properties, String> {
     for warning in properties.encoding_warnings() {
         tracing::warn!("{warning}");
     }
+
     let sources = config::Sources { file: &|path| std::fs::read(path), variable: &|name| std::env::var(name).ok() };
     config::resolve_references(&properties, &sources).map_err(|error| fail(&error))
 }

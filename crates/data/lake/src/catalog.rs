@@ -78,6 +78,7 @@ async fn answer(call: &Call, logins: Option<&Arc<Logins>>, workers: &Workers) ->
     {
         return grant_token(call, logins).await;
     }
+
     let answer = async { route(request, &mut admit(call, logins).await?, workers).await };
     response(request, answer.await)
 }
@@ -99,6 +100,7 @@ async fn admit(call: &Call, logins: Option<&Arc<Logins>>) -> Result<Caller, Refu
         check_origin(&call.head)?;
         return Ok(Caller(None));
     };
+
     let proof = Proof::from_header(header(&call.head, "authorization")).ok_or_else(|| unauthorized(NO_LOGIN))?;
     let opened = logins.tokens.lock().open(proof, chrono::Utc::now().timestamp());
     let (proof, _) = opened.ok_or_else(|| unauthorized(INVALID_TOKEN))?;
@@ -115,6 +117,7 @@ async fn grant_token(call: &Call, logins: &Arc<Logins>) -> Reply {
     if form.get("grant_type").is_none_or(|grant| grant != "client_credentials" && grant != TOKEN_EXCHANGE) {
         return refuse(StatusCode::BAD_REQUEST, "unsupported_grant_type", "Use client_credentials");
     }
+
     let proof = match (form.remove("client_id"), form.remove("client_secret")) {
         (Some(name), Some(password)) if !name.contains(':') => Some(Proof::Password(name, password.into())),
         _ => Proof::from_header(header(&call.head, "authorization")),
@@ -145,20 +148,23 @@ fn header<'a>(request: &'a Parts, name: &str) -> &'a str {
 /// A web page can reach a loopback port through a host name of its own (DNS rebinding). Its requests carry that name.
 fn check_host(request: &Parts) -> Result<(), Refusal> {
     let host = header(request, HOST.as_str()).parse::<Authority>();
-    match host.is_ok_and(|host| config::is_loopback(host.host().trim_matches(['[', ']']))) {
-        true => Ok(()),
-        false => {
-            Err(forbidden("The catalog has no authentication, so it accepts only localhost and loopback addresses"))
-        }
+    let is_loopback = host.is_ok_and(|host| config::is_loopback(host.host().trim_matches(['[', ']'])));
+    if !is_loopback {
+        return Err(forbidden(
+            "The catalog has no authentication, so it accepts only localhost and loopback addresses",
+        ));
     }
+    Ok(())
 }
 
 /// A web page cannot read the response, but its request would cause a commit.
 fn check_origin(request: &Parts) -> Result<(), Refusal> {
-    match request.headers.contains_key("origin") || !matches!(header(request, "sec-fetch-site"), "" | "none") {
-        true => Err(forbidden("The catalog has no authentication, so it refuses requests from web pages")),
-        false => Ok(()),
+    let is_from_page =
+        request.headers.contains_key("origin") || !matches!(header(request, "sec-fetch-site"), "" | "none");
+    if is_from_page {
+        return Err(forbidden("The catalog has no authentication, so it refuses requests from web pages"));
     }
+    Ok(())
 }
 
 fn unauthorized(message: &str) -> Refusal {
@@ -211,11 +217,14 @@ fn only_namespace() -> String {
 
 async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Workers) -> Result<Value, Refusal> {
     let peeks = request.uri.query() == Some("commit=false");
-    let table = match peeks {
-        true if caller.may_read(name).await? => loading::peek(name, workers).await?,
-        true => None,
-        false => loading::load(name, caller, workers).await?,
+    let table = if !peeks {
+        loading::load(name, caller, workers).await?
+    } else if caller.may_read(name).await? {
+        loading::peek(name, workers).await?
+    } else {
+        None
     };
+
     let Some(mut table) = table else {
         // The refusal is the same whether or not the table exists.
         let topic = name.strip_suffix(loading::ERRORS_SUFFIX).unwrap_or(name);
@@ -226,6 +235,7 @@ async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Worker
         let hint = "Give a topic a table with `yeoul configs --bootstrap-server BROKER --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));
     };
+
     // Spark refuses to read a column with the name of a metadata column of Iceberg's Java library.
     // Files name columns by id.
     if header(request, "x-client-version").starts_with("Apache Iceberg") {
@@ -235,6 +245,7 @@ async fn load(request: &Parts, name: &str, caller: &mut Caller, workers: &Worker
     if header(request, "user-agent").to_ascii_lowercase().contains("duckdb") {
         table.backdate(chrono::Utc::now().timestamp_millis() - BACKDATE_MS);
     }
+
     table.add_file_scheme();
     Ok(json!({"metadata-location": table.file, "metadata": table.metadata.to_json(), "config": {}}))
 }

@@ -25,6 +25,7 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
             format!("`{topic}` is not the name of a topic. A name has only letters, digits, `.`, `_` and `-`").into()
         );
     }
+
     let location = store.location();
     let mut folders = Vec::new();
     let mut warnings = String::new();
@@ -38,6 +39,7 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
             Err(error @ LakeError::OtherCatalog(_)) => return Err(error.into()),
             _ => {}
         }
+
         let is_in_catalog = match Entry::at(store, &folder) {
             Some(entry) => entry.exists().await?,
             None => false,
@@ -46,16 +48,21 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
         if store.catalog.is_some() && !is_in_catalog && !stored.is_empty() {
             warnings += &format!("The catalog lacks the table in {folder}. {CHECK_CATALOG}\n");
         }
+
         files += stored.len();
         bytes += stored.values().sum::<u64>();
-        folders.extend((is_in_catalog || !stored.is_empty()).then_some(folder));
+        if is_in_catalog || !stored.is_empty() {
+            folders.push(folder);
+        }
     }
     if folders.is_empty() {
         return Err(format!("the topic {topic} has no table in {location}. Check --topic and --location").into());
     }
+
     if flags.execute {
         drop_tables(store, topic).await.map_err(|error| format!("{error}. Run the command again"))?;
     }
+
     let note = format!(
         "{warnings}If the topic still has yeoul.table.enable=true or matches --topics, the lake fills a new table from the topic. To prevent \
          that, run `yeoul configs --bootstrap-server BROKER --alter --topic {topic} --delete-config yeoul.table.enable`, and then drop \
@@ -69,6 +76,7 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
         (_, true) => format!("Deleted {summary}"),
         (_, false) => format!("The table has {summary}\nNothing was deleted. Add --execute to delete these files for good. That loses the rows that the topic lacks."),
     };
+
     match writeln!(std::io::stdout(), "{text}") {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(()),
@@ -80,10 +88,13 @@ pub async fn run(store: &Store, flags: &DropFlags) -> std::result::Result<(), Bo
 pub async fn drop_tables(store: &Store, topic: &str) -> Result<()> {
     let [records, errors] = [Kind::Records, Kind::Errors].map(|kind| kind.location(store, topic));
     let tombstones = [(fence(store, &records).await?, records), (fence(store, &errors).await?, errors)];
+
     // The second round finds the files of a commit that was under way.
     for (tombstone, folder) in tombstones.iter().chain(&tombstones) {
-        store.delete_durably(store.all_files(folder).await?.keys().filter(|path| *path != tombstone)).await?;
+        let stored = store.all_files(folder).await?;
+        store.delete_durably(stored.keys().filter(|path| *path != tombstone)).await?;
     }
+
     for (tombstone, folder) in tombstones.iter().rev() {
         store.delete_durably([tombstone]).await?;
         store.delete_empty_folders(
@@ -99,9 +110,11 @@ pub async fn fence(store: &Store, location: &str) -> Result<String> {
     if let Some(entry) = Entry::at(store, location) {
         return entry.remove().await;
     }
+
     for _ in 0..ATTEMPTS_MAX {
         let dropped = dropped_version(store, location).await?;
-        let next = stored_versions(store, location).await?.pop().unwrap_or(dropped).saturating_add(1);
+        let newest = stored_versions(store, location).await?.pop().unwrap_or(dropped);
+        let next = newest.saturating_add(1);
         if fence_at(store, location, next).await? {
             return Ok(names::metadata_file(location, next));
         }
@@ -115,10 +128,12 @@ async fn fence_at(store: &Store, location: &str, version: u64) -> Result<bool> {
         Err(LakeError::Conflict) => return Ok(false),
         created => created?,
     };
+
     // After a pause, this command can have taken a version that the writer has already deleted.
     if stored_versions(store, location).await?.last() != Some(&version) {
         return Ok(false);
     }
+
     let note = format!("{}/{version}", names::drop_notes(store.location(), location));
     store.put(&note, TOMBSTONE.into()).await?;
     Ok(true)

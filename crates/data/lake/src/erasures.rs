@@ -86,8 +86,8 @@ impl Listing {
         let mut known: HashMap<_, _> =
             shared.erasures.lock().values().flatten().map(|it| (it.request.erasure_id, it.clone())).collect();
         let mut erasures = BTreeMap::<String, Vec<Arc<Erasure>>>::new();
-        for listed in describe(&broker, Uuid::default()).await?.into_iter().filter(|it| admits(&it.request.topic_name))
-        {
+        let all = describe(&broker, Uuid::default()).await?;
+        for listed in all.into_iter().filter(|it| admits(&it.request.topic_name)) {
             let id = listed.request.erasure_id;
             let topic = listed.request.topic_name.clone();
             let erasure = match known.remove(&id) {
@@ -98,9 +98,12 @@ impl Listing {
                 problems.push(format!("topic {topic}: cannot read the keys of erasure {id}: {NEEDS_ALTER}"));
                 continue;
             };
+
             erasures.entry(topic.clone()).or_default().push(erasure);
             self.by_topic.entry(topic).or_default().push(listed);
         }
+
+        // `known` now has only the erasures that this broker did not list.
         if !known.is_empty()
             && let Some(listed) = listed_by_any(cluster, &metadata.brokers).await
         {
@@ -110,6 +113,7 @@ impl Listing {
         for erasure in known.into_values() {
             erasures.entry(erasure.request.topic_name.clone()).or_default().push(erasure);
         }
+
         *shared.erasures.lock() = erasures;
         Ok(())
     }
@@ -135,6 +139,7 @@ async fn describe(broker: &Connection, erasure_id: Uuid) -> std::result::Result<
     if broker.version::<DescribeErasuresRequest>(0).is_err() {
         return Ok(Vec::new());
     }
+
     let mut pages = Pages::new(erasure_id, !erasure_id.is_zero());
     while let Some(request) = pages.request() {
         let response = broker.call(request).await?;
@@ -164,6 +169,7 @@ pub async fn purge(
             Err(LakeError::OtherCase(_)) => continue,
             version => version?,
         };
+
         let marks = match &version {
             Some(version) => {
                 check_cluster(&version.metadata, &topic.cluster_id)?;
@@ -177,6 +183,7 @@ pub async fn purge(
                 continue;
             }
         };
+
         let is_external = version.as_ref().is_some_and(|it| it.metadata.maintenance() == Maintenance::External);
         let is_marked = |it: &Arc<Erasure>| marks.contains_key(&it.request.erasure_id.to_string());
         if is_external && kind == Kind::Records && !shared.erasures_of(&topic.name).iter().all(is_marked) {
@@ -186,6 +193,7 @@ pub async fn purge(
         if store.catalog.is_some() && !is_external {
             check_own_files(&stored)?;
         }
+
         match version.zip(newest_due(&marks, grace_ms, now_ms)) {
             // Such a table had no rows up to its mark, but failed commits can have left some.
             Some((_, marked)) if is_external => {
@@ -198,10 +206,14 @@ pub async fn purge(
             }
             None => {}
         }
+
         let due = due.get_or_insert_default();
         for (id, mark) in marks {
+            // An erasure is applied once each table has its mark, and is due at the later of their times.
             let earlier = if kind == Kind::Records { Some(0) } else { due.remove(&id) };
-            due.extend(earlier.map(|earlier| (id, mark.due_ms(grace_ms).max(earlier))));
+            if let Some(earlier) = earlier {
+                due.insert(id, mark.due_ms(grace_ms).max(earlier));
+            }
         }
     }
     Ok(due)
@@ -218,12 +230,12 @@ async fn delete_predecessors(
     let late = Vec::from_iter(stored.keys().filter(|path| names::is_of_other_table(path, &newest.metadata.table_uuid)));
     if store.catalog.is_none() && !late.is_empty() {
         let dropped = dropped_version(store, location).await?;
-        if let Some(&path) =
-            late.iter().find(|path| newest.number <= dropped || names::written_for(path) > Some(dropped))
-        {
+        let is_ambiguous = |path: &str| newest.number <= dropped || names::written_for(path) > Some(dropped);
+        if let Some(&path) = late.iter().find(|path| is_ambiguous(path)) {
             return Err(LakeError::TwoTables(path.clone(), newest.file.clone()));
         }
     }
+
     store.delete_durably(late).await
 }
 
@@ -238,11 +250,13 @@ async fn delete_late_files(store: &Store, location: &str, stored: &BTreeMap<Stri
     if stored.keys().any(|path| names::is_metadata(path) && !is_late_version(path)) {
         return Err(LakeError::PartlyDropped);
     }
+
     if let Some(entry) = Entry::at(store, location)
         && entry.exists().await?
     {
         return Err(LakeError::OnlyInCatalog);
     }
+
     let is_late = |path: &str| names::written_for(path).is_some() || is_late_version(path);
     store.delete_durably(stored.keys().filter(|path| is_late(path))).await?;
     let is_empty = stored.iter().all(|(path, bytes)| *bytes == 0 || is_late(path));
@@ -287,6 +301,7 @@ impl Finisher {
         let listings = workers.listings.subscribe();
         let runtime = tokio::runtime::Handle::current();
         let location = without_credentials(workers.shared.store.location());
+
         let finisher = Finisher {
             cluster,
             workers,
@@ -297,6 +312,7 @@ impl Finisher {
             revealed: HashSet::new(),
             failures: HashMap::new(),
         };
+
         std::thread::Builder::new()
             .name("erasures".into())
             .spawn(move || runtime.block_on(finisher.run(listings)))
@@ -312,15 +328,18 @@ impl Finisher {
             let listed = by_topic.values().flatten().map(|it| it.request.erasure_id).collect();
             self.finished = &self.finished & &listed;
             self.revealed = &self.revealed & &listed;
+
             for (name, mut open) in by_topic {
-                open.retain(|it| {
-                    (is_awaited(it) && !self.has_confirmed(it)) || !self.finished.contains(&it.request.erasure_id)
+                open.retain(|erasure| {
+                    (is_awaited(erasure) && !self.has_confirmed(erasure))
+                        || !self.finished.contains(&erasure.request.erasure_id)
                 });
                 let has_work = sweeps || !open.is_empty();
                 if has_work && self.failures.get(&name).is_none_or(|last| last.retry_at <= Instant::now()) {
                     self.attempt(Topic { name, id: Uuid::default(), cluster_id: cluster_id.clone() }, &open).await;
                 }
             }
+
             if sweeps {
                 swept = Instant::now();
             }
@@ -336,11 +355,13 @@ impl Finisher {
         let last = self.failures.remove(&topic.name);
         let earlier = last.as_ref().map(|last| last.text.clone());
         let Err(error) = self.advance(&topic, open, earlier.clone()).await else { return };
+
         let text = error.to_string();
         if earlier.as_ref() != Some(&text) {
             let work = if open.is_empty() { "look for late copies of erased rows" } else { "confirm an erasure" };
             warn!("topic {}: the lake cannot {work}: {text}", topic.name);
         }
+
         // These errors do not show that the topic has a table.
         let has_table = !matches!(
             error,
@@ -350,12 +371,13 @@ impl Finisher {
                 | LakeError::Replaced(_)
                 | LakeError::Unregistered(_)
         );
-        for erasure in
-            open.iter().filter(|it| (has_table || is_awaited(it)) && !matches!(error, LakeError::Unconfirmed(_)))
-        {
-            // The log has the error, and the next attempt reports it again.
-            let _ = self.report(erasure, text.clone(), has_table).await;
+        if !matches!(error, LakeError::Unconfirmed(_)) {
+            for erasure in open.iter().filter(|it| has_table || is_awaited(it)) {
+                // The log has the error, and the next attempt reports it again.
+                let _ = self.report(erasure, text.clone(), has_table).await;
+            }
         }
+
         let mut backoff = last.map(|last| last.backoff).unwrap_or_default();
         let retry_at = Instant::now() + backoff.pause_after(began.elapsed());
         self.failures.insert(topic.name, Failure { text, backoff, retry_at });
@@ -368,13 +390,19 @@ impl Finisher {
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let due = purge(&shared, topic, self.grace_ms, now_ms, &mut self.clean).await?;
         check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
+
         let status = self.workers.get(&topic.name).map(|worker| worker.status.borrow().clone());
-        let failure = status.map_or(failure, |it| it.erasure_obstacle.or(it.problem.map(|problem| problem.text)));
+        let failure = match status {
+            Some(status) => status.erasure_obstacle.or(status.problem.map(|problem| problem.text)),
+            None => failure,
+        };
+
         let mut needs_rewrite = false;
         let mut reported = Ok(());
         for erasure in open {
             let id = erasure.request.erasure_id;
             let obstacle = match due.as_ref().map(|due| due.get(&id.to_string())) {
+                // The topic has a table, but not yet the mark of this erasure.
                 Some(None) => {
                     needs_rewrite = true;
                     failure.as_deref().unwrap_or(REWRITING).to_owned()
@@ -382,12 +410,16 @@ impl Finisher {
                 Some(Some(due_ms)) if *due_ms > now_ms => grace_text(*due_ms),
                 _ => String::new(),
             };
+
             let is_erased = obstacle.is_empty();
             if reported.is_ok() && (due.is_some() || is_awaited(erasure)) {
                 reported = self.report(erasure, obstacle, true).await;
             }
-            self.finished.extend((is_erased && reported.is_ok()).then_some(id));
+            if is_erased && reported.is_ok() {
+                self.finished.insert(id);
+            }
         }
+
         if needs_rewrite && self.workers.get(&topic.name).is_none() && self.workers.group.owns(&topic.name) {
             Tables::open(shared, topic).await?.erase_without_reader().await?;
         }
@@ -403,9 +435,11 @@ impl Finisher {
             || (!confirms
                 && (!names_location || self.revealed.contains(&id))
                 && erasure.places.iter().any(|place| place.obstacle.starts_with(&obstacle)));
-        if is_known || state == Some(if confirms { ErasurePlace::ERASED } else { ErasurePlace::NOT_CHECKED }) {
+        let final_state = if confirms { ErasurePlace::ERASED } else { ErasurePlace::NOT_CHECKED };
+        if is_known || state == Some(final_state) {
             return Ok(());
         }
+
         let request = ConfirmErasureRequest {
             erasure_ids: vec![id],
             node_id: ErasurePlace::TABLE,
@@ -415,9 +449,10 @@ impl Finisher {
         };
         let why = match self.cluster.call_any(&request).await {
             Ok(response) if response.error_code == 0 => {
-                self.revealed.extend((names_location && !confirms).then_some(id));
                 if confirms {
                     info!("no table in {} has the records of erasure {id}", self.location);
+                } else if names_location {
+                    self.revealed.insert(id);
                 }
                 return Ok(());
             }

@@ -51,7 +51,9 @@ impl Group {
     /// Returns the current plan. A later plan considers this offer.
     pub async fn offer(&self, offer: Offer) -> Plan {
         self.offer.send_replace(offer);
-        self.plan.subscribe().wait_for(Option::is_some).await.ok().and_then(|plan| plan.clone()).unwrap_or_default()
+        let mut plans = self.plan.subscribe();
+        let plan = plans.wait_for(Option::is_some).await.ok().and_then(|plan| plan.clone());
+        plan.unwrap_or_default()
     }
 
     pub fn owns(&self, topic: &str) -> bool {
@@ -83,6 +85,7 @@ impl Member {
         let pause = 2 * cluster.options().retry_for;
         let retry_backoff = Backoff { first: pause, max: pause };
         let options = ClientOptions { client_id, retry_backoff, ..cluster.options().clone() };
+
         let secret = format!("{:016x}{:016x}", OsRandom.next_u64(), OsRandom.next_u64());
         let group = Group { contact: Contact { url, id: plan::digest(&secret) }, secret, ..Group::default() };
         Member {
@@ -99,6 +102,7 @@ impl Member {
     pub async fn run(&mut self) {
         let _ = self.offers.changed().await;
         self.contact_at = Some(Instant::now());
+
         loop {
             let Err(error) = self.take_part().await else { continue };
             match error.code() {
@@ -124,6 +128,7 @@ impl Member {
     async fn pause_after(&mut self, error: ClientError) {
         self.group.set_shared(false);
         self.reconnect();
+
         let is_refusal = error.code().is_some() && !error.is_retriable();
         if self.contact_at.take_if(|last| is_refusal || last.elapsed() > SESSION_TIMEOUT).is_some() {
             warn!(
@@ -132,6 +137,7 @@ impl Member {
                 self.heartbeat.group_id
             );
         }
+
         sleep(if is_refusal { REFUSAL_PAUSE } else { HEARTBEAT_INTERVAL }).await;
     }
 
@@ -143,6 +149,7 @@ impl Member {
             let is_starting = self.group.plan.borrow().is_none();
             self.group.set_shared(has_peers && is_starting);
         }
+
         let offer = self.offers.borrow_and_update().clone();
         let joined = self.join(offer.clone()).await?;
         let plan = self.sync(joined).await?;
@@ -152,6 +159,7 @@ impl Member {
             info!("sharing the topics with {peers:?}. This process fills {:?}", plan.own.fills);
         }
         self.group.plan.send_replace(Some(plan));
+
         while is_alone || *self.offers.borrow() == offer {
             promptly(self.call(&self.heartbeat.clone(), |it| it.error_code)).await?;
             self.contact_at = Some(Instant::now());
@@ -166,11 +174,13 @@ impl Member {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Vec::new(),
             described => described?.members,
         };
+
         let mut has_peers = false;
         for member in members {
-            match names::is_predecessor(&member.client_id, self.listen).await {
-                true => self.cluster.remove_members(&self.heartbeat.group_id, &[member]).await?,
-                false => has_peers = true,
+            if names::is_predecessor(&member.client_id, self.listen).await {
+                self.cluster.remove_members(&self.heartbeat.group_id, &[member]).await?;
+            } else {
+                has_peers = true;
             }
         }
         Ok(has_peers)
@@ -189,12 +199,14 @@ impl Member {
             protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL_NAME.to_owned(), metadata: metadata.into() }],
             ..Default::default()
         };
+
         // The refusal of a first join has the member's id (KIP-394).
         let joined = self.call(&request, |_| 0).await?;
         if !joined.member_id.is_empty() {
             self.heartbeat.member_id.clone_from(&joined.member_id);
         }
-        check(joined.error_code).map(|()| joined)
+        check(joined.error_code)?;
+        Ok(joined)
     }
 
     async fn sync(&mut self, joined: JoinGroupResponse) -> Result<Plan> {
@@ -213,8 +225,11 @@ impl Member {
             assignments: members.into_keys().map(assignment).collect(),
             ..Default::default()
         };
-        let shares = serde_json::from_slice(&self.call(&request, |it| it.error_code).await?.assignment);
-        let shares = shares.map_err(|_| ClientError::refused(ErrorCode::InconsistentGroupProtocol))?;
+
+        let synced = self.call(&request, |it| it.error_code).await?;
+
+        let shares = serde_json::from_slice(&synced.assignment)
+            .map_err(|_| ClientError::refused(ErrorCode::InconsistentGroupProtocol))?;
         self.heartbeat.generation_id = joined.generation_id;
         Ok(Plan::new(shares, &self.group.contact))
     }
@@ -222,7 +237,8 @@ impl Member {
     async fn call<R: Request>(&mut self, request: &R, code: fn(&R::Response) -> i16) -> Result<R::Response> {
         let (_, answer) =
             self.cluster.call_group_coordinator(&self.heartbeat.group_id, request, i16::MAX, code).await?;
-        check(code(&answer)).map(|()| answer)
+        check(code(&answer))?;
+        Ok(answer)
     }
 }
 

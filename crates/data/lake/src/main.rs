@@ -59,24 +59,28 @@ fn main() -> ExitCode {
     let refuse = |why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")).exit();
     let selection = arguments.flags.selection().unwrap_or_else(refuse);
     arguments.start_logging();
+
     host::forbid_core_dumps();
     // With a limit of 1,024, idle connections to the two listeners could leave no descriptor for a commit.
     host::raise_open_files();
     // Other users get no access to new files. The umask still decides about the group, through which other readers get
     // access.
     umask(umask(Mode::RWXO) | Mode::RWXO);
+
     // The count includes the broker's core, so that a backfill on a small machine does not take the only conversion
     // permit.
     let cores = host::cores();
     if arguments.flags.action.is_none() {
         priority::yield_to_broker(&arguments.flags.bootstrap_server);
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     // The runtime is never dropped, because merges may still use it when the process ends.
-    match runtime
-        .map_err(Box::from)
-        .and_then(|runtime| Box::leak(Box::new(runtime)).block_on(run(arguments.flags, selection, cores)))
-    {
+    let result = runtime.map_err(Box::from).and_then(|runtime| {
+        let runtime = Box::leak(Box::new(runtime));
+        runtime.block_on(run(arguments.flags, selection, cores))
+    });
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -89,9 +93,11 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     if let Some(Action::Drop(dropped)) = &flags.action {
         return dropping::run(&flags.store()?, dropped).await;
     }
+
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
+
     let properties = flags.client_properties()?;
     let options = flags.client_options(&properties)?;
     let cluster = Cluster::of(&flags.bootstrap_server, options.clone()).await?;
@@ -99,11 +105,13 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let private =
         lister.with_options(ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..lister.options().clone() });
     let registry = flags.registry(&cluster, &properties)?;
+
     let service = flags.service(&properties)?;
     let listener = bind(flags.listen, "--listen").await?;
     // For 0.0.0.0, the socket reports `::`, which a machine without an IPv6 address cannot reach.
     let address = SocketAddr::new(flags.listen.ip(), listener.local_addr()?.port());
     let store = flags.store()?;
+
     let is_open = flags.listener_config.is_none();
     let url = format!("{}://{}", if is_open { "http" } else { "https" }, address);
     info!("tables are in {}; the catalog listens on {url}", store.location());
@@ -113,6 +121,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     if store.is_bucket() {
         tokio::spawn(check_access(store.clone()));
     }
+
     let registrar = Registrar::new(private.share_connections(), store.location());
     let group_cluster = lister.share_connections();
     let (advertised_url, peer_client) = flags.contact(&url, &properties)?;
@@ -122,10 +131,12 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     shared.registry = Some(registry);
     let (supervisor, workers) =
         Supervisor::new(lister, cluster, registrar.share(), selection, shared, member.group.clone(), peer_client);
+
     if let Some(address) = flags.metrics_listen {
         tokio::spawn(serve(bind(address, "--metrics-listen").await?, Service::OnlyMonitoring, workers.clone()));
     }
     Finisher::spawn(private.share_connections(), workers.clone(), flags.erasure_grace_ms.into())?;
+
     tokio::select! {
         () = supervisor.run(private) => {}
         () = registrar.run() => {}
@@ -135,6 +146,7 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
         () = topics::report_offsets(group_cluster, &flags.group, &workers) => {}
         () = stop_signal() => info!("committing the last records. A second signal stops at once, and loses nothing"),
     }
+
     tokio::select! {
         () = workers.stop().then(|()| member.leave()) => {}
         () = stop_signal() => {}

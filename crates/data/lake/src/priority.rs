@@ -13,9 +13,8 @@ const BROKER_CORE: usize = 0;
 /// The lake also works if the system refuses the changes.
 pub fn yield_to_broker(bootstrap_servers: &str) {
     host::os::lower_thread_priority(NICENESS);
-    if client::bootstrap_addresses(bootstrap_servers).flatten().any(|server| is_local(&server))
-        && host::os::avoid_core(BROKER_CORE)
-    {
+    let has_local_broker = client::bootstrap_addresses(bootstrap_servers).flatten().any(|server| is_local(&server));
+    if has_local_broker && host::os::avoid_core(BROKER_CORE) {
         info!("a broker has an address of this machine, so the lake does not use core {BROKER_CORE}");
     }
 }

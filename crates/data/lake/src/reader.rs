@@ -74,6 +74,7 @@ impl Reader {
         if found.topic_id != self.topic.id {
             return Err(LakeError::Recreated);
         }
+
         self.is_replicated = found.partitions.iter().all(|it| it.replica_nodes.len() >= 3);
         self.partitions = self.cluster.partitions(&self.topic.name, false).await?;
         Ok(())
@@ -102,21 +103,28 @@ impl Reader {
         if self.partitions.is_empty() {
             self.refresh().await?;
         }
+
         let mut by_leader = BTreeMap::<i32, Vec<Partition>>::new();
         for partition in &self.partitions {
             by_leader.entry(partition.leader).or_default().push(*partition);
         }
         let mut by_leader = Vec::from_iter(by_leader);
         // The partitions that waited longest come first, because a response and the cursor have limited room.
-        by_leader.iter_mut().for_each(|(_, partitions)| partitions.sort_by_key(|it| cursor.turn(it.partition)));
+        for (_, partitions) in &mut by_leader {
+            partitions.sort_by_key(|it| cursor.turn(it.partition));
+        }
         by_leader.sort_by_key(|(_, partitions)| cursor.turn(partitions[0].partition));
+
         let mut result = Ok(());
         for (leader, partitions) in by_leader {
             if !cursor.is_full() {
                 result = result.and(self.fetch_from(leader, &partitions, cursor).await);
             }
         }
-        result.inspect_err(|_| self.partitions.clear())
+        if result.is_err() {
+            self.partitions.clear();
+        }
+        result
     }
 
     /// Lets the cursor notice which of the read records the logs have lost. Adds no rows.
@@ -125,6 +133,8 @@ impl Reader {
         let mut begun = self.partitions.clone();
         begun.retain(|it| cursor.position(it.partition).offset > 0);
         begun.sort_by_key(|it| it.leader);
+
+        // A cursor without room is always full, so the fetches add no rows.
         let bytes_max = std::mem::take(&mut cursor.bytes_max);
         let mut result = Ok(());
         for led in begun.chunk_by(|a, b| a.leader == b.leader) {
@@ -144,10 +154,12 @@ impl Reader {
         let response = connection.call_up_to(&self.request(partitions, cursor), self.fetch_version()).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         check(response.error_code)?;
+
         let mut result = Ok(());
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             result = result.and(self.on_partition(&connection, data, partitions, cursor).await);
         }
+
         if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
             tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
         }
@@ -165,9 +177,12 @@ impl Reader {
         if cursor.compared.get(&partition).is_some_and(Connection::is_open) {
             return Ok(());
         }
+
         let position = cursor.position(partition).offset;
         cursor.fingerprints.truncate(partition, position);
         let [oldest, recent, last_end] = cursor.fingerprints.bounds(partition).unwrap_or([position; 3]);
+
+        // Compare the recent batches first, and all known batches only if the last one is not confirmed.
         let mut found = self.compare(leader, Comparison::new(partition, log_start, recent, position), cursor).await?;
         if found.confirmed < position {
             found.end = found.end.min(self.first_unread(partition, cursor).await?);
@@ -175,6 +190,7 @@ impl Reader {
         if found.confirmed < last_end {
             found = self.compare(leader, Comparison::new(partition, log_start, oldest, found.end), cursor).await?;
         }
+
         cursor.conclude(&found, self.is_replicated)?;
         cursor.compared.insert(partition, leader.clone());
         Ok(())
@@ -184,6 +200,7 @@ impl Reader {
     async fn first_unread(&mut self, partition: i32, cursor: &Cursor) -> Result<i64> {
         let position = cursor.position(partition).offset;
         let Some(from) = cursor.unread_timestamp(partition) else { return Ok(position) };
+
         let found = match self.list_offsets(vec![partition], OffsetSpec::Timestamp(from)).await {
             Err(LakeError::Client(ClientError::Refused { code, .. })) if is_unreadable(code) => return Ok(position),
             found => found?.get(&partition).map_or(position, |offset| cursor.first_unread(partition, *offset)),
@@ -209,6 +226,7 @@ impl Reader {
             let partition_max_bytes = FETCH_BYTES.0 as i32;
             let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes, ..Default::default() };
             request.topics[0].partitions.push(wanted);
+
             let response = leader.call_up_to(&request, self.fetch_version()).await?;
             check(response.error_code)?;
             let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
@@ -218,6 +236,7 @@ impl Reader {
                     continue;
                 }
             }
+
             let Some(data) = data else { break };
             if !is_unreadable(data.error_code.into()) {
                 check(data.error_code)?;
@@ -240,6 +259,7 @@ impl Reader {
             partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
+
         let partitions = partitions.iter().map(wanted).collect();
         FetchRequest {
             max_bytes,
@@ -268,10 +288,13 @@ impl Reader {
             }
             return cursor.add(data);
         }
+
+        // The position is outside the log, or its epoch is newer than the leader's.
         let start = self.list_offsets(vec![partition], OffsetSpec::Earliest).await?;
         let end = self.list_offsets(vec![partition], OffsetSpec::Latest).await?;
         let range = start.get(&partition).zip(end.get(&partition));
         let (start, end) = range.ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+
         if has_newer_epoch || position.offset >= *start {
             // Either the broker is a former leader, or the cluster has lost records.
             // Only the latter may move the position back.
@@ -281,6 +304,7 @@ impl Reader {
                 return Err(ClientError::refused(ErrorCode::FencedLeaderEpoch).into());
             }
         }
+
         cursor.reset(partition, *start, *end)?;
         self.compare_history(leader, partition, *start, cursor).await
     }

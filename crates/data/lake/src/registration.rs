@@ -79,6 +79,7 @@ pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) ->
     if store.is_bucket() || exists() {
         return Ok(());
     }
+
     let question = ConfirmErasureRequest { skips_table: true, ..registration(topic, store.location()) };
     match send(cluster, &question).await.map_err(LakeError::Unregistered)? {
         // Another thread can have created the first table meanwhile.
@@ -123,6 +124,7 @@ async fn send(cluster: &mut Cluster, request: &ConfirmErasureRequest) -> std::re
     if cluster.any_connection().await?.version::<ConfirmErasureRequest>(0).is_err() {
         return Ok(ErrorCode::UnsupportedVersion);
     }
+
     let response = cluster.call_any(request).await?;
     match ErrorCode::from(response.error_code) {
         code @ ErrorCode::PolicyViolation => Err(ClientError::Refused { code, message: response.error_message }),

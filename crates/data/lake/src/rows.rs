@@ -106,6 +106,7 @@ pub fn convert(
 ) -> Converted {
     let format = columns.apply(settings);
     let mut schema = prepare(schema, columns, format, has_errors, rows);
+
     // Most batches change no profile, and need a single pass. A profile cannot grow for ever with the same rows.
     loop {
         let layout = columns.layout();
@@ -114,19 +115,24 @@ pub fn convert(
         let earlier = Arc::clone(columns.profile.writers.resolution());
         let has_omitted = columns.profile.omits_fields;
         let consumed = shredder.add(rows, &mut columns.profile, &mut changes);
+
         if changes.0.is_empty() {
             let (group, effects, misfits) = shredder.finish(&schema);
             columns.count(misfits);
             columns.has_rows |= group.rows > 0;
             return Converted { schema, group, effects, consumed };
         }
+
         let causes = changes.complete(&rows[consumed..], &mut columns.profile);
         let resolution = columns.profile.writers.resolution();
         if !Arc::ptr_eq(resolution, &earlier) {
             columns.outdated = resolution.changed_fields(&earlier, columns.profile.stores_after);
             // The new schema can declare a field whose earlier values are in `_rest`.
-            columns.outdated.extend(causes.keys().filter(|_| has_omitted).cloned());
+            if has_omitted {
+                columns.outdated.extend(causes.keys().cloned());
+            }
         }
+
         columns.evolve(&causes, "a new field with a similar name");
         schema = columns.schema(&schema);
     }
@@ -136,6 +142,7 @@ pub fn convert(
 /// schemas.
 fn prepare(schema: &Schema, columns: &Columns, format: Format, has_errors: bool, rows: &[Row]) -> Schema {
     let mut schema = columns.schema(schema);
+
     let is_raw = || match format {
         Format::Auto => !has_errors && columns.current.is_empty() && lacks_json(rows),
         format => format == Format::Raw,

@@ -58,6 +58,7 @@ impl Settings {
         if KEYS.contains(&key) {
             config::validate_topic_config(key, value)?;
         }
+
         let value = value.trim();
         match key {
             ENABLE => self.is_enabled = value.eq_ignore_ascii_case("true"),

@@ -40,6 +40,7 @@ impl Store {
     pub fn open(location: &str) -> Result<Store> {
         let location = location.strip_prefix("file://").unwrap_or(location);
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
+
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
         let objects = store::connect(&base, RetryConfig::default()).map_err(io::Error::other)?;
         Ok(Store {
@@ -176,8 +177,12 @@ impl Store {
     /// Deletes the temporary files that a crash left in a directory.
     /// `object_store` names them `NAME#N`, and hides them.
     pub fn delete_unfinished(&self, folder: &str, is_abandoned: impl Fn(&str) -> bool) {
-        let entries = (!self.is_bucket()).then(|| std::fs::read_dir(folder).ok()).flatten();
-        for entry in entries.into_iter().flatten().flatten() {
+        if self.is_bucket() {
+            return;
+        }
+        let Ok(entries) = std::fs::read_dir(folder) else { return };
+
+        for entry in entries.flatten() {
             if entry.file_name().to_str().is_some_and(|name| name.contains('#') && is_abandoned(name)) {
                 // The next start tries again.
                 let _ = std::fs::remove_file(entry.path());

@@ -126,6 +126,7 @@ impl Table {
                 self.garbage.push_back((now_ms, merged.path.clone()));
             }
         }
+
         if !removed.is_empty() {
             self.add_snapshot(Operation::Replace, added, &removed, self.progress(), now_ms);
         }
@@ -165,14 +166,17 @@ impl Table {
         let sequence_number = self.metadata.last_sequence_number;
         let timestamp_ms = parent.as_ref().map_or(now_ms, |parent| now_ms.max(parent.timestamp_ms + 1));
         let snapshot_id = self.names.snapshot_id(sequence_number);
+
         let added = added.into_iter().map(|file| Arc::new(DataFile { snapshot_id, sequence_number, ..file }));
         let mut files = self.dissolve_manifests(operation, removed, timestamp_ms);
         files.extend(added);
+        // The entry of a removed file has its bounds, which can contain erased values.
         let listed = if operation == Operation::Overwrite { &[] } else { removed };
         self.add_manifests(files, listed, snapshot_id, sequence_number);
         self.change_delete_files(snapshot_id, sequence_number, timestamp_ms);
         let unused = removed.iter().map(|file| &file.path).chain(parent.iter().map(|parent| &parent.manifest_list));
         self.garbage.extend(unused.map(|path| (timestamp_ms, path.clone())));
+
         let summary = Summary {
             operation,
             total_records: self.files().map(|file| file.rows).sum(),
@@ -199,10 +203,12 @@ impl Table {
         if added.is_empty() && removed.is_empty() {
             return;
         }
+
         let mut files = Vec::from_iter(self.delete_files().filter(|file| !removed.contains(&file.path)).cloned());
         files.extend(added.into_iter().map(|file| Arc::new(DataFile { snapshot_id, sequence_number, ..file })));
         let unused = self.manifests.extract_if(.., |manifest| manifest.lists_deletes).map(|manifest| manifest.path);
         self.garbage.extend(unused.chain(removed).map(|path| (now_ms, path)));
+
         if !files.is_empty() {
             let empty = Manifest { path: self.names.manifest(), lists_deletes: true, ..Manifest::default() };
             let spec = self.metadata.specs.find_or_add(None);
@@ -220,10 +226,10 @@ impl Table {
         let removed: HashSet<*const DataFile> = removed.iter().map(Arc::as_ptr).collect();
         let stays = |file: &Arc<DataFile>| removed.is_empty() || !removed.contains(&Arc::as_ptr(file));
         let mut files = Vec::new();
-        for manifest in self
-            .manifests
-            .extract_if(.., |it| !(it.lists_deletes || (is_sealed(it, operation) && it.files.iter().all(stays))))
-        {
+        let is_kept = |manifest: &Manifest| {
+            manifest.lists_deletes || (is_sealed(manifest, operation) && manifest.files.iter().all(stays))
+        };
+        for manifest in self.manifests.extract_if(.., |manifest| !is_kept(manifest)) {
             self.garbage.push_back((now_ms, manifest.path));
             files.extend(manifest.files.into_iter().filter(stays));
         }
@@ -259,6 +265,7 @@ impl Table {
         expiry::expire(&mut metadata.snapshots, now_ms);
         let oldest_schema = metadata.snapshots.first().map_or(metadata.schema().id, |oldest| oldest.schema_id);
         metadata.schemas.retain(|schema| schema.id >= oldest_schema);
+
         let newest_ms = metadata.snapshot().map_or(now_ms, |snapshot| snapshot.timestamp_ms);
         metadata.last_updated_ms = metadata.last_updated_ms.max(newest_ms).max(now_ms);
         self.names.next_version()
@@ -272,6 +279,7 @@ impl Table {
         let files = self.files().chain(self.delete_files()).map(|file| &file.path);
         let used = files.chain(manifests).chain(current.map(|current| &current.manifest_list));
         let used: HashSet<&String> = used.collect();
+
         let since_ms = current.map_or(0, |current| current.timestamp_ms);
         let unused = stored.into_iter().filter(|path| self.names.is_older(path) && !used.contains(path));
         self.garbage = unused.map(|path| (since_ms, path)).collect();

@@ -87,6 +87,7 @@ impl Workers {
                 control.is_retired = false;
             })
         }
+
         for mut handle in handles {
             while handle.status.changed().await.is_ok() {}
         }
@@ -188,23 +189,29 @@ impl Supervisor {
                     let mut listing = Listing { cluster_id: cluster_id.clone(), ..Listing::default() };
                     let admits = |name: &str| self.selection.admits(name);
                     let listed = listing.fetch(&mut private, &self.workers.shared, admits, &mut problems).await;
+
                     offer.fills = topics.iter().map(|(topic, _)| topic.name.clone()).collect();
                     if listed.is_ok() {
                         offer.erases = listing.by_topic.keys().cloned().collect();
                     }
                     let plan = self.workers.group.offer(offer.clone()).await;
                     listing.by_topic.retain(|name, _| plan.owns(name));
+                    // Without the erasures, only the workers that already run continue.
                     topics.retain(|(topic, _)| {
                         listed.is_ok() || self.workers.get(&topic.name).is_some_and(|it| it.topic == *topic)
                     });
                     self.apply(topics, &plan, &mut problems).await;
+
                     // A process that has left can have interrupted a widening.
                     let peers = BTreeSet::from_iter(plan.peers.iter().map(|peer| peer.contact.id.clone()));
                     if !plan.is_pending() && resumed_with_peers.as_ref() != Some(&peers) {
                         let resumed = self.resume_tables(&cluster_id).await;
                         resumed_with_peers = resumed.is_ok().then_some(peers);
-                        problems.extend(resumed.err().map(|error| format!("cannot list the tables: {error}")));
+                        if let Err(error) = resumed {
+                            problems.push(format!("cannot list the tables: {error}"));
+                        }
                     }
+
                     match listed {
                         Ok(()) => {
                             self.workers.listings.send_replace(listing);
@@ -216,10 +223,12 @@ impl Supervisor {
                 }
                 Err(error) => problems.push(format!("cannot list the topics: {error}")),
             }
+
             for problem in problems.iter().filter(|problem| !self.warned.contains(problem)) {
                 warn!("{problem}");
             }
             self.warned = problems;
+
             // Dropping a sender ends the wait of its request.
             waiting.clear();
             tokio::select! {
@@ -238,21 +247,29 @@ impl Supervisor {
         let listed = metadata.topics.into_iter().filter(|topic| !topic.is_internal && exists(topic.error_code));
         let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
         ids.retain(|name, _| self.selection.admits(name));
+
         let missing = Vec::from_iter(self.expected.iter().filter(|name| !ids.contains_key(*name)).cloned());
         let denied = self.denied(&missing).await?;
         problems.extend(denied.iter().map(|name| denial(name)));
+
         let mut found = Vec::new();
         for result in broker.call(&settings_request(ids.keys())).await?.results {
             let Some(id) = ids.remove(&result.resource_name) else { continue };
-            let running =
-                || self.workers.get(&result.resource_name).map(|handle| handle.control.borrow().settings.clone());
-            let settings =
-                self.settings(&result).map_err(|why| problems.push(format!("topic {}: {why}", result.resource_name)));
-            // A table continues with its last valid settings.
-            let settings = settings.ok().or_else(running).filter(|settings| settings.is_enabled);
-            let topic = Topic { name: result.resource_name, id, cluster_id: cluster_id.clone() };
-            found.extend(settings.map(|settings| (topic, settings)));
+            let settings = match self.settings(&result) {
+                Ok(settings) => Some(settings),
+                Err(why) => {
+                    problems.push(format!("topic {}: {why}", result.resource_name));
+                    // A table continues with its last valid settings.
+                    self.workers.get(&result.resource_name).map(|handle| handle.control.borrow().settings.clone())
+                }
+            };
+            if let Some(settings) = settings
+                && settings.is_enabled
+            {
+                found.push((Topic { name: result.resource_name, id, cluster_id: cluster_id.clone() }, settings));
+            }
         }
+
         if found.is_empty() && problems.is_empty() {
             problems.push(self.selection.advice().to_owned());
         }
@@ -266,6 +283,7 @@ impl Supervisor {
         if missing.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut topics = self.cluster.metadata(Some(missing), false).await?.topics;
         topics.retain(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
         let mut denied = Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name));
@@ -283,6 +301,7 @@ impl Supervisor {
             let error = ClientError::refused(ErrorCode::from(result.error_code));
             return Err(format!("cannot read the settings, which requires the permission DescribeConfigs: {error}"));
         }
+
         let mut settings = self.selection.defaults.clone();
         let own = result
             .configs
@@ -292,6 +311,7 @@ impl Supervisor {
             settings.set(&config.name, config.value.as_deref().unwrap_or_default())?;
         }
         settings.check()?;
+
         let value = |key: &str| result.configs.iter().find(|it| it.name == key)?.value.as_deref();
         let first_origin = Origin::parse_list(value(settings::ORIGINS).unwrap_or_default()).next();
         settings.first_topic_id = first_origin.map(|origin| origin.topic_id.to_string());
@@ -307,6 +327,7 @@ impl Supervisor {
         topics.retain(|(topic, _)| plan.owns(&topic.name));
         // A query must find a moving table in at least one place.
         self.workers.elsewhere.lock().extend(elsewhere.clone());
+
         for handle in self.workers.all() {
             let is_moved = elsewhere.contains_key(&handle.topic.name);
             if is_moved {
@@ -318,6 +339,7 @@ impl Supervisor {
                 self.retire(handle, has_successor).await;
             }
         }
+
         let bytes_max = (BYTES_MAX / topics.len().max(1)).clamp(TOPIC_BYTES.0, TOPIC_BYTES.1);
         for (topic, settings) in topics {
             let name = topic.name.clone();
@@ -333,6 +355,7 @@ impl Supervisor {
                 problems.push(format!("cannot start a thread for topic {name}: {error}"));
             }
         }
+
         *self.workers.elsewhere.lock() = elsewhere;
     }
 
@@ -361,12 +384,14 @@ impl Supervisor {
         if !self.selection.admits(name) || self.workers.is_filled(name) {
             return Ok(());
         }
+
         let store = &self.workers.shared.store;
         let version = newest_version(store, &Kind::Records.location(store, name)).await?;
         if version.as_ref().is_some_and(|it| check_cluster(&it.metadata, cluster_id).is_ok()) {
             self.registrar.defer(name);
             self.expected.insert(name.to_owned());
         }
+
         if let Some((topic, settings)) = version.and_then(|it| unfinished(name, cluster_id, &it.metadata)) {
             self.spawn(topic, Control { settings, is_stopping: true, is_retired: true, ..Control::default() })?;
         }
@@ -383,7 +408,8 @@ impl Supervisor {
             control.is_stopping = true;
             control.is_retired = !has_successor;
         });
-        if timeout(wait_max, async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
+        let ended = async { while handle.status.changed().await.is_ok() {} };
+        if timeout(wait_max, ended).await.is_ok() {
             self.workers.handles.lock().remove(&handle.topic.name);
         }
     }
@@ -392,7 +418,10 @@ impl Supervisor {
 /// Returns the topic of this cluster's table if a column is hidden, with settings that change no type and delete no
 /// row.
 fn unfinished(name: &str, cluster_id: &str, metadata: &Metadata) -> Option<(Topic, Settings)> {
-    let properties = Some(&metadata.properties).filter(|all| all.contains_key(WIDENING))?;
+    let properties = &metadata.properties;
+    if !properties.contains_key(WIDENING) {
+        return None;
+    }
     let cluster_id = properties.get(CLUSTER_ID).filter(|stored| *stored == cluster_id)?.clone();
     let id = metadata.snapshot()?.summary.progress.topic_id.parse().ok()?;
     let declarations = properties.get(DECLARATIONS).cloned().unwrap_or_default();
@@ -408,17 +437,11 @@ fn denial(topic: &str) -> String {
 }
 
 fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeConfigsRequest {
+    let keys = || settings::KEYS.into_iter().chain(settings::CLEANUP_KEYS).chain([settings::ORIGINS]);
     let resource = |name: &String| DescribeConfigsResource {
         resource_type: ConfigResourceType::Topic.code(),
         resource_name: name.clone(),
-        configuration_keys: Some(
-            settings::KEYS
-                .into_iter()
-                .chain(settings::CLEANUP_KEYS)
-                .chain([settings::ORIGINS])
-                .map(str::to_owned)
-                .collect(),
-        ),
+        configuration_keys: Some(keys().map(str::to_owned).collect()),
     };
     DescribeConfigsRequest { resources: topics.map(resource).collect(), ..DescribeConfigsRequest::default() }
 }
@@ -458,6 +481,7 @@ async fn update_group(cluster: &mut Cluster, group: &str, workers: &Workers) -> 
     if offsets.is_empty() && failed.is_empty() {
         return Ok(());
     }
+
     let known = cluster.group_offsets(group).await?;
     offsets.retain(|(partition, offset)| known.get(partition).is_none_or(|it| it.offset != *offset));
     failed.retain(|handle| known.keys().all(|(name, _)| *name != handle.topic.name));
@@ -480,8 +504,15 @@ async fn report_failed_starts(cluster: &mut Cluster, group: &str, failed: Vec<Ha
 
 fn committed_offsets(handle: &Handle) -> Vec<(TopicPartition, i64)> {
     let status = handle.status.borrow();
-    let snapshot = status.records.as_ref().filter(|_| status.problem.is_none()).and_then(|it| it.metadata.snapshot());
-    let progress = snapshot.map(|it| &it.summary.progress).filter(|it| it.topic_id == handle.topic.id.to_string());
-    let positions = progress.into_iter().flat_map(|progress| &progress.partitions);
+    if status.problem.is_some() {
+        return Vec::new();
+    }
+    let Some(snapshot) = status.records.as_ref().and_then(|it| it.metadata.snapshot()) else { return Vec::new() };
+    let progress = &snapshot.summary.progress;
+    if progress.topic_id != handle.topic.id.to_string() {
+        return Vec::new();
+    }
+
+    let positions = progress.partitions.iter();
     positions.map(|(partition, position)| ((handle.topic.name.clone(), *partition), position.offset)).collect()
 }

@@ -214,6 +214,7 @@ pub fn spawn(
         control: requests,
         status: published,
     };
+
     let span = info_span!("table", topic = topic.name);
     std::thread::Builder::new().name("table".into()).spawn(move || runtime.block_on(worker.run().instrument(span)))?;
     Ok(Handle { topic, control, status })
@@ -278,6 +279,7 @@ impl Worker {
             if self.control.borrow().is_moved {
                 break;
             }
+
             self.report(&error);
             match error {
                 // The next discovery knows whether the topic still needs a table.
@@ -306,6 +308,7 @@ impl Worker {
             is_over = is_dropped || control.is_stopping || control.settings != refused;
             self.report(error);
         }
+
         self.pause(SHORT_PAUSE).await;
     }
 
@@ -344,6 +347,7 @@ impl Worker {
         if began < session.erases_from || !session.tables.needs_erasing() {
             return Ok(());
         }
+
         // The lost rows of a key can have higher offsets than its erasure.
         let search =
             if session.tables.needs_losses() { self.reader.find_losses(&mut session.cursor).await } else { Ok(()) };
@@ -354,8 +358,10 @@ impl Worker {
             session.erases_from = Instant::now() + SHORT_PAUSE;
             return Ok(());
         }
+
         session.stage(settings).await?;
         self.commit(session, settings, None).await?;
+
         let erased =
             if knows_losses { session.tables.erase().await } else { session.tables.erase_without_reader().await };
         let obstacle = match erased {
@@ -363,7 +369,8 @@ impl Worker {
                 session.erases_from = Instant::now() + session.erasure_backoff.pause_after(began.elapsed());
                 Some(error.to_string())
             }
-            erased => erased.map(|()| None)?,
+            Err(error) => return Err(error),
+            Ok(()) => None,
         };
         self.publish(session, |status| status.erasure_obstacle = obstacle);
         Ok(())
@@ -376,10 +383,12 @@ impl Worker {
         if self.status.borrow().problem.as_ref().is_some_and(|problem| !problem.is_foreign) {
             self.reader.confirm_leaders().await?;
         }
+
         check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
         let maintenance = self.control.borrow().settings.maintenance;
         let tables = Tables::open_with(self.shared.clone(), &self.topic, maintenance).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
+
         let cursor = tables.cursor(self.topic.id.to_string(), self.control.borrow().settings.first_topic_id.clone());
         let now = Instant::now();
         let mut session = Session {
@@ -394,8 +403,10 @@ impl Worker {
             erasure_backoff: Backoff::default(),
             audit: None,
         };
+
         self.status.send_modify(|status| *status = Status::default());
         self.publish(&session, |_| {});
+
         loop {
             let control = self.control.borrow_and_update().clone();
             if control.is_moved {
@@ -413,6 +424,7 @@ impl Worker {
                 }
                 return Ok(());
             }
+
             self.erase(&mut session, &control.settings).await?;
             session.cursor.bytes_max = control.bytes_max;
             self.step(&mut session, &control).await?;
@@ -427,6 +439,7 @@ impl Worker {
             if !session.tables.is_merging() {
                 break;
             }
+
             sleep(SHORT_PAUSE).await;
             // Only this step commits the merges of the error table.
             session.stage(settings).await?;
@@ -441,6 +454,7 @@ impl Worker {
             session.stage(&control.settings).await?;
             self.commit(session, &control.settings, None).await?;
         }
+
         let is_due = Instant::now() >= session.due || self.is_wanted(control);
         let settings = &control.settings;
         let before = session.cursor.progress.clone();
@@ -449,12 +463,17 @@ impl Worker {
             Ok(false) => return Ok(()),
             Err(error) => Err(error),
         };
+
         match &read {
-            Ok(()) => drop(self.status.send_if_modified(|status| status.problem.take().is_some())),
+            Ok(()) => {
+                self.status.send_if_modified(|status| status.problem.take().is_some());
+            }
             Err(error) => self.report(error),
         }
+
+        // A failed read ends the target too, but does not complete the table.
         let reached = session.target.take_if(|(_, ends)| read.is_err() || session.cursor.has_reached(ends));
-        let complete = reached.filter(|_| read.is_ok()).map(|(moment, _)| moment);
+        let complete = if read.is_ok() { reached.map(|(moment, _)| moment) } else { None };
         // The partitions that are available reach the table even if others fail.
         if complete.is_some() || (is_due && read.is_err()) || self.has_upkeep(session, settings) {
             session.stage(settings).await?;
@@ -462,7 +481,9 @@ impl Worker {
         } else if session.cursor.is_full() {
             self.backfill(session, settings).await?;
         }
+
         session.tables.maintain().await?;
+
         let has_advanced = session.cursor.progress != before;
         if read.is_err() || (session.target.is_some() && !has_advanced) {
             sleep(SHORT_PAUSE).await;
@@ -480,18 +501,24 @@ impl Worker {
             self.registrar.register(&self.topic.name).await?;
             self.is_registered = true;
         }
+
         let needs_schemas = !session.tables.stays_raw(settings);
-        if let Some(lookup) = session.lookup.as_mut().filter(|_| needs_schemas) {
+        if needs_schemas && let Some(lookup) = &mut session.lookup {
             lookup.resume().await?;
         }
+
         let mut asked = Ok(());
         if is_due && session.target.is_none() {
             sleep(self.shared.query_spacing().saturating_sub(session.since_commit())).await;
             let moment = Moment::now();
-            asked = self.reader.ends().await.map(|ends| session.target = Some((moment, ends)));
+            match self.reader.ends().await {
+                Ok(ends) => session.target = Some((moment, ends)),
+                Err(error) => asked = Err(error),
+            }
         }
+
         let fetched = self.reader.fetch(&mut session.cursor).await;
-        if let Some(lookup) = session.lookup.as_mut().filter(|_| needs_schemas) {
+        if needs_schemas && let Some(lookup) = &mut session.lookup {
             lookup.complete(&mut session.cursor).await?;
         }
         asked.and(fetched)
@@ -513,6 +540,7 @@ impl Worker {
         if !session.can_defer_commit() {
             self.commit(session, settings, None).await?;
         }
+
         let lag = session.cursor.lag() as f64;
         let needs_long = began.elapsed().as_secs_f64() * lag > self.shared.wait_max().as_secs_f64() * count as f64;
         self.status.send_modify(|status| status.is_backfilling = needs_long);
@@ -527,8 +555,10 @@ impl Worker {
                 tables.set_property(COMPLETE_AS_OF, complete.text());
             }
             tables.set_property(MISSING_OFFSETS, cursor.lag().to_string());
-            let began = *session.committed.insert(Instant::now());
+            let began = Instant::now();
+            session.committed = Some(began);
             debug!("committing {} bytes of new rows", tables.staged_bytes());
+
             if !self.shared.store.is_bucket() && !self.is_awaited(complete.is_some()) {
                 tables.write_throttled().await?;
             }
@@ -536,6 +566,7 @@ impl Worker {
             tables.commit(&cursor.progress, settings).await?;
             debug!("the commit took {:?}", began.elapsed());
         }
+
         if complete.is_some() {
             cursor.was_complete = true;
             session.due = Instant::now() + self.shared.commit_interval;

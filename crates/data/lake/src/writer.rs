@@ -67,6 +67,7 @@ async fn read_manifests(store: &Store, snapshot: Option<&Snapshot>) -> Result<Ve
     for manifest in &mut manifests {
         read(store, &manifest.path.clone(), |file| manifest.decode_entries(file)).await?;
     }
+
     // Avro does not notice missing blocks, and the next commit would lose their files.
     let data_files = manifests.iter().filter(|it| !it.lists_deletes).flat_map(|it| &it.files);
     if data_files.map(|file| file.rows).sum::<i64>() < snapshot.summary.total_records {
@@ -94,6 +95,7 @@ pub async fn delete_history(
     if clean.marked != marked {
         *clean = CleanFiles { marked, paths: HashSet::new() };
     }
+
     let is_old = |path: &str| names::written_for(path).is_some_and(|version| version <= marked);
     // If a later snapshot uses such a file, it has the file from the oldest snapshot.
     let oldest = newest.snapshots.first().map(|oldest| &**oldest);
@@ -101,12 +103,14 @@ pub async fn delete_history(
     let files = manifests.iter().flat_map(|it| it.files.iter().map(|file| &file.path).chain([&it.path]));
     let used = files.chain(oldest.map(|oldest| &oldest.manifest_list));
     clean.paths.extend(used.filter(|path| is_old(path)).cloned());
+
     let (mut versions, mut unused): (Vec<_>, Vec<_>) = stored.partition(|path| names::version_of(path).is_some());
     // The check in `Files::commit` requires this order.
     versions.sort_by_key(|path| names::version_of(path));
     for path in versions.iter().filter(|path| names::version_of(path) < Some(marked)) {
         store.delete_durably([path]).await?;
     }
+
     unused.retain(|path| is_old(path) && !clean.paths.contains(path));
     store.delete_durably(&unused).await
 }
@@ -126,6 +130,7 @@ impl CommitPoint {
         if maintenance == Maintenance::External {
             return Err(LakeError::NeedsMaintenance("the built-in catalog is read-only. Set --catalog".to_owned()));
         }
+
         let (files, version) = Files::open(store, location).await?;
         Ok((CommitPoint::Files(files), version))
     }
@@ -162,6 +167,7 @@ impl Writer {
                 Table::resume(metadata, names, manifests)
             }
         };
+
         if maintenance == Maintenance::Lake && table.has_foreign_files() {
             return Err(Foreign::Files.into());
         }
@@ -170,13 +176,16 @@ impl Writer {
             // Only with the lake's maintenance does a mark lead to the deletion of old files.
             marks::save(&Marks::new(), &mut table.metadata);
         }
+
         let mut writer = Writer { store: store.clone(), table, point, file: String::new(), unwritten: Vec::new() };
+        // This empty commit fences the earlier writers.
         writer.commit(now_ms).await?;
         if let CommitPoint::Files(files) = &writer.point {
             files.check_exclusion(&writer.table.metadata).await?;
         }
         // A lake with the other kind of catalog can have created its table at the same time.
         stored_versions(store, writer.table.names.location()).await?;
+
         if maintenance == Maintenance::Lake {
             writer.find_garbage().await?;
         }
@@ -239,6 +248,7 @@ impl Writer {
     pub fn change<T>(&mut self, change: impl FnOnce(&mut Table) -> T) -> T {
         let snapshots = self.table.metadata.snapshots.len();
         let result = change(&mut self.table);
+
         let Table { metadata, manifests, .. } = &mut self.table;
         for manifest in manifests.iter_mut().filter(|manifest| manifest.bytes == 0) {
             let content = manifest.encode(metadata.schema());
@@ -278,10 +288,13 @@ impl Writer {
                 None => self.change(|table| table.append(Vec::new(), table.progress(), now_ms)),
             }
         }
+
+        // The files come first. Otherwise, a query could read a snapshot whose files are missing.
         for files in std::mem::take(&mut self.unwritten).chunks(WRITES_MAX) {
             let written = try_join_all(files.iter().map(|(path, content)| self.store.put(path, content.clone())));
             written.or_else(|error| self.explain(error)).await?;
         }
+
         let version = self.table.finish_commit(now_ms);
         self.file = match &mut self.point {
             CommitPoint::Files(files) => files.commit(version, &self.table.metadata).await?,
@@ -295,6 +308,7 @@ impl Writer {
         if let CommitPoint::Files(files) = &mut self.point {
             files.delete_old().await?;
         }
+
         let garbage = self.table.take_garbage(now_ms, DELETIONS_MAX);
         if garbage.is_empty() || self.table.metadata.maintenance() == Maintenance::External {
             return Ok(());
@@ -326,16 +340,16 @@ pub async fn merge(
             file.merge(&content, kept.get(index).map(Vec::as_slice), columns, &mut misfits)?;
             upload.put(file.take_bytes()).await?;
         }
+
         let (end, merged) = file.finish(path)?;
         upload.put(end).await?;
         let dropped = kept.iter().flatten().filter(|stays| !**stays).count() as i64;
-        let is_whole = merged.rows + dropped == inputs.iter().map(|input| input.rows).sum::<i64>();
-        if is_whole {
-            Ok(merged)
-        } else {
-            Err(io::Error::other("the files do not have the rows that their manifest lists").into())
+        if merged.rows + dropped != inputs.iter().map(|input| input.rows).sum::<i64>() {
+            return Err(io::Error::other("the files do not have the rows that their manifest lists").into());
         }
+        Ok(merged)
     };
+
     let written: Result<DataFile> = written.await;
     match written {
         Ok(_) => upload.finish().await?,

@@ -62,6 +62,7 @@ impl Tls {
         let acceptor = Acceptor::load(&read_files(&properties)?)?;
         let tokens = Arc::new(Mutex::new(Tokens::new(&properties, acceptor.secret())?));
         let tls = Arc::new(Tls { acceptor: Mutex::new(Arc::new(acceptor)), handshakes: Handshakes::start()?, tokens });
+
         let renewed = tls.clone();
         tokio::spawn(async move {
             loop {
@@ -77,6 +78,7 @@ impl Tls {
     fn renew(&self, properties: &Properties) -> Result<(), ConfigError> {
         let settings = read_files(properties)?;
         let new = Acceptor::load(&settings)?;
+
         let mut current = self.acceptor.lock();
         current.check_replacement(&new, &settings)?;
         self.tokens.lock().follow(new.secret());
@@ -103,14 +105,20 @@ pub async fn serve(listener: TcpListener, service: Service, workers: Arc<Workers
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        if make_room(&mut connections) {
-            let _ = stream.set_nodelay(true);
-            let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
-            let connection =
-                Connection { service: service.clone(), workers: workers.clone(), address: peer.ip(), idle_since };
-            let idle_since = connection.idle_since.clone();
-            connections.push((idle_since, tokio::spawn(connection.serve(Stream::Tcp(stream))).abort_handle()));
+        if !make_room(&mut connections) {
+            continue;
         }
+
+        let _ = stream.set_nodelay(true);
+        let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
+        let connection = Connection {
+            service: service.clone(),
+            workers: workers.clone(),
+            address: peer.ip(),
+            idle_since: idle_since.clone(),
+        };
+        let task = tokio::spawn(connection.serve(Stream::Tcp(stream)));
+        connections.push((idle_since, task.abort_handle()));
     }
 }
 
@@ -141,6 +149,7 @@ impl Connection {
             };
             stream = accepted.stream;
         }
+
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(PART_BYTES_MAX);
         let _ = builder.serve_connection(TokioIo::new(stream), service_fn(|request| self.respond(request))).await;
@@ -154,6 +163,7 @@ impl Connection {
             return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, "text/plain", "The body is too large or too slow"));
         };
         let call = Call { head, body, address: self.address };
+
         *self.idle_since.lock() = None;
         let answer = match (monitoring::answer(call.head.uri.path(), &self.workers), &self.service) {
             (Some(answer), _) => answer,

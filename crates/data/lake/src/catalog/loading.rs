@@ -90,6 +90,7 @@ async fn known_names(workers: &Workers) -> Result<BTreeMap<String, String>> {
     let mut topics = Vec::from_iter(workers.all().into_iter().map(|handle| handle.topic.name));
     topics.extend(workers.elsewhere.lock().keys().cloned());
     topics.extend(store.folders(&Kind::Records.folder(store)).await?);
+
     let errors = store.folders(&Kind::Errors.folder(store)).await?;
     let errors = errors.into_iter().map(|topic| (format!("{topic}{ERRORS_SUFFIX}"), topic));
     Ok(errors.chain(topics.into_iter().map(|topic| (topic.clone(), topic))).collect())
@@ -102,9 +103,11 @@ pub(super) async fn load(name: &str, caller: &mut Caller, workers: &Workers) -> 
     if !workers.is_filled(name) {
         workers.discover().await;
     }
+
     if let Some(table) = load_exactly(name, asked, caller, workers).await? {
         return Ok(Some(table));
     }
+
     // SQL ignores the case of names, and Trino sends them in lower case.
     let similar = Vec::from_iter(known_names(workers).await?.into_keys().filter(|it| it.eq_ignore_ascii_case(name)));
     match &similar[..] {
@@ -119,10 +122,12 @@ pub(super) async fn peek(topic: &str, workers: &Workers) -> Result<Option<Versio
         let status = worker.status.borrow();
         return Ok(status.records.as_deref().map(|table| table.clone().with(Freshness::without_commit(&status))));
     }
+
     let Some(answer) = owners::ask(topic, true, workers).await else { return Ok(None) };
     let freshness = answer.unwrap_or_else(|why| Freshness::unknown(&why));
     let store = &workers.shared.store;
-    Ok(newest_version(store, &Kind::Records.location(store, topic)).await?.map(|table| table.with(freshness)))
+    let table = newest_version(store, &Kind::Records.location(store, topic)).await?;
+    Ok(table.map(|table| table.with(freshness)))
 }
 
 async fn load_exactly(name: &str, asked: Instant, caller: &mut Caller, workers: &Workers) -> Result<Option<Version>> {
@@ -142,22 +147,26 @@ async fn load_kind(
     if !is_topic_name(topic) || !caller.may_read(topic).await? {
         return Ok(None);
     }
+
     let (status, freshness) = refresh(topic, asked, workers).await;
     let store = &workers.shared.store;
     let failure = || Err(io::Error::other(freshness.reason.as_deref().unwrap_or(MISSING)).into());
     if freshness.is_foreign {
         return failure();
     }
+
     // After a problem, another process may have committed newer versions.
     let current =
         status.as_ref().filter(|status| status.records.is_some() && (status.covers(asked) || status.problem.is_none()));
     let table = match current {
-        Some(status) => if kind == Kind::Records { &status.records } else { &status.errors }.as_deref().cloned(),
+        Some(status) if kind == Kind::Records => status.records.as_deref().cloned(),
+        Some(status) => status.errors.as_deref().cloned(),
         None => match newest_version(store, &kind.location(store, topic)).await {
             Err(LakeError::OtherCase(_)) if status.is_none() => None,
             version => version?,
         },
     };
+
     if table.is_none() && kind == Kind::Records && workers.is_filled(topic) {
         return failure();
     }
@@ -171,6 +180,7 @@ async fn refresh(topic: &str, asked: Instant, workers: &Workers) -> (Option<Stat
             let freshness = Freshness::of(&status, asked);
             return (Some(status), freshness);
         }
+
         match owners::ask(topic, false, workers).await {
             Some(Ok(freshness)) => return (None, freshness),
             Some(Err(why)) if asked.elapsed() >= workers.shared.wait_max() => return (None, Freshness::unknown(&why)),
@@ -186,6 +196,7 @@ pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> 
     // A small table widens while the query waits. A long rewrite must not delay the queries of the other columns.
     let widens = |status: &Status| status.widening_since.is_some_and(|since| since.elapsed() < wait_max);
     let is_settled = |status: &Status| (status.covers(asked) && !widens(status)) || status.is_backfilling;
+
     let wait = async {
         loop {
             let mut handle = workers.get(topic)?;
@@ -193,9 +204,10 @@ pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> 
             let since = Instant::now();
             let has_failed = |status: &Status| status.problem.as_ref().is_some_and(|problem| problem.last >= since);
             let status = handle.status.wait_for(|it| is_settled(it) || has_failed(it)).await.ok().map(|it| it.clone());
+
             let is_stuck = |problem: &Problem| {
-                problem.is_foreign
-                    || problem.last - problem.first >= if problem.is_paused { wait_max / 5 } else { wait_max }
+                let patience = if problem.is_paused { wait_max / 5 } else { wait_max };
+                problem.is_foreign || problem.last - problem.first >= patience
             };
             match status {
                 Some(status) if is_settled(&status) || status.problem.as_ref().is_some_and(is_stuck) => {
@@ -206,6 +218,7 @@ pub async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> 
             }
         }
     };
+
     timeout(wait_max, wait).await.unwrap_or_else(|_| workers.get(topic).map(|handle| handle.status.borrow().clone()))
 }
 
@@ -222,6 +235,7 @@ impl Version {
     fn with(mut self, freshness: Freshness) -> Version {
         let freshness = freshness.about(&self);
         self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
+
         // A table stores a reason if it has missed records for good.
         let is_complete = freshness.is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);
         let properties = [
@@ -230,9 +244,11 @@ impl Version {
             (COMPLETE_AS_OF, freshness.complete_as_of),
             (MISSING_OFFSETS, freshness.missing_offsets.map(|count| count.to_string())),
         ];
-        self.metadata
-            .properties
-            .extend(properties.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        for (key, value) in properties {
+            if let Some(value) = value {
+                self.metadata.properties.insert(key.to_owned(), value);
+            }
+        }
         self
     }
 

@@ -69,12 +69,14 @@ impl Logins {
                     .to_owned());
             }
         };
+
         let own = client.text(SASL_MECHANISM).filter(|name| *name != "OAUTHBEARER");
         let mechanism = listener.text(SASL_MECHANISM).or(own).unwrap_or("SCRAM-SHA-512");
         let scram = ScramMechanism::from_name(mechanism);
         if scram.is_none() && mechanism != "PLAIN" {
             return Err(format!("sasl.mechanism is `{mechanism}`, but must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"));
         }
+
         Ok(Logins {
             tokens,
             bootstrap: bootstrap.to_owned(),
@@ -91,22 +93,24 @@ impl Logins {
     pub(super) async fn log_in(self: &Arc<Self>, proof: Proof, address: IpAddr) -> Result<Caller, Refusal> {
         let turn = timeout(WAIT_MAX, self.turns.clone().acquire_owned()).await;
         let turn = turn.map_err(|_| unavailable("too many logins are in progress"))?;
+
         let logins = self.clone();
         // In its own task, a wrong guess counts even if the caller hangs up.
         let check = tokio::spawn(async move {
             let _turn = turn;
-            logins.check(proof, address).await
+            logins.authenticate(proof, address).await
         });
         check.await.map_err(unavailable)?
     }
 
-    async fn check(&self, proof: Proof, address: IpAddr) -> Result<Caller, Refusal> {
+    async fn authenticate(&self, proof: Proof, address: IpAddr) -> Result<Caller, Refusal> {
         let name = if let Proof::Password(name, _) = &proof { name.clone() } else { proof.token() };
         let now_ms = self.started.elapsed().as_millis() as i64;
         if let Some(wait_ms) = self.failures.lock().wait_ms(address, &name, now_ms) {
             let message = format!("Too many wrong logins. Try again in {} s", wait_ms / 1000 + 1);
             return Err(Refusal(StatusCode::TOO_MANY_REQUESTS, "NotAuthorizedException", message));
         }
+
         match self.connect(proof).await {
             Ok(cluster) => Ok(Caller(Some(cluster))),
             Err(ClientError::Security(SecurityError::Login { mechanism, why, .. })) => {
@@ -123,6 +127,7 @@ impl Logins {
         if let Some(session) = self.sessions.lock().iter().find(is_reusable) {
             return Ok(session.cluster.share_connections());
         }
+
         let options = ClientOptions {
             client_id: "yeoul-catalog".to_owned(),
             security: Security::of_caller(proof, self.scram, self.tls.clone()),
@@ -134,6 +139,7 @@ impl Logins {
         };
         let began = Instant::now();
         let cluster = Cluster::connect(&self.bootstrap, options).await?;
+
         let mut sessions = self.sessions.lock();
         sessions.retain(|session| session.began.elapsed() < SESSION_AGE_MAX);
         if sessions.len() >= SESSIONS_MAX {

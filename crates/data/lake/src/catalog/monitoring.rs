@@ -17,17 +17,15 @@ const NOT_READY: &str = r#"{"status":"not ready","reasons":["the lake cannot lis
 pub fn answer(path: &str, workers: &Workers) -> Option<Reply> {
     let discovered = *workers.discovered.lock();
     let is_ready = discovered.is_some_and(|(at, _)| at.elapsed() < DISCOVERY_AGE_MAX);
+
     Some(match path {
         "/health/live" => reply(StatusCode::OK, JSON, r#"{"status":"live"}"#),
         "/health/ready" if is_ready => reply(StatusCode::OK, JSON, r#"{"status":"ready"}"#),
         "/health/ready" => reply(StatusCode::SERVICE_UNAVAILABLE, JSON, NOT_READY),
         "/metrics" => {
             let tables = Vec::from_iter(workers.all().iter().map(|handle| handle.status.borrow().clone()));
-            reply(
-                StatusCode::OK,
-                OPEN_METRICS,
-                metrics(is_ready, discovered.map_or(0, |(_, problems)| problems), &tables),
-            )
+            let problems = discovered.map_or(0, |(_, problems)| problems);
+            reply(StatusCode::OK, OPEN_METRICS, metrics(is_ready, problems, &tables))
         }
         _ => return None,
     })
@@ -37,6 +35,7 @@ fn metrics(is_ready: bool, problems: usize, tables: &[Status]) -> String {
     let count = |test: fn(&&Status) -> bool| tables.iter().filter(test).count() as u64;
     let age = tables.iter().filter_map(|it| Some(it.complete_as_of?.instant.elapsed().as_secs())).max();
     let missing = tables.iter().map(|it| it.missing_offsets.unsigned_abs()).fold(0, u64::saturating_add);
+
     let gauges = [
         ("ready", "Whether the lake can list the topics", u64::from(is_ready)),
         ("discovery_problems", "Unusable settings of topics, unreachable processes, and the like", problems as u64),
@@ -46,6 +45,7 @@ fn metrics(is_ready: bool, problems: usize, tables: &[Status]) -> String {
         ("table_age_seconds", "The longest time since a table was complete", age.unwrap_or(0)),
         ("missing_offsets", "The lag of all tables at their last commits", missing),
     ];
+
     let lines = gauges.map(|(name, help, value)| {
         format!("# HELP yeoul_lake_{name} {help}.\n# TYPE yeoul_lake_{name} gauge\nyeoul_lake_{name} {value}\n")
     });

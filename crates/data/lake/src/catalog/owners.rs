@@ -17,6 +17,7 @@ use crate::topics::{DISCOVERY_INTERVAL, Workers};
 pub async fn ask(topic: &str, peeks: bool, workers: &Workers) -> Option<Result<Freshness, String>> {
     let owner = workers.elsewhere.lock().get(topic)?.clone();
     let Some(owner) = owner else { return Some(Err("the lake processes are dividing the topics".to_owned())) };
+
     let failed =
         |why| format!("the process that fills the table does not answer at its --advertised-url {}: {why}", owner.url);
     let action = if peeks { "peek" } else { "commit" };
@@ -45,7 +46,8 @@ async fn problem_of(peer: &Contact, workers: &Workers) -> Option<String> {
 async fn request(owner: &Contact, action: &str, topic: &str, workers: &Workers) -> io::Result<Freshness> {
     let url = Url::parse(&format!("{}/owner/{}/{action}/{topic}", owner.url, owner.id));
     let url = url.ok_or(io::ErrorKind::InvalidInput)?;
-    let timeout = Duration::from_secs(1) + if action == "peek" { Duration::ZERO } else { workers.shared.wait_max() };
+    let commit_wait = if action == "peek" { Duration::ZERO } else { workers.shared.wait_max() };
+    let timeout = Duration::from_secs(1) + commit_wait;
     let endpoint = Endpoint { url, timeout, ..workers.peer_client.clone() };
     let response = endpoint.get_as(&format!("Bearer {}", workers.group.secret).into()).await?;
     Ok(serde_json::from_slice(&response.success()?)?)
@@ -60,6 +62,7 @@ pub async fn answer(path: &str, authorization: &str, workers: &Workers) -> Optio
     if !is_peer || id != workers.group.contact.id {
         return None;
     }
+
     match action {
         "ping" => Some(Freshness::default()),
         "peek" => workers.get(topic).map(|worker| Freshness::without_commit(&worker.status.borrow())),

@@ -59,6 +59,8 @@ pub fn divide(members: &BTreeMap<String, Candidate>) -> Vec<Share> {
         previous.insert(id.clone(), PreviousAssignment { partitions, generation: member.generation });
     }
     let mut assigned = Assignor::Sticky.assign(&counts, &offers, &previous);
+
+    // The process that fills a table also erases in it. Any other topic goes to the first member that offers it.
     let mut taken = BTreeSet::from_iter(counts.into_keys());
     let mut shares = Vec::new();
     for (id, member) in members {

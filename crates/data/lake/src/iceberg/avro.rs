@@ -24,6 +24,7 @@ pub fn write(schema: &Json, metadata: &[(&str, String)], records: impl Iterator<
         let codec = Codec::Deflate(DeflateSettings::new(CompressionLevel::BestSpeed));
         let mut writer =
             Writer::builder().schema(&schema).writer(Vec::new()).codec(codec).block_size(BLOCK_BYTES).build()?;
+
         for (key, value) in metadata {
             writer.add_user_metadata((*key).to_owned(), value)?;
         }
@@ -48,6 +49,7 @@ pub fn read<T: DeserializeOwned>(file: &[u8]) -> Option<Vec<T>> {
     if has_nested_default(&header(file, "avro.schema")?) {
         return None;
     }
+
     let mut weight_left = file.len().saturating_mul(EXPANSION_MAX).min(WEIGHT_MAX);
     let mut records = Vec::new();
     // The library's direct deserializer has no limit for arrays of empty values.

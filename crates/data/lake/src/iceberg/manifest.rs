@@ -132,10 +132,14 @@ impl Manifest {
             let file = Arc::new(self.data_file(entry)?);
             if is_deleted { self.deleted.push(file) } else { self.files.push(file) }
         }
+
         // Avro does not notice missing blocks.
         let listing = self.listing.as_ref()?;
         let listed = listing.added_files_count.checked_add(listing.existing_files_count)?;
-        (usize::try_from(listed) == Ok(self.files.len())).then_some(())
+        if usize::try_from(listed) != Ok(self.files.len()) {
+            return None;
+        }
+        Some(())
     }
 
     fn data_file(&self, entry: Entry) -> Option<DataFile> {
@@ -144,11 +148,13 @@ impl Manifest {
         if !has_valid_sizes || !file.file_format.eq_ignore_ascii_case(FORMAT) {
             return None;
         }
+
         let partition = match (self.spec.period(), file.partition.into_values().next()) {
             (None, _) => Partition::default(),
             (period, Some(PartitionValue::Number(number))) => Partition { period, number },
             _ => return None,
         };
+
         let nulls = from_pairs(file.null_value_counts);
         let mut lower = from_pairs(file.lower_bounds);
         let mut upper = from_pairs(file.upper_bounds);
@@ -159,6 +165,7 @@ impl Manifest {
             lower: lower.remove(&id).map(|bound| bound.0),
             upper: upper.remove(&id).map(|bound| bound.0),
         });
+
         let inherited = (entry.status == ADDED).then_some(self.sequence_number);
         let sequence_number = entry.sequence_number.or(inherited)?;
         Some(DataFile {
@@ -183,6 +190,7 @@ impl Manifest {
             lower_bound: numbers().flatten().min().map(bound),
             upper_bound: numbers().flatten().max().map(bound),
         });
+
         Listing {
             manifest_path: self.path.clone(),
             manifest_length: self.bytes,
@@ -229,6 +237,7 @@ pub fn decode_list(file: &[u8]) -> Option<Vec<Manifest>> {
     if paths.len() < listings.len() || listings.iter().any(|listing| listing.manifest_length <= 0) {
         return None;
     }
+
     let manifests = listings.into_iter().map(|listing| Manifest {
         path: listing.manifest_path.clone(),
         bytes: listing.manifest_length,

@@ -82,6 +82,7 @@ impl Metadata {
             ("sort-orders", json!([{"order-id": 0, "fields": []}])),
             ("default-sort-order-id", json!(0)),
         ];
+
         let mut file = json!(self);
         for (key, value) in derived {
             file[key] = value;

@@ -95,6 +95,7 @@ impl Specs {
         if let Some(spec) = self.partition_specs.iter().find(fits) {
             return spec.clone();
         }
+
         let spec_id = self.partition_specs.iter().map(|spec| spec.spec_id.saturating_add(1)).max().unwrap_or(0);
         let mut spec = Spec { spec_id, fields: Vec::new() };
         if let Some(period) = period {

@@ -137,6 +137,7 @@ impl CatalogTable {
         if self.format_version != 2 || expected.is_none() || self.fields(self.current_schema_id) != expected {
             return Err(Foreign::Schema);
         }
+
         match &checkpoint.snapshot {
             Some(last) if !self.has_rows_of(last) => Err(Foreign::Rows(last.snapshot_id)),
             None if self.head().is_some() => Err(Foreign::Table),
@@ -153,6 +154,7 @@ impl CatalogTable {
                 && summary["total-records"].as_str() == Some(&last.summary.total_records.to_string())
                 && summary["total-delete-files"].as_str().is_none_or(|count| count == "0")
         };
+
         let lineage = self.lineage();
         !lineage.is_empty()
             && lineage.into_iter().take_while(|it| it["snapshot-id"] != last.snapshot_id).all(is_compaction)
@@ -163,13 +165,17 @@ impl CatalogTable {
         if self.head() != checkpoint.snapshot.as_ref().map(|last| last.snapshot_id) {
             return Err(Foreign::Files);
         }
-        self.refs.keys().find(|name| *name != "main").map_or(Ok(()), |name| Err(Foreign::Reference(name.clone())))
+        match self.refs.keys().find(|name| *name != "main") {
+            Some(name) => Err(Foreign::Reference(name.clone())),
+            None => Ok(()),
+        }
     }
 
     /// Returns the table in the lake's form. A catalog uses the id of an equal schema again, but here the ids increase.
     pub fn to_metadata(&self, location: &str) -> Result<Metadata, Foreign> {
         let checkpoint = self.checkpoint(location)?;
         self.check_content(&checkpoint)?;
+
         let mut schemas = Vec::<Arc<Schema>>::new();
         let mut renumber = |id| {
             let fields = self.fields(id).ok_or(Foreign::Schema)?;
@@ -178,8 +184,10 @@ impl CatalogTable {
             }
             Ok::<_, Foreign>(schemas.len() as i32 - 1)
         };
+
         let mut snapshots = Vec::new();
         for mut json in self.lineage().into_iter().rev().cloned() {
+            // Another program's compaction has no progress. It changes no rows, so it takes the last summary.
             if json["summary"]["yeoul.progress"].is_null() {
                 json["summary"] = json!(checkpoint.snapshot.as_ref().map(|last| &last.summary));
                 json["summary"]["operation"] = json!("replace");
@@ -189,6 +197,7 @@ impl CatalogTable {
             snapshots.push(Arc::new(Snapshot { schema_id: renumber(snapshot.schema_id)?, ..snapshot }));
         }
         renumber(self.current_schema_id)?;
+
         Ok(Metadata {
             table_uuid: self.table_uuid.clone(),
             location: location.to_owned(),
@@ -223,28 +232,34 @@ impl CatalogTable {
         let schema_ids = self.add_schemas(next.schemas.iter().filter(|it| it.id >= oldest_schema), &mut updates);
         let schema_id = schema_ids[&next.schema().id];
         updates.push(json!({"action": "set-current-schema", "schema-id": schema_id}));
+
         for spec in next.specs.partition_specs.iter().filter(|spec| !self.specs.partition_specs.contains(spec)) {
             updates.push(json!({"action": "add-spec", "spec": spec}));
         }
         updates.push(json!({"action": "set-default-spec", "spec-id": next.specs.default_spec_id}));
+
         let mut checkpoint = Checkpoint { number, changed_ms, schema_id, snapshot: None };
         for snapshot in added {
             let snapshot = Snapshot { schema_id: schema_ids[&snapshot.schema_id], ..Snapshot::clone(snapshot) };
             updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
             checkpoint.snapshot = Some(snapshot);
         }
+
         // The branch can have rules for the expiry of snapshots.
         let mut main = self.refs.get("main").filter(|it| it.is_object()).cloned().unwrap_or(json!({"type": "branch"}));
         main["action"] = json!("set-snapshot-ref");
         main["ref-name"] = json!("main");
         main["snapshot-id"] = json!(next.snapshot().map(|head| head.snapshot_id));
         updates.push(main);
+
         updates.extend(self.expired(next).iter().map(|id| json!({"action": "remove-snapshots", "snapshot-ids": [id]})));
+
         let mut properties = next.properties.clone();
         properties.insert(CHECKPOINT.to_owned(), json!(checkpoint).to_string());
         let removals = self.own_properties().map(|(key, _)| key).filter(|key| !properties.contains_key(*key));
         updates.push(json!({"action": "remove-properties", "removals": Vec::from_iter(removals)}));
         updates.push(json!({"action": "set-properties", "updates": properties}));
+
         json!({"requirements": self.requirements(), "updates": updates})
     }
 
@@ -269,16 +284,20 @@ impl CatalogTable {
         // Equal schemas can differ in their comments.
         known.sort_by_key(|schema| schema.id != self.current_schema_id);
         let mut last_id = self.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max().unwrap_or(0) as i32;
+
         let mut ids = HashMap::new();
         for schema in schemas {
-            let equal = known.iter().find(|it| it.fields == schema.fields).map(|it| it.id);
-            if equal.is_none() {
-                last_id = last_id.saturating_add(1);
-                let new = Schema { id: last_id, fields: schema.fields.clone() };
-                known.push(new.clone());
-                updates.push(json!({"action": "add-schema", "schema": new.with_partition_name(PARTITION_ALIAS)}));
-            }
-            ids.insert(schema.id, equal.unwrap_or(last_id));
+            let catalog_id = match known.iter().find(|it| it.fields == schema.fields) {
+                Some(equal) => equal.id,
+                None => {
+                    last_id = last_id.saturating_add(1);
+                    let new = Schema { id: last_id, fields: schema.fields.clone() };
+                    known.push(new.clone());
+                    updates.push(json!({"action": "add-schema", "schema": new.with_partition_name(PARTITION_ALIAS)}));
+                    last_id
+                }
+            };
+            ids.insert(schema.id, catalog_id);
         }
         ids
     }

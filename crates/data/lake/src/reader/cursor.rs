@@ -157,6 +157,7 @@ impl Cursor {
             self.progress.lose(partition, unconfirmed);
             return self.rewind(partition, Position { epoch: -1, offset: end });
         }
+
         if !is_replicated && self.fingerprints.bounds(partition).is_some_and(|[.., last_end]| confirmed < last_end) {
             let ranges = self.progress.unconfirmed.entry(partition).or_default();
             ranges.push(unconfirmed);
@@ -218,9 +219,11 @@ impl Cursor {
             let offset = diverging.end_offset.min(self.position(partition).offset);
             return self.rewind(partition, Position { epoch: diverging.epoch, offset });
         }
+
         self.ends.insert(partition, data.last_stable_offset);
         // From now on, deleted offsets count as skipped, even if the partition is still empty.
         self.set_position(partition, self.position(partition));
+
         let Records::Bytes(bytes) = data.records else { return Ok(()) };
         let added = self.add_batches(partition, &bytes, Aborted::new(true, data.aborted_transactions));
         added.map_err(|why| LakeError::Batch { partition, offset: self.position(partition).offset, why })
@@ -240,6 +243,7 @@ impl Cursor {
                 batch => batch?,
             };
             verify(batch)?;
+
             let epoch = header.partition_leader_epoch;
             let from = self.position(partition).offset;
             let mut next = header.next_offset();
@@ -250,23 +254,26 @@ impl Cursor {
             } else {
                 next = self.add_records(partition, &header, from, &bytes.slice_ref(batch))?.unwrap_or(next);
             }
-            if next > from {
-                let is_whole = i64::from(header.records_count)
-                    >= header.next_offset().saturating_sub(header.base_offset.min(from));
-                self.raise_timestamp(partition, header.max_timestamp);
-                self.fingerprints.add(partition, &header, &self.rows[first_row..]);
-                if header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE {
-                    self.loss_ends.insert(partition, next);
-                }
-                if !is_whole {
-                    self.progress.gaps += 1;
-                    // Another replica can still have the compacted records.
-                    self.raise_timestamp(partition, chrono::Utc::now().timestamp_millis());
-                }
-                self.progress.partitions.insert(partition, Position { epoch, offset: next });
-                self.batches += 1;
-                self.turns.insert(partition, self.batches);
+            if next <= from {
+                continue;
             }
+
+            let offsets = header.next_offset().saturating_sub(header.base_offset.min(from));
+            let is_whole = i64::from(header.records_count) >= offsets;
+            self.raise_timestamp(partition, header.max_timestamp);
+            self.fingerprints.add(partition, &header, &self.rows[first_row..]);
+            if header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE {
+                self.loss_ends.insert(partition, next);
+            }
+            if !is_whole {
+                self.progress.gaps += 1;
+                // Another replica can still have the compacted records.
+                self.raise_timestamp(partition, chrono::Utc::now().timestamp_millis());
+            }
+
+            self.progress.partitions.insert(partition, Position { epoch, offset: next });
+            self.batches += 1;
+            self.turns.insert(partition, self.batches);
         }
         Ok(())
     }
@@ -280,17 +287,22 @@ impl Cursor {
         from: i64,
         batch: &Bytes,
     ) -> std::result::Result<Option<i64>, BatchError> {
-        let before = (self.rows.len(), self.bytes);
+        let (rows_before, bytes_before) = (self.rows.len(), self.bytes);
         let epoch = header.partition_leader_epoch;
         let (header, payload) = match open_batch(header, batch, DECOMPRESSED_BYTES_MAX)? {
             (header, Cow::Borrowed(payload)) => (header, batch.slice_ref(payload)),
             (header, Cow::Owned(payload)) => (header, payload.into()),
         };
+
         for raw in RecordRefs::new(header.records_count, &payload) {
-            let raw = raw.inspect_err(|_| {
-                self.rows.truncate(before.0);
-                self.bytes = before.1;
-            })?;
+            let raw = match raw {
+                Ok(raw) => raw,
+                Err(error) => {
+                    self.rows.truncate(rows_before);
+                    self.bytes = bytes_before;
+                    return Err(error);
+                }
+            };
             let mut record = to_record(&raw, &header, &payload);
             if self.bytes >= 2 * self.bytes_max {
                 return Ok(Some(record.offset));
@@ -312,6 +324,7 @@ impl Cursor {
             self.progress.shortened.insert(partition);
             return self.rewind(partition, Position { epoch: -1, offset: end });
         }
+
         // A partition that is younger than the table began at 0. After a loss, it can be a restored partition instead.
         let was_added = self.was_complete && self.progress.losses.last(partition).is_none();
         if offset < start && (self.progress.partitions.contains_key(&partition) || was_added) {
@@ -324,6 +337,7 @@ impl Cursor {
         if offset < start {
             self.fingerprints.truncate(partition, 0);
         }
+
         self.ends.insert(partition, end);
         self.set_position(partition, Position { epoch: -1, offset: offset.max(start) });
         Ok(())
@@ -335,6 +349,7 @@ impl Cursor {
         if lost == 0 {
             return Ok(());
         }
+
         warn!(
             "the broker truncated partition {partition} to offset {}. The table keeps the rows of the {lost} lost offsets",
             to.offset

@@ -45,7 +45,7 @@ impl Fingerprint {
         }
         // A batch that keeps only negative timestamps gets the maximum -1.
         let fits = (self.timestamps.0..=self.timestamps.1.max(-1)).contains(&found.max_timestamp);
-        (fits || self.is_whole).then_some(fits)
+        if fits || self.is_whole { Some(fits) } else { None }
     }
 }
 
@@ -71,6 +71,7 @@ impl Fingerprints {
         if !is_comparable(header) {
             return;
         }
+
         let times = rows.iter().map(|row| row.record.timestamp);
         let stated = header.max_timestamp;
         self.truncate(partition, header.base_offset);
@@ -98,8 +99,8 @@ impl Fingerprints {
 
     /// A checksum could confirm a guess of an erased value.
     pub fn forget_checksums(&mut self) {
-        for it in self.0.values_mut().flatten() {
-            it.checksum = None;
+        for fingerprint in self.0.values_mut().flatten() {
+            fingerprint.checksum = None;
         }
     }
 

@@ -47,12 +47,14 @@ impl Lookup {
         for decoder in self.decoders.iter_mut() {
             decoder.next_poll();
         }
+
         while let Some(row) = cursor.unresolved() {
             if let Err(why) = self.attach(row).await {
                 self.stuck = Some(row.record.clone());
                 cursor.unread();
                 return Err(why.into());
             }
+
             cursor.resolved += 1;
             if self.schema_bytes > SCHEMA_BYTES_MAX {
                 self.schema_bytes = 0;
@@ -71,19 +73,24 @@ impl Lookup {
             if is_new {
                 Box::pin(decoder.fetch(&frame)).await?;
             }
+
             // Only in a topic that may have no schemas must a trial show whether the bytes merely resemble an id.
             let needs_trial = !decoder.uses_registry();
             let read = |schema: &Arc<Schema>, bytes: &[u8]| {
-                self.schema_bytes += if is_new { schema.text_bytes() } else { 0 };
+                if is_new {
+                    self.schema_bytes += schema.text_bytes();
+                }
                 if needs_trial {
                     self.trial.value(|out| schema.decode(bytes, out))?;
                 }
                 Ok(schema.clone())
             };
+
             match decoder.read(&frame, read) {
                 Decoded::Value(schema) => row.schemas[part as usize] = Some(schema),
                 Decoded::Invalid(why) => row.error = Some(format!("cannot decode the {part}: {why}").into()),
-                Decoded::Unknown(why) if !std::mem::replace(&mut self.has_warned[part as usize], true) => {
+                Decoded::Unknown(why) if !self.has_warned[part as usize] => {
+                    self.has_warned[part as usize] = true;
                     warn!(
                         "some {part}s seem to have a schema id, but stay binary: {why}. Existing rows do not change. \
                          To decode them too, delete the table with `yeoul lake drop`. That loses the rows that the topic lacks"

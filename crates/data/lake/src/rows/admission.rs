@@ -20,8 +20,10 @@ pub struct Admission {
 impl Admission {
     /// Returns `None` if the declarations need no scan.
     pub fn begin(columns: &mut Columns, declarations: &str) -> Option<Admission> {
-        let is_needed = columns.declarations != declarations && columns.admit(declarations);
-        is_needed.then(|| Admission { known: columns.profile.names().map(str::to_owned).collect() })
+        if columns.declarations == declarations || !columns.admit(declarations) {
+            return None;
+        }
+        Some(Admission { known: columns.profile.names().map(str::to_owned).collect() })
     }
 
     /// Adds the declared fields in a file to the profile.
@@ -32,6 +34,7 @@ impl Admission {
                 self.observe(columns, &rest).map_err(|_| malformed())?;
             }
         }
+
         columns.in_rest.extend(columns.profile.names().skip(self.known.len()).map(str::to_owned));
         Ok(())
     }

@@ -67,7 +67,12 @@ impl Leaf {
             Physical::DOUBLE => Primitive::Double,
             _ => Primitive::Binary,
         };
-        let id = Some(column.self_type().get_basic_info()).filter(|it| it.has_id()).ok_or_else(unused_type)?.id();
+        let info = column.self_type().get_basic_info();
+        if !info.has_id() {
+            return Err(unused_type());
+        }
+
+        let id = info.id();
         let levels = Levels { definition: column.max_def_level(), repetition: column.max_rep_level() };
         Ok(Leaf { id, kind, levels, structs: Vec::new() })
     }
@@ -97,6 +102,7 @@ pub fn leaves<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Vec<Leaf> {
             }
         }
     }
+
     let mut found = Vec::new();
     for field in fields {
         visit(field.id, &field.kind, Levels::default().field(), &[], &mut found);
@@ -206,8 +212,10 @@ impl Column {
     /// Adds bytes with this definition level, or a null.
     pub fn push_bytes(&mut self, value: Option<Bytes>, definition: i16, repetition: i16) {
         self.push_levels(definition - i16::from(value.is_none()), repetition);
-        self.bytes
-            .extend(value.map(|it| if it.len() <= SHORT_BYTES_MAX { copy(&mut self.block, &it) } else { it.into() }));
+        if let Some(value) = value {
+            let bytes = if value.len() <= SHORT_BYTES_MAX { copy(&mut self.block, &value) } else { value.into() };
+            self.bytes.push(bytes);
+        }
     }
 
     fn cell(&self, at: usize) -> Option<Cell<'_>> {
@@ -218,13 +226,19 @@ impl Column {
                 Cell::Bytes(bytes.into())
             });
         }
-        let integer = self.longs.get(at).map(|it| i128::from(*it)).or(self.ints.get(at).map(|it| i128::from(*it)));
-        let integer = integer.or(self.decimals.get(at).map(|it| signed(it.data().iter()))).map(Cell::Integer);
-        integer.or(self.doubles.get(at).copied().map(Cell::Double)).or(self
-            .booleans
-            .get(at)
-            .copied()
-            .map(Cell::Boolean))
+        if let Some(long) = self.longs.get(at) {
+            return Some(Cell::Integer(i128::from(*long)));
+        }
+        if let Some(int) = self.ints.get(at) {
+            return Some(Cell::Integer(i128::from(*int)));
+        }
+        if let Some(decimal) = self.decimals.get(at) {
+            return Some(Cell::Integer(signed(decimal.data().iter())));
+        }
+        if let Some(double) = self.doubles.get(at) {
+            return Some(Cell::Double(*double));
+        }
+        self.booleans.get(at).copied().map(Cell::Boolean)
     }
 
     /// Returns the number of values and nulls.
@@ -252,12 +266,15 @@ impl Column {
         let mut mark = T::default();
         let mut cells = Vec::new();
         let mut values = Vec::new();
+
         for (index, definition) in self.definitions.iter().enumerate() {
             if self.repetitions.get(index).is_none_or(|repetition| *repetition == 0) {
                 mark = rows.next().copied().unwrap_or_default();
             }
             cells.push(mark);
-            values.extend((*definition == leaf.levels.definition).then_some(mark));
+            if *definition == leaf.levels.definition {
+                values.push(mark);
+            }
         }
         (cells, values)
     }
@@ -301,7 +318,9 @@ impl Column {
         let mut block = BytesMut::new();
         while let Some(definition) = cursor.definition() {
             let repetition = cursor.repetition();
-            let mut row = Column { block, ..rows.pop_if(|_| repetition > 0).unwrap_or_else(|| Column::new(leaf)) };
+            // A repetition level above 0 continues the last row.
+            let continued = if repetition > 0 { rows.pop() } else { None };
+            let mut row = Column { block, ..continued.unwrap_or_else(|| Column::new(leaf)) };
             if definition < leaf.levels.definition {
                 cursor.skip();
                 row.push_levels(definition, repetition);
@@ -355,7 +374,10 @@ impl Column {
             }
             _ => Err(unused_type()),
         }?;
-        if read == rows { Ok(()) } else { Err(ParquetError::General(format!("a column has {read} of {rows} rows"))) }
+        if read != rows {
+            return Err(ParquetError::General(format!("a column has {read} of {rows} rows")));
+        }
+        Ok(())
     }
 
     pub fn write(&self, writer: &mut ColumnWriter) -> Result<usize> {
@@ -471,12 +493,10 @@ impl RowGroup {
         for target in targets {
             parts[*target].rows += 1;
         }
+
         for (at, column) in self.columns.into_iter().enumerate() {
-            column.distribute(
-                &leaves[at],
-                targets,
-                &mut Vec::from_iter(parts.iter_mut().map(|it| &mut it.columns[at])),
-            );
+            let mut columns = Vec::from_iter(parts.iter_mut().map(|part| &mut part.columns[at]));
+            column.distribute(&leaves[at], targets, &mut columns);
         }
         parts
     }

@@ -47,6 +47,7 @@ impl<'a> Field<'a> {
             let rest = Document::parse(rest.as_bytes(), &mut tokens).ok()?;
             rest.excerpt(&[rest.member(0, origin)?])
         }));
+
         for origin in BTreeSet::from_iter(origins.iter().flatten().copied()) {
             let mut all = columns.current.iter().chain(&columns.retired);
             let Some(stored) = all.find(|it| it.column.field == origin && source.has(it)) else { continue };
@@ -57,6 +58,7 @@ impl<'a> Field<'a> {
                 Ok(())
             })?;
         }
+
         Ok(Field { name, completions, inputs, payload: Payload::default(), tokens })
     }
 
@@ -66,6 +68,7 @@ impl<'a> Field<'a> {
         let completion = self.completions[row]?;
         let input = Document::parse(self.inputs[row].as_deref().unwrap_or("{}").as_bytes(), &mut self.tokens).ok()?;
         let field = completion.field(&input, self.name, &mut self.payload)?;
+
         if let Some(text) = rest.as_deref() {
             let mut tokens = Vec::new();
             let all = Document::parse(text.as_bytes(), &mut tokens).ok()?;

@@ -55,12 +55,14 @@ impl Row {
         let changed = &mut |field: &str, change| changes.note(field, change, self.id());
         let resembles_id = || frame(&self.record, Part::Value).is_some_and(|frame| frame.is_likely());
         Some(match self.typed(Part::Value) {
-            Some((schema, frame)) => reader
-                .typed_value(schema, &frame.payload, profile, changed)
-                .map_err(|why| mismatch(Part::Value, &frame, &why)),
-            None => reader
-                .value(self.value()?, profile, changed)
-                .map_err(|why| if resembles_id() { UNKNOWN_SCHEMA } else { why }.into()),
+            Some((schema, frame)) => {
+                let parsed = reader.typed_value(schema, &frame.payload, profile, changed);
+                parsed.map_err(|why| mismatch(Part::Value, &frame, &why))
+            }
+            None => {
+                let parsed = reader.value(self.value()?, profile, changed);
+                parsed.map_err(|why| if resembles_id() { UNKNOWN_SCHEMA.into() } else { why.into() })
+            }
         })
     }
 }

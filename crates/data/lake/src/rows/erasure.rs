@@ -77,11 +77,13 @@ impl History {
             let offset_max = if is_whole_key { i64::MAX } else { entry.offset };
             return vec![History { offset_max, timestamp_max: request.time_ms }];
         }
+
         // The lake may not have noticed a loss yet.
         let position = progress.partitions.get(&entry.partition);
         let are_all_older = position.is_some_and(|it| (0..entry.leader_epoch).contains(&it.epoch));
         let offset_max = if are_all_older { i64::MAX } else { entry.offset.max(entry.scanned_end.saturating_sub(1)) };
         let mut histories = vec![History { offset_max, timestamp_max: i64::MAX }];
+
         if let Some((offset_max, timestamp_max)) = progress.losses.last(entry.partition)
             && (is_whole_key || entry.timestamp > timestamp_max)
         {
@@ -130,14 +132,19 @@ impl ErasedRows {
     pub fn add(&mut self, request: &ErasureRecord, progress: &Progress, profile: &Profile, idle_ms: Option<i64>) {
         let further = in_further_partitions(request, progress);
         for entry in request.entries.iter().chain(&further).filter(|entry| entry.key_hash != ALL_KEYS) {
-            let timestamp = Some(entry.timestamp).filter(|it| *it != -1 && MILLIS.contains(it));
-            let row = (entry.timestamp != UNSEEN).then_some((entry.offset, entry.partition, timestamp));
-            self.named.extend(row);
+            if entry.timestamp != UNSEEN {
+                let has_time = entry.timestamp != -1 && MILLIS.contains(&entry.timestamp);
+                self.named.insert((entry.offset, entry.partition, has_time.then_some(entry.timestamp)));
+            }
+
             // No reader compares a partition that the topic has lost.
             let idle_ms = idle_ms.or((entry.offset < 0).then_some(i64::MAX));
             let unwrapped = if profile.keeps_envelopes { Uuid::ZERO } else { entry.table_key_hash };
             for hash in [entry.key_hash, unwrapped].into_iter().filter(|hash| !hash.is_zero()) {
-                let by_time = idle_ms.filter(|_| entry.timestamp == UNSEEN).map(|ms| History::by_time(request, ms));
+                let by_time = match idle_ms {
+                    Some(ms) if entry.timestamp == UNSEEN => Some(History::by_time(request, ms)),
+                    _ => None,
+                };
                 for history in History::before(entry, request, progress).into_iter().chain(by_time) {
                     let end = self.history_ends.entry(request.topic_id).or_default();
                     *end = history.offset_max.max(*end);
@@ -162,9 +169,9 @@ impl ErasedRows {
         for index in 0..reader.num_row_groups() {
             let source = Source::new(reader.get_row_group(index)?)?;
             let rows = source.row_ids()?.into_iter().zip(source.texts(id::KEY)?).zip(source.key_bytes()?);
-            kept.extend(
-                rows.map(|((row, key), bytes)| !self.contains(row, key.as_deref(), bytes.as_deref(), &mut keys)),
-            );
+            for ((row, key), bytes) in rows {
+                kept.push(!self.contains(row, key.as_deref(), bytes.as_deref(), &mut keys));
+            }
         }
         Ok(kept)
     }
@@ -181,11 +188,17 @@ impl ErasedRows {
                 self.history_ends.keys().filter_map(|salt| self.histories.get(&(partition, key_hash(*salt, key))));
             found.flatten().any(|it| offset <= it.offset_max && timestamp <= Some(it.timestamp_max))
         };
-        self.named.contains(&row)
-            || bytes.is_some_and(is_erased)
-            || key
-                .is_some_and(|key| !self.histories.is_empty() && is_erased(&wildcard(&keys.normal_key(key.as_bytes()))))
-            || key.is_some_and(|key| is_erased(key.as_bytes()) || unescape(key).is_some_and(|key| is_erased(&key)))
+
+        if self.named.contains(&row) || bytes.is_some_and(is_erased) {
+            return true;
+        }
+
+        let Some(key) = key else { return false };
+        if !self.histories.is_empty() && is_erased(&wildcard(&keys.normal_key(key.as_bytes()))) {
+            return true;
+        }
+        // `_key` escapes the bytes that are not UTF-8.
+        is_erased(key.as_bytes()) || unescape(key).is_some_and(|key| is_erased(&key))
     }
 }
 

@@ -93,10 +93,8 @@ impl Columns {
     /// Reads the properties that [`Columns::save`] wrote.
     pub fn load(properties: &BTreeMap<String, String>) -> Option<Columns> {
         let profile = serde_json::from_str(properties.get(property::PROFILE)?).ok()?;
-        Some(Columns {
-            profile,
-            ..serde_json::from_str(properties.get(STATE)?.trim_start_matches(UPSERT_PREFIX)).ok()?
-        })
+        let state = properties.get(STATE)?.trim_start_matches(UPSERT_PREFIX);
+        Some(Columns { profile, ..serde_json::from_str(state).ok()? })
     }
 
     /// Updates the properties of a table with these files.
@@ -110,7 +108,8 @@ impl Columns {
             (stored.column.name.clone(), json!({"cause": stored.cause, "files-left": left}))
         });
         let raw_rows: i64 =
-            files.iter().filter(|_| !self.current.is_empty()).filter_map(|file| file.values(id::VALUE)).sum();
+            if self.current.is_empty() { 0 } else { files.iter().filter_map(|file| file.values(id::VALUE)).sum() };
+
         let values = [
             (STATE, format!("{}{}", if self.is_upsert { UPSERT_PREFIX } else { "" }, json!(self))),
             (property::PROFILE, json!(self.profile).to_string()),
@@ -137,6 +136,7 @@ impl Columns {
     pub fn schema(&self, earlier: &Schema) -> Schema {
         let others = earlier.fields.iter().filter(|field| !field.is_from_value());
         let mut fields = Vec::from_iter(self.current.iter().map(|stored| &stored.field).chain(others).cloned());
+
         let writers = &self.profile.writers;
         if !writers.is_empty() && !earlier.has(id::SCHEMA_ID) {
             fields.push(Field::primitive(id::SCHEMA_ID, SCHEMA_ID, Primitive::Int));
@@ -165,6 +165,7 @@ impl Columns {
             self.profile.keeps_envelopes = false;
             return Format::Json;
         }
+
         let wants_raw = settings.format == Format::Raw;
         // A later change of either setting would split the values of a field between two columns.
         if !self.has_rows {
@@ -174,6 +175,7 @@ impl Columns {
         if self.is_raw == Some(wants_raw) {
             return settings.format;
         }
+
         self.warn_once(FROZEN_FORMAT.to_owned());
         if wants_raw { Format::Auto } else { Format::Raw }
     }
@@ -182,7 +184,10 @@ impl Columns {
     pub fn stays_raw(&self, settings: &Settings) -> bool {
         let wants_raw = settings.format == Format::Raw;
         let is_frozen = self.has_rows && (!wants_raw || self.profile.has_fields());
-        !self.profile.stores_after && self.is_raw.filter(|_| is_frozen).unwrap_or(wants_raw)
+        if self.profile.stores_after {
+            return false;
+        }
+        if is_frozen { self.is_raw.unwrap_or(wants_raw) } else { wants_raw }
     }
 
     pub fn warn_once(&mut self, warning: String) {
@@ -209,12 +214,14 @@ impl Columns {
     pub fn evolve(&mut self, causes: &Causes, other_cause: &str) {
         let layout = Layout::of(&self.profile, &Declaration::parse_list(&self.declarations).unwrap_or_default());
         self.warnings.extend(layout.notices().difference(&self.layout().notices()).cloned());
+
         let mut earlier: HashMap<_, _> = self.current.drain(..).map(|it| (it.column.field.clone(), it)).collect();
         for column in layout.columns() {
             let cause = causes.get(&column.field).map_or(other_cause, String::as_str);
             let stored = self.successor(earlier.remove(&column.field), column.clone(), cause);
             self.current.push(stored);
         }
+
         for warning in layout.warnings() {
             self.warn_once(warning);
         }
@@ -225,6 +232,7 @@ impl Columns {
         let is_outdated = self.outdated.remove(&column.field);
         let kept = old.take_if(|old| !is_outdated && old.column.kind.grows_to(&column.kind));
         let field = self.number_field(&column, kept.as_ref().map(|kept| (&kept.column, &kept.field)));
+
         let has_values = old.is_some() || self.in_rest.contains(&column.field);
         let (misfits, cause) = match kept {
             Some(kept) => (kept.misfits, kept.cause),
@@ -236,6 +244,7 @@ impl Columns {
             }
             None => (BTreeMap::new(), None),
         };
+
         let mut stored = Stored { column, field, misfits, cause: None };
         stored.set_cause(cause);
         stored
@@ -284,6 +293,7 @@ impl Columns {
                 published.push(stored.column.name.clone());
             }
         }
+
         let hidden = BTreeSet::from_iter(self.hidden().map(|stored| stored.column.field.clone()));
         self.retired.retain(|retired| hidden.contains(&retired.column.field));
         published

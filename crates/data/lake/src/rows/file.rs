@@ -58,6 +58,7 @@ impl FileWriter {
         let schema = reader.metadata().file_metadata().schema_descr();
         let leaves = schema.columns().iter().map(Leaf::stored).collect::<Result<_>>()?;
         let mut copy = FileWriter::with_root(schema.root_schema_ptr(), leaves)?;
+
         for index in 0..reader.num_row_groups() {
             let source = Source::new(reader.get_row_group(index)?)?;
             let kept = kept.split_off(..source.rows).ok_or_else(malformed)?;
@@ -112,21 +113,24 @@ impl FileWriter {
             if rows == 0 {
                 continue;
             }
+
             let mut added_bytes = 0;
             let mut widened = source.widen(columns, misfits, &mut added_bytes)?;
             // A new field in a list can need as many nulls as the longest column has values.
             let longest = group.columns().iter().map(|chunk| chunk.num_values() as usize).max().unwrap_or(0);
             let added = self.leaves.iter().filter(|leaf| !source.chunks.contains_key(&leaf.id)).count();
-            if longest.saturating_mul(added) > CELLS_MAX
+            let is_large = longest.saturating_mul(added) > CELLS_MAX
                 || 2 * source.rows >= GROUP_ROWS
-                || 2 * group.total_byte_size() >= GROUP_BYTES
-            {
+                || 2 * group.total_byte_size() >= GROUP_BYTES;
+            if is_large {
+                // The collected rows come first, because the caller relies on the order.
                 if kept.is_some() {
                     self.write_collected()?;
                 }
                 self.copy(file, &source, widened, kept)?;
                 continue;
             }
+
             let decode = |leaf: &Leaf| kept_column(&source, leaf, &self.leaves, &mut widened, kept);
             self.collected.append(RowGroup { columns: self.leaves.iter().map(decode).collect::<Result<_>>()?, rows });
             self.collected_bytes += group.total_byte_size() + added_bytes as i64;
@@ -152,9 +156,11 @@ impl FileWriter {
         let descriptors = self.writer.schema_descr().columns().to_vec();
         let mut writer = self.writer.next_row_group()?;
         for (leaf, descriptor) in self.leaves.iter().zip(descriptors) {
-            match source.chunks.get(&leaf.id).filter(|_| kept.is_none() && !widened.contains_key(&leaf.id)) {
-                Some(chunk) => writer.append_column(file, renamed(source, *chunk, descriptor)?)?,
-                None => encode(&kept_column(source, leaf, &self.leaves, &mut widened, kept)?, &mut writer)?,
+            match source.chunks.get(&leaf.id) {
+                Some(chunk) if kept.is_none() && !widened.contains_key(&leaf.id) => {
+                    writer.append_column(file, renamed(source, *chunk, descriptor)?)?
+                }
+                _ => encode(&kept_column(source, leaf, &self.leaves, &mut widened, kept)?, &mut writer)?,
             }
         }
         writer.close().map(drop)
@@ -188,6 +194,7 @@ impl FileWriter {
         let placeholder = CHECKSUM_PREFIX.to_owned() + &"0".repeat(CHECKSUM_DIGITS);
         self.writer.append_key_value_metadata(KeyValue::new("yeoul.checksum".to_owned(), placeholder));
         let metadata = self.writer.finish()?;
+
         let groups = metadata.row_groups();
         let columns = self.leaves.iter().enumerate();
         let file = DataFile {
@@ -223,7 +230,10 @@ fn kept_column(
     widened: &mut HashMap<i32, Column>,
     kept: Option<&[bool]>,
 ) -> Result<Column> {
-    let mut column = widened.remove(&leaf.id).map_or_else(|| source.read(leaf, all), Ok)?;
+    let mut column = match widened.remove(&leaf.id) {
+        Some(column) => column,
+        None => source.read(leaf, all)?,
+    };
     if let Some(kept) = kept {
         column.retain_rows(leaf, kept);
     }
@@ -239,7 +249,7 @@ fn encode(column: &Column, writer: &mut SerializedRowGroupWriter<Vec<u8>>) -> Re
 /// Describes an encoded column chunk with the current name of its column.
 fn renamed(source: &Source, chunk: usize, descriptor: ColumnDescPtr) -> Result<ColumnCloseResult> {
     let chunk = source.reader.metadata().column(chunk);
-    let builder = ColumnChunkMetaData::builder(descriptor)
+    let mut builder = ColumnChunkMetaData::builder(descriptor)
         .set_compression_codec(chunk.compression_codec())
         .set_encodings_mask(*chunk.encodings_mask())
         .set_total_compressed_size(chunk.compressed_size())
@@ -247,11 +257,14 @@ fn renamed(source: &Source, chunk: usize, descriptor: ColumnDescPtr) -> Result<C
         .set_num_values(chunk.num_values())
         .set_data_page_offset(chunk.data_page_offset())
         .set_dictionary_page_offset(chunk.dictionary_page_offset());
+    if let Some(known) = chunk.statistics() {
+        builder = builder.set_statistics(known.clone());
+    }
+
     Ok(ColumnCloseResult {
         bytes_written: chunk.compressed_size().try_into()?,
         rows_written: source.rows.try_into()?,
-        metadata: if let Some(known) = chunk.statistics() { builder.set_statistics(known.clone()) } else { builder }
-            .build()?,
+        metadata: builder.build()?,
         bloom_filter: None,
         column_index: None,
         offset_index: None,
@@ -265,14 +278,19 @@ fn statistics<'a>(leaf: &Leaf, chunks: impl Iterator<Item = &'a ColumnChunkMetaD
     if leaf.levels.repetition > 0 {
         return ColumnStatistics { id: leaf.id, bytes, ..ColumnStatistics::default() };
     }
+
     let nulls = |chunk: &ColumnChunkMetaData| i64::try_from(chunk.statistics()?.null_count_opt()?).ok();
     let bound = |side: fn(&Statistics) -> Option<&[u8]>, wanted: Ordering| {
         let with_values = chunks.clone().filter(|chunk| nulls(chunk) != Some(chunk.num_values()));
         let bounds: Vec<&[u8]> = with_values.map(|chunk| side(chunk.statistics()?)).collect::<Option<_>>()?;
         let extreme = bounds.into_iter().reduce(|a, b| if compare(leaf.kind, b, a) == wanted { b } else { a })?;
         let may_hide_nan = leaf.kind == Primitive::Double && !f64::from_le_bytes(extreme.try_into().ok()?).is_finite();
-        (!may_hide_nan && extreme.len() <= 2 * BOUND_BYTES_MAX).then(|| iceberg_bound(leaf.kind, extreme))
+        if may_hide_nan || extreme.len() > 2 * BOUND_BYTES_MAX {
+            return None;
+        }
+        Some(iceberg_bound(leaf.kind, extreme))
     };
+
     ColumnStatistics {
         id: leaf.id,
         bytes,
@@ -318,6 +336,7 @@ fn parquet_field(id: i32, name: &str, kind: &Type) -> Result<TypePtr> {
         let inner = ParquetType::group_type_builder(name).with_repetition(Repetition::REPEATED).with_fields(fields);
         inner.build().map(|inner| vec![Arc::new(inner)])
     };
+
     let (logical, fields) = match kind {
         Type::Primitive(kind) => return parquet_leaf(id, name, *kind, Repetition::OPTIONAL),
         Type::Nested(Nested::Struct { fields }) => (None, parquet_fields(fields)?),
@@ -346,8 +365,6 @@ pub fn parquet_leaf(id: i32, name: &str, kind: Primitive, repetition: Repetition
         }
         _ => None,
     };
-    leaf.with_logical_type(logical)
-        .with_length(fixed_bytes(kind).map_or(-1, |bytes| bytes as i32))
-        .build()
-        .map(Arc::new)
+    let length = fixed_bytes(kind).map_or(-1, |bytes| bytes as i32);
+    leaf.with_logical_type(logical).with_length(length).build().map(Arc::new)
 }

@@ -63,6 +63,7 @@ impl<'a> Node<'a> {
                 }
             }
         }
+
         if let Some(misfit) = self.misfit {
             found.entry((id, path.to_owned())).and_modify(|known| known.count += misfit.count).or_insert(misfit);
         }
@@ -100,6 +101,7 @@ impl<'a> Node<'a> {
             }
             _ => {}
         }
+
         self.add_null(repetition, columns);
         if kind != Kind::Null {
             self.misfit.get_or_insert(Misfit { count: 0, first: input.record }).count += 1;
@@ -146,11 +148,10 @@ impl<'a> Node<'a> {
 
     fn skip(&self, text: &str, cursors: &mut [Cursor], out: &mut String) -> Option<()> {
         out.push_str(text);
-        cursors.get_mut(self.columns.clone()).map(|cursors| {
-            for cursor in cursors.iter_mut() {
-                cursor.skip();
-            }
-        })
+        for cursor in cursors.get_mut(self.columns.clone())? {
+            cursor.skip();
+        }
+        Some(())
     }
 
     fn restore_entries(&self, inner: &Node, cursors: &mut [Cursor], out: &mut String) -> Option<()> {
@@ -196,6 +197,7 @@ impl<'a> Members<'a> {
             Some(position) => self.values[position] = Some(index),
             None => rest.push(index),
         });
+
         for (node, value) in self.nodes.iter_mut().zip(&mut self.values) {
             match value.take() {
                 Some(index) if node.add(input, index, repetition, columns) => {}
@@ -215,7 +217,10 @@ impl<'a> Members<'a> {
                 node.skip("", cursors, out)?;
                 continue;
             }
-            out.extend((out.len() > start).then_some(','));
+
+            if out.len() > start {
+                out.push(',');
+            }
             quote(&column.field, out);
             out.push(':');
             node.restore(cursors, out)?;

@@ -23,11 +23,13 @@ pub fn split(group: RowGroup, schema: &Schema, period: Option<Period>, files: us
     let Some((period, column)) = period.zip(leaves.iter().position(|leaf| leaf.id == id::TIMESTAMP)) else {
         return vec![(Partition::default(), group)];
     };
+
     let mut timestamps = group.columns[column].cursor();
     let of_rows = Vec::from_iter((0..group.rows).map(|_| match timestamps.take_optional() {
         Some(Cell::Integer(timestamp_us)) => period.partition(Some(timestamp_us as i64)),
         _ => period.partition(None),
     }));
+
     let partitions = largest(&of_rows, partitions_max(files, leaves.len()));
     if let [only] = partitions[..] {
         return vec![(only, group)];
@@ -47,6 +49,7 @@ fn largest(of_rows: &[Partition], count_max: usize) -> Vec<Partition> {
     for partition in of_rows {
         *sizes.entry(*partition).or_default() += 1;
     }
+
     let mut partitions = Vec::from_iter(sizes.keys().copied());
     partitions.sort_by_cached_key(|partition| Reverse(sizes[partition]));
     partitions.truncate(count_max);

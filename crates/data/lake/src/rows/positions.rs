@@ -33,6 +33,7 @@ pub fn write_deletes(entries: &BTreeMap<&str, &[Slot]>, path: String) -> Result<
     let fields = COLUMNS.iter().map(|(id, name, kind)| parquet_leaf(*id, name, *kind, Repetition::REQUIRED));
     let root = Type::group_type_builder("table").with_fields(fields.collect::<Result<_>>()?).build()?;
     let mut writer = FileWriter::with_root(Arc::new(root), leaves().into())?;
+
     let mut group = RowGroup::new(&leaves());
     for (data_file, slots) in entries {
         let data_file = Bytes::from(data_file.to_string());
@@ -45,6 +46,7 @@ pub fn write_deletes(entries: &BTreeMap<&str, &[Slot]>, path: String) -> Result<
         }
     }
     writer.write(&group)?;
+
     let (content, mut file) = writer.finish(path)?;
     // Engines match the bounds with the paths of data files, so they must not be truncated.
     file.columns[0].lower = entries.keys().next().map(|path| Vec::from(*path));

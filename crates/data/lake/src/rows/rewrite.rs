@@ -49,8 +49,10 @@ impl<'a> Source<'a> {
     pub fn read(&self, leaf: &Leaf, all: &[Leaf]) -> Result<Column> {
         let mut column = Column::new(leaf);
         if let Some(chunk) = self.chunks.get(&leaf.id) {
-            return column.read(self.reader.get_column_reader(*chunk)?, self.rows).map(|()| column);
+            column.read(self.reader.get_column_reader(*chunk)?, self.rows)?;
+            return Ok(column);
         }
+
         // The nearest stored relative shows where the structs around the new field are null, and how long the lists
         // are.
         let shared = |other: &Leaf| leaf.structs.iter().zip(&other.structs).take_while(|(a, b)| a == b).count();
@@ -115,26 +117,31 @@ impl<'a> Source<'a> {
         if kind.leaves() != leaves.len() {
             return Err(malformed());
         }
+
         let node = Node::top_level(&kind);
         let columns = leaves.iter().map(|leaf| self.read(leaf, &leaves)).collect::<Result<Vec<Column>>>()?;
         let mut cursors: Vec<Cursor> = columns.iter().map(Column::cursor).collect();
         let mut text = format!("{{{}:", serde_json::json!(stored.column.field));
         let mut tokens = Vec::new();
         let start = text.len();
-        (0..self.rows).try_for_each(|row| {
+
+        for row in 0..self.rows {
             text.truncate(start);
             node.restore(&mut cursors, &mut text).ok_or_else(malformed)?;
             text.push('}');
             if let Ok(document) = Document::parse(text.as_bytes(), &mut tokens) {
-                return visit(row, document);
+                visit(row, document)?;
+                continue;
             }
+
             // Strings that contain JSON have exceeded a limit of the parser.
             // One such record must not hide a column for ever.
             let value = text.split_off(start);
             quote(&value[..value.len() - 1], &mut text);
             text.push('}');
-            visit(row, Document::parse(text.as_bytes(), &mut tokens).map_err(|_| malformed())?)
-        })
+            visit(row, Document::parse(text.as_bytes(), &mut tokens).map_err(|_| malformed())?)?;
+        }
+        Ok(())
     }
 
     /// Returns the leaves of the hidden columns that the row group lacks, and the new `_rest`, by their field ids.
@@ -145,6 +152,7 @@ impl<'a> Source<'a> {
         if lacking.is_empty() {
             return Ok(filled);
         }
+
         let mut rest = self.rest()?;
         let records = self.records()?;
         let completions = completing::completions(self, columns)?;
@@ -157,6 +165,7 @@ impl<'a> Source<'a> {
                 node: Node::top_level(&new.column.kind),
                 columns: leaves.iter().map(Column::new).collect(),
             };
+
             let cells_max = WIDENED_CELLS_MAX.saturating_sub(filled.values().map(Column::cells).sum());
             let mut completed = completing::Field::read(self, columns, &completions, name)?;
             self.restore(old.unwrap_or(new), |row, stored| {
@@ -168,9 +177,11 @@ impl<'a> Source<'a> {
                 target.add(value, &mut rest[row], records[row]).ok_or_else(malformed)?;
                 target.check_size(cells_max)
             })?;
+
             target.node.collect_misfits(new.field.id, "", misfits);
             filled.extend(leaves.iter().map(|leaf| leaf.id).zip(target.columns));
         }
+
         let column = filled.entry(id::REST).or_insert(Column::new(&Leaf::top_level(id::REST, Primitive::String)));
         for rest in rest {
             column.push_bytes(rest.map(Into::into), 1, 0);
@@ -204,6 +215,7 @@ impl Target<'_> {
         let parsed = rest.as_ref().map(|rest| Document::parse(rest.as_bytes(), &mut tokens)).transpose().ok()?;
         let original = parsed.and_then(|rest| Some((rest, rest.member(0, self.name)?)));
         let (document, index) = original.unwrap_or((restored, restored.members(0).next()?));
+
         let is_whole = self.node.add(&Input { document, bytes: None, record }, index, 0, &mut self.columns);
         if is_whole && original.is_some() {
             *rest =

@@ -81,8 +81,8 @@ impl<'a> Shredder<'a> {
 
     pub fn finish(self, schema: &Schema) -> (RowGroup, Vec<(Keyed, Effect)>, Misfits) {
         let mut misfits = Misfits::new();
-        for (node, it) in self.root.nodes.iter().zip(&schema.fields) {
-            node.collect_misfits(it.id, "", &mut misfits);
+        for (node, field) in self.root.nodes.iter().zip(&schema.fields) {
+            node.collect_misfits(field.id, "", &mut misfits);
         }
         (self.group, self.effects, misfits)
     }
@@ -92,6 +92,7 @@ impl<'a> Shredder<'a> {
         let decoded = row.decoded_key(&mut self.reader);
         let decoded = if self.is_error_table { decoded.unwrap_or(None) } else { decoded? };
         self.decoded_bytes += decoded.as_ref().map_or(0, String::len);
+
         let Some(key) = &row.record.key else { return Ok(None) };
         let shown = match self.reader.key_text(key, decoded, profile) {
             Some(Cow::Owned(shown)) => Bytes::from(shown),
@@ -110,8 +111,12 @@ impl<'a> Shredder<'a> {
     fn add_row(&mut self, row: &mut Row, profile: &mut Profile, changes: &mut Changes) {
         let key = match self.key(row, profile) {
             Ok(key) => key,
-            Err(why) => return row.error = Some(why),
+            Err(why) => {
+                row.error = Some(why);
+                return;
+            }
         };
+
         let record = row.id();
         let value = row.value();
         let follows_debezium = self.is_upsert && !profile.keeps_envelopes;
@@ -122,20 +127,33 @@ impl<'a> Shredder<'a> {
             Some(Ok(parsed)) if follows_debezium && parsed.is_flat_delete() => Effect::Delete,
             Some(Ok(parsed)) => parsed.effect,
             _ if is_null => Effect::Delete,
-            _ => row.value().map_or(Effect::Delete, |_| Effect::Put),
+            _ if value.is_none() => Effect::Delete,
+            _ => Effect::Put,
         };
+
+        // After a change of the profile, the caller converts the rows again with the new columns.
+        if !changes.0.is_empty() {
+            return;
+        }
+        if self.is_upsert && key.is_none() && effect != Effect::Truncate {
+            row.error = Some(NO_KEY.into());
+            return;
+        }
+
         let (rest, raw_value, label) = match parsed {
-            _ if !changes.0.is_empty() => return,
-            _ if self.is_upsert && key.is_none() && effect != Effect::Truncate => {
-                return row.error = Some(NO_KEY.into());
-            }
             Some(Ok(parsed)) => {
                 let has_own_text = parsed.is_unwrapped || parsed.is_converted;
-                self.decoded_bytes += if has_own_text { parsed.document.source(0).len() } else { 0 };
+                if has_own_text {
+                    self.decoded_bytes += parsed.document.source(0).len();
+                }
                 let input = Input { document: parsed.document, bytes: if has_own_text { None } else { value }, record };
-                (input.document.excerpt(&self.root.add(&input, 0, 0, &mut self.group.columns)), None, parsed.label)
+                let left_over = self.root.add(&input, 0, 0, &mut self.group.columns);
+                (input.document.excerpt(&left_over), None, parsed.label)
             }
-            Some(Err(why)) if !self.has_raw_value || row.has_schema(Part::Value) => return row.error = Some(why),
+            Some(Err(why)) if !self.has_raw_value || row.has_schema(Part::Value) => {
+                row.error = Some(why);
+                return;
+            }
             _ => {
                 for node in self.root.nodes.iter() {
                     node.add_null(0, &mut self.group.columns);
@@ -162,6 +180,7 @@ impl<'a> Shredder<'a> {
             let id = (record.offset, row.partition, has_time.then_some(record.timestamp));
             self.effects.push((Keyed::new(identity.unwrap_or_default(), id), effect));
         }
+
         self.group.rows += 1;
         for &(id, first) in &self.others {
             let columns = &mut self.group.columns[first..];

@@ -53,7 +53,10 @@ impl Incomplete {
         let mut index = 0;
         for mut leaves in schema.fields.iter().filter(|field| field.is_from_value()).map(|field| leaves([field])) {
             let count = leaves.len();
-            if let Some(leaf) = leaves.pop().filter(|_| count == 1 && has_placeholder(&group.columns[index])) {
+            if count == 1
+                && has_placeholder(&group.columns[index])
+                && let Some(leaf) = leaves.pop()
+            {
                 let rows = std::mem::replace(&mut group.columns[index], Column::new(&leaf)).split_rows(&leaf);
                 let lacking = (0..rows.len()).filter(|row| has_placeholder(&rows[*row]));
                 let wanted = lacking.filter_map(|row| Some((applied.replaced[row]?, row))).collect();
@@ -80,8 +83,11 @@ impl Incomplete {
             if !wanted.is_empty() && source.chunks.contains_key(&self.leaf.id) && self.copied_bytes < COPIED_BYTES_MAX {
                 let mut column = source.read(&self.leaf, &[])?;
                 let mut kept = vec![false; source.rows];
-                wanted.iter().for_each(|(slot, _)| kept[(slot.row - start) as usize] = true);
+                for (slot, _) in &wanted {
+                    kept[(slot.row - start) as usize] = true;
+                }
                 column.retain_rows(&self.leaf, &kept);
+
                 self.copied_bytes += column.byte_values().map(<[u8]>::len).sum::<usize>() + 8 * column.cells();
                 for ((_, row), value) in wanted.iter().zip(column.split_rows(&self.leaf)) {
                     self.rows[**row] = value;

@@ -71,6 +71,7 @@ impl Catalog {
                 "--catalog-config has `{key:.4}…`, but takes only {known}, ssl.* and proxy.*"
             )));
         }
+
         let has = |key: &str| settings.get(key).is_some();
         if (has("credential") && has("token")) || (!has("credential") && (has("scope") || has("oauth2-server-uri"))) {
             return Err(failure("set either `token`, or `credential` with its `scope` and `oauth2-server-uri`"));
@@ -87,12 +88,14 @@ impl Catalog {
         };
         let endpoint = endpoint("--catalog", &self.url, &settings)?;
         let mut session = Session { endpoint, token, base: format!("{}/v1", self.url), tables: String::new() };
+
         let query = settings.get("warehouse").map(|name| format!("?warehouse={}", encoded(name.trim())));
         let config = session.send("GET", &format!("config{}", query.unwrap_or_default()), None).await;
         let config = config.map_err(|error| match error.catalog_status() {
             Some(404) => failure("/v1/config has the status 404. Check --catalog, and `warehouse` in --catalog-config"),
             _ => error,
         })?;
+
         session.base = base_url(&self.url, &config);
         let separator = percent_decode_str(announced(&config, "namespace-separator").unwrap_or("%1F"));
         let namespace = self.namespace.replace('.', &separator.decode_utf8_lossy());
@@ -105,6 +108,7 @@ impl Catalog {
         let own = format!("{}/v1/oauth/tokens", self.url);
         let provider = endpoint("oauth2-server-uri", settings.get("oauth2-server-uri").unwrap_or(&own), settings)?;
         let login = ClientCredentials::new(id, &secret.into(), settings.get("scope").or(Some("catalog")), false);
+
         let advice = "Check `credential`, `scope` and `oauth2-server-uri` in --catalog-config";
         let fail = |why: String| failure(format!("{} gave no token: {why}. {advice}", provider.url));
         let body = provider.post_form(&login.authorization, login.form).await.and_then(Response::success);
@@ -122,6 +126,7 @@ impl Catalog {
                 result => return result,
             }
         }
+
         let session = Arc::new(self.log_in().await?);
         *self.session.lock() = Some(session.clone());
         session.send(method, &path(&session), body).await
@@ -186,6 +191,7 @@ impl Session {
         let response = endpoint.call(method, authorization.as_ref(), body.map(Value::to_string).as_deref()).await;
         let unreachable = |why| failure(format!("{}: {why}. Check --catalog and --catalog-config", self.endpoint.url));
         let Response { status, body, .. } = response.map_err(unreachable)?;
+
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status.is_success() {
             return Ok(json);
@@ -197,6 +203,7 @@ impl Session {
                 endpoint.url
             )));
         }
+
         let mut message = json["error"]["message"].as_str().unwrap_or("no reason").replace(char::is_control, " ");
         if let Some(token) = &self.token {
             message = message.replace(token, "***");

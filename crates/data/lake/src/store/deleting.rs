@@ -33,9 +33,13 @@ impl Store {
             if_found(fs::remove_file(path)).map_err(LakeError::writing(path))?;
             folders.extend(path.parent());
         }
+
         let sync =
             |folder| if_found(File::open(folder).and_then(|it| it.sync_all())).map_err(LakeError::writing(folder));
-        folders.into_iter().try_for_each(|folder| sync(folder).map(drop))
+        for folder in folders {
+            sync(folder)?;
+        }
+        Ok(())
     }
 
     /// The catalog lists each folder as a table. A folder stays if a new table already uses it.
@@ -59,7 +63,10 @@ fn walk(folder: &str, files: &mut BTreeMap<String, u64>) -> io::Result<()> {
                 return Err(io::Error::other(format!("`{path}` is a symbolic link. Replace it with its content")));
             }
             Some(found) if found.is_dir() => walk(&path, files)?,
-            found => files.extend(found.map(|found| (path, found.len()))),
+            Some(found) => {
+                files.insert(path, found.len());
+            }
+            None => {}
         }
     }
     Ok(())

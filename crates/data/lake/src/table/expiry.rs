@@ -16,7 +16,8 @@ const SNAPSHOTS_MAX: usize = 120;
 pub fn expire(snapshots: &mut Vec<Arc<Snapshot>>, now_ms: i64) {
     let old = snapshots.partition_point(|snapshot| now_ms - snapshot.timestamp_ms >= GRACE_MS);
     let count = snapshots.len();
-    snapshots.drain(..old.max(count.saturating_sub(SNAPSHOTS_MAX)).min(count.saturating_sub(1)));
+    let expired = old.max(count.saturating_sub(SNAPSHOTS_MAX));
+    snapshots.drain(..expired.min(count.saturating_sub(1)));
 }
 
 /// Whether an idle table needs a commit to release its old files. The delay lets one commit expire all snapshots.

@@ -46,17 +46,19 @@ pub fn plan<'a>(
         let class = CLASS_ENDS.partition_point(|end| *end <= file.bytes);
         let [outdated, current] = classes.entry((file.partition, class)).or_default();
         if needs_rewrite(file) {
-            outdated.push(file)
-        } else {
-            current.extend((!is_final(file)).then_some(file))
+            outdated.push(file);
+        } else if !is_final(file) {
+            current.push(file);
         }
         let last_change = last_changes.entry(file.partition).or_insert(0_i64);
         *last_change = file.sequence_number.max(*last_change);
     }
+
     let newest = last_changes.values().copied().max().unwrap_or(0);
     let merges = classes.into_iter().filter_map(|((partition, class), [outdated, current])| {
         let count_min = if newest - last_changes[&partition] >= QUIET_SNAPSHOTS { 2 } else { FILES_MAX };
-        Some(Merge { class, partition, inputs: inputs(&outdated, 1).or_else(|| inputs(&current, count_min))? })
+        let inputs = inputs(&outdated, 1).or_else(|| inputs(&current, count_min))?;
+        Some(Merge { class, partition, inputs })
     });
     merges.collect()
 }
@@ -68,6 +70,10 @@ fn inputs(class: &[&Arc<DataFile>], count_min: usize) -> Option<Vec<Arc<DataFile
         bytes <= MERGE_BYTES_MAX
     };
     let count = class.iter().take(FILES_MAX).take_while(fits).count().max(1).min(class.len());
+
     let is_full = count >= count_min || count < class.len();
-    is_full.then(|| class[..count].iter().map(|file| Arc::clone(file)).collect())
+    if !is_full {
+        return None;
+    }
+    Some(class[..count].iter().map(|file| Arc::clone(file)).collect())
 }

@@ -9,11 +9,19 @@ use super::keys::{Keys, Origin};
 use crate::iceberg::metadata::{OffsetRanges, Progress};
 use crate::reader::Offsets;
 
+/// The record that a row comes from.
+struct AuditedRow {
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    /// Whether the topic lacks the record so far.
+    is_missing: bool,
+}
+
 /// A comparison of a table's rows with the offsets that the topic still has.
 pub struct Audit {
-    /// The partition and the offset of each row in ascending order, whether the topic lacks that record so far, and its
-    /// timestamp.
-    rows: Vec<(i32, i64, bool, i64)>,
+    /// In ascending order of partition and offset.
+    rows: Vec<AuditedRow>,
     /// The table's progress at the start. The audit covers its gaps.
     pub progress: Progress,
     /// The offsets at which the log can have another history than the table.
@@ -26,9 +34,11 @@ pub struct Audit {
 
 impl Audit {
     pub fn new(keys: &Keys, progress: &Progress) -> Audit {
-        let mut rows = Vec::from_iter(keys.origins().map(|it| (it.partition, it.offset, true, it.timestamp)));
-        rows.sort_unstable();
-        rows.dedup_by_key(|it| (it.0, it.1));
+        let missing =
+            |Origin { partition, offset, timestamp }| AuditedRow { partition, offset, timestamp, is_missing: true };
+        let mut rows = Vec::from_iter(keys.origins().map(missing));
+        rows.sort_unstable_by_key(|row| (row.partition, row.offset, row.timestamp));
+        rows.dedup_by_key(|row| (row.partition, row.offset));
         Audit {
             rows,
             progress: progress.clone(),
@@ -39,7 +49,7 @@ impl Audit {
     }
 
     fn find(&self, partition: i32, offset: i64) -> Option<usize> {
-        self.rows.binary_search_by_key(&(partition, offset), |it| (it.0, it.1)).ok()
+        self.rows.binary_search_by_key(&(partition, offset), |row| (row.partition, row.offset)).ok()
     }
 
     /// Whether the log can have lost further records since the start.
@@ -50,9 +60,9 @@ impl Audit {
     /// The record of a row confirms the history before it.
     pub fn add_record(&mut self, partition: i32, offset: i64, timestamp: i64) {
         let Some(index) = self.find(partition, offset) else { return };
-        self.rows[index].2 = false;
+        self.rows[index].is_missing = false;
         for range in self.unconfirmed.get_mut(&partition).into_iter().flatten() {
-            if range.contains(&offset) && self.rows[index].3 == timestamp {
+            if range.contains(&offset) && self.rows[index].timestamp == timestamp {
                 range.start = offset + 1;
             }
         }
@@ -60,10 +70,13 @@ impl Audit {
 
     /// Ends the reading of these ranges.
     pub fn finish(&mut self, starts: &Offsets, ends: &Offsets) {
-        self.rows.retain(|(.., is_missing, _)| *is_missing);
+        self.rows.retain(|row| row.is_missing);
         let missing = self.rows.len();
-        self.rows
-            .retain(|(at, offset, ..)| starts.get(at).zip(ends.get(at)).is_some_and(|(a, b)| (a..b).contains(&offset)));
+
+        self.rows.retain(|row| {
+            let range = starts.get(&row.partition).zip(ends.get(&row.partition));
+            range.is_some_and(|(start, end)| (*start..*end).contains(&row.offset))
+        });
         self.has_unchecked_rows = self.rows.len() < missing;
     }
 

@@ -113,12 +113,18 @@ impl Deletes {
         for (input, kept) in inputs {
             let removed = self.numbers.remove(input).and_then(|number| self.files.remove_entry(&number));
             let (number, file) = removed.expect("only a single rewrite reads a file at a time");
-            let mut copy = |state| {
-                states.push(state);
-                states.len() as u32 - 1
-            };
-            moved.push((number, file.rows.into_iter().zip(kept).map(|(it, stays)| stays.then(|| copy(it))).collect()));
+            let mut positions = Vec::with_capacity(kept.len());
+            for (state, stays) in file.rows.into_iter().zip(kept) {
+                if *stays {
+                    positions.push(Some(states.len() as u32));
+                    states.push(state);
+                } else {
+                    positions.push(None);
+                }
+            }
+            moved.push((number, positions));
         }
+
         let file = if states.is_empty() { 0 } else { self.track(path, states.len()) };
         self.pending.retain(|slot| self.files.contains_key(&slot.file));
         for (row, state) in (0..).zip(states).filter(|(_, state)| *state != State::Live) {
@@ -138,18 +144,21 @@ impl Deletes {
         for slots in self.stored.values() {
             *counts.entry(owner(slots)).or_default() += 1;
         }
+
         let is_current = |slot: &Slot| self.files.contains_key(&slot.file);
         let is_outdated = |slots: &[Slot]| match owner(slots) {
             owner if counts[&owner] >= FILES_MAX => true,
             Some(_) => !is_current(&slots[0]),
             None => !by_file(slots).all(|run| is_current(&run[0])),
         };
+
         let mut removed = Vec::new();
         let mut slots = std::mem::take(&mut self.pending);
         for (path, listed) in self.stored.extract_if(.., |_, slots| is_outdated(slots)) {
             removed.push(path);
             slots.extend(listed.into_iter().filter(is_current));
         }
+
         slots.sort_unstable();
         let mut added = BTreeMap::<_, Vec<Slot>>::new();
         for run in by_file(&slots) {

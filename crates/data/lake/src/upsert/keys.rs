@@ -58,6 +58,7 @@ impl Identity {
         // `_key` escapes only the bytes that are not UTF-8.
         let binary = str::from_utf8(key).ok().and_then(unescape).filter(|it| str::from_utf8(it).is_err());
         let key = binary.as_deref().filter(|it| escape(it).as_bytes() == key).unwrap_or(key);
+
         let normal = reader.normal_key(key);
         let spellings = versions.readings(&normal)?.likely.into_iter().chain(integer_spellings(key, &normal));
         let others = spellings.map(|it| key_hash(Uuid::ZERO, &it)).collect();
@@ -139,6 +140,7 @@ impl Keys {
         let file = deletes.track(path, rows.len());
         let changes = (0..).map(|row| Slot { file, row }).zip(rows);
         let replaced = changes.map(|(slot, (row, effect))| self.change(row, *effect, slot, deletes)).collect();
+
         let kept = deletes.kept(path);
         let (new, positions) = &deletes.replace([(path, &*kept)], path)[&file];
         for ((keyed, _), row) in rows.iter().zip(positions) {
@@ -154,6 +156,7 @@ impl Keys {
         if effect == Effect::Truncate {
             self.truncate(origin, deletes);
         }
+
         let newest = |key: &Uuid| self.live.get(key).map(|it| it.0).or_else(|| self.deleted.get(key).map(|it| it.0));
         let is_newest = row.key.hashes().filter_map(newest).chain(self.truncation).all(|it| origin.supersedes(it));
         self.has_tie |= self.truncation.is_some_and(|truncation| origin.ties_with(truncation));
@@ -197,9 +200,12 @@ impl Keys {
     pub fn follow(&mut self, moves: &Moves) {
         self.live.retain(|key, (origin, slot)| {
             let Some((file, rows)) = moves.get(&slot.file) else { return true };
-            let row = rows[slot.row as usize].inspect(|row| *slot = Slot { file: *file, row: *row });
-            self.deleted.extend(row.is_none().then_some((*key, (*origin, false))));
-            row.is_some()
+            let Some(row) = rows[slot.row as usize] else {
+                self.deleted.insert(*key, (*origin, false));
+                return false;
+            };
+            *slot = Slot { file: *file, row };
+            true
         });
     }
 

@@ -22,13 +22,18 @@ impl Worker {
         if let Some(earlier) = self.status.borrow().complete_as_of {
             session.tables.set_property(COMPLETE_AS_OF, earlier.text());
         }
-        let audit =
-            complete.and_then(|_| session.tables.settle(session.audit.take(), &session.cursor.progress, settings));
-        let complete = complete.filter(|_| audit.is_none());
+
+        let audit = if complete.is_some() {
+            session.tables.settle(session.audit.take(), &session.cursor.progress, settings)
+        } else {
+            None
+        };
+        let complete = if audit.is_none() { complete } else { None };
         if complete.is_some() {
             session.cursor.progress.unconfirmed.clear();
         }
         self.commit(session, settings, complete).await?;
+
         if let Some(audit) = audit {
             session.audit = self.audit(audit, session, settings).await?;
         }
@@ -40,10 +45,12 @@ impl Worker {
         info!("the topic has gaps in its offsets, so the lake reads it again to find the keys that were deleted there");
         let ends = self.reader.ends().await?;
         let mut cursor = Cursor::new(Progress::default(), session.cursor.bytes_max);
+
         while !cursor.has_reached(&ends) {
             if self.control.borrow().is_stopping {
                 return Ok(None);
             }
+
             let before = cursor.progress.clone();
             self.reader.fetch(&mut cursor).await?;
             for row in cursor.take_rows().iter() {
@@ -54,6 +61,7 @@ impl Worker {
                 sleep(SHORT_PAUSE).await;
             }
         }
+
         audit.loss_ends = cursor.loss_ends;
         audit.finish(&self.reader.starts().await?, &ends);
         Ok(Some(audit))

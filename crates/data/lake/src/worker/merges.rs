@@ -75,14 +75,15 @@ impl Merges {
         let mut merges = merging::plan(intact(), columns.needs_rewrite());
         // These come last, so that constant updates do not keep small files from merging.
         merges.extend(deletes.iter().flat_map(|it| merging::plan(intact(), |file| it.needs_rewrite(&file.path))));
+
         for merge in merges {
             let key = (merge.class, merge.partition);
             let running_max = if merge.is_large() { 1 } else { PARTITIONS_MAX };
             let has_room = self.running.keys().filter(|(class, _)| *class == merge.class).count() < running_max;
             if has_room && !self.running.contains_key(&key) && !self.failed.contains_key(&key) {
                 let kept = merge.inputs.iter().filter_map(|input| Some(deletes?.kept(&input.path))).collect();
-                self.running
-                    .insert(key, spawn(merge, kept, table, columns, shared.clone(), self.is_cancelled.subscribe())?);
+                let thread = spawn(merge, kept, table, columns, shared.clone(), self.is_cancelled.subscribe())?;
+                self.running.insert(key, thread);
             }
         }
         Ok(())
@@ -127,16 +128,19 @@ fn spawn(
     let path = table.names.data_file();
     let runtime = Handle::current();
     let columns = columns.clone();
+
     let run = async move {
         if merge.is_large() {
             // No query waits for a large merge.
             host::os::lower_thread_priority(LARGE_MERGE_NICENESS);
         }
+
         let permits = if merge.is_large() { &shared.large_merges } else { &shared.small_merges };
         let _permit = tokio::select! {
             permit = permits.acquire() => permit,
             _ = is_cancelled.changed() => return Err(LakeError::Cancelled),
         };
+
         let (file, misfits) =
             writer::merge(&shared.store, &schema, &columns, &merge.inputs, &kept, path, || *is_cancelled.borrow())
                 .await?;

@@ -46,20 +46,25 @@ impl Patience {
 impl Worker {
     /// Returns when the worker must stop, or open the tables again.
     pub(super) async fn stand_by(&mut self, patience: &mut Patience) {
-        patience.taken_over.take_if(|last| last.elapsed() > FORGOTTEN_AFTER);
+        if patience.taken_over.is_some_and(|last| last.elapsed() > FORGOTTEN_AFTER) {
+            patience.taken_over = None;
+        }
         let location = Kind::Records.location(&self.shared.store, &self.topic.name);
         let mut seen = newest_version(&self.shared.store, &location).await.ok().flatten().map(|it| it.number);
         let mut changed = Instant::now();
+
         loop {
             self.pause(REOPEN_PAUSE).await;
             let control = self.control.borrow().clone();
             if control.is_stopping {
                 return;
             }
+
             let Ok(Some(version)) = newest_version(&self.shared.store, &location).await else { return };
             if seen.replace(version.number).is_some_and(|earlier| earlier != version.number) {
                 changed = Instant::now();
             }
+
             let is_erasing = self.lacks_erasure(&version.metadata);
             let is_wanted = self.is_wanted(&control);
             if patience.takes_over(changed.elapsed(), self.shared.commit_interval, is_erasing, is_wanted) {

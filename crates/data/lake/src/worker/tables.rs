@@ -80,10 +80,10 @@ impl Maintained {
         let schema = if kind == Kind::Records { Schema::of_records() } else { Schema::of_errors() };
         let writer = Writer::open(store, kind.location(store, topic), schema, maintenance, now_ms()).await?;
         let metadata = &writer.table.metadata;
-        let columns = match metadata.properties.contains_key(STATE) {
-            true => Columns::load(&metadata.properties)
-                .ok_or_else(|| LakeError::Unreadable(writer.version().file.clone()))?,
-            false => Columns { last_id: metadata.last_column_id, ..Columns::default() },
+        let columns = if metadata.properties.contains_key(STATE) {
+            Columns::load(&metadata.properties).ok_or_else(|| LakeError::Unreadable(writer.version().file.clone()))?
+        } else {
+            Columns { last_id: metadata.last_column_id, ..Columns::default() }
         };
         Ok(Maintained {
             marks: marks::load(metadata),
@@ -105,10 +105,16 @@ impl Maintained {
 
     /// Fails if the next commit needs maintenance that the lake must leave to another program.
     fn check_maintenance(&self, settings: &Settings) -> Result<()> {
+        if self.is_own() {
+            return Ok(());
+        }
+
         let why = match self.columns.hidden().next() {
-            _ if self.is_own() => return Ok(()),
-            Some(it) => {
-                format!("the column `{}` must widen. Declare its present type in yeoul.table.columns", it.column.name)
+            Some(hidden) => {
+                format!(
+                    "the column `{}` must widen. Declare its present type in yeoul.table.columns",
+                    hidden.column.name
+                )
             }
             None if self.columns.is_upsert => "it is an upsert table. Remove the setting".to_owned(),
             None if settings.retention_ms.is_some() => "also yeoul.table.retention.ms. Remove one of them".to_owned(),
@@ -123,6 +129,7 @@ impl Maintained {
         self.apply_mode(settings);
         self.columns.declare(&settings.declarations);
         self.update_schema()?;
+
         while !rows.is_empty() {
             let converted =
                 rows::convert(self.writer.table.metadata.schema(), &mut self.columns, settings, has_errors, rows);
@@ -142,12 +149,16 @@ impl Maintained {
     fn append(&mut self, new: Converted, period: Option<Period>) -> Result<()> {
         let specs = &mut self.writer.table.metadata.specs;
         specs.default_spec_id = specs.find_or_add(period).spec_id;
+
         let files = self.writer.table.files().count() + self.staged.len();
         for (partition, group) in partitioning::split(new.group, &new.schema, period, files) {
             if partition.period != period {
                 self.columns.warn_once(partitioning::SCATTERED.to_owned());
             }
-            let mut file = self.open.remove(&partition).map_or_else(|| FileWriter::new(&new.schema), Ok)?;
+            let mut file = match self.open.remove(&partition) {
+                Some(file) => file,
+                None => FileWriter::new(&new.schema)?,
+            };
             file.write(&group)?;
             if self.open.len() >= OPEN_FILES_MAX {
                 self.close_files()?;
@@ -191,6 +202,7 @@ impl Maintained {
         self.close_files()?;
         self.upsert(&progress, now_ms())?;
         let files = std::mem::take(&mut self.staged);
+
         let now_ms = now_ms();
         self.apply_merges(now_ms)?;
         let outdated = self.outdated_files(settings, now_ms);
@@ -200,6 +212,7 @@ impl Maintained {
         if !files.is_empty() || has_advanced(&self.writer.table.progress(), &progress) {
             self.writer.change(|table| table.append(files, progress, now_ms));
         }
+
         self.commit_columns(now_ms).await
     }
 
@@ -209,9 +222,11 @@ impl Maintained {
         if finished.is_empty() {
             return Ok(());
         }
+
         if let Some(upserts) = &mut self.upserts {
             upserts.replace(&finished, &mut self.writer)?;
         }
+
         let merges = Vec::from_iter(finished.iter().map(|it| (&it.inputs[..], &it.file)));
         let applied = self.writer.change(|table| table.replace(&merges, now_ms));
         for (merged, is_applied) in finished.into_iter().zip(applied) {
@@ -231,11 +246,13 @@ impl Maintained {
         let files = Vec::from_iter(manifests.flat_map(|manifest| &manifest.files).map(|file| &**file));
         let published = self.columns.publish(&files);
         self.columns.save(&files, &mut metadata.properties);
+
         self.update_schema()?;
         self.writer.change(|table| table.apply_schema(now_ms));
         if !published.is_empty() {
             self.writer.table.expire_history();
         }
+
         self.has_new_properties = false;
         for warning in self.columns.warnings.drain(..) {
             warn!("{warning}");
@@ -335,9 +352,11 @@ impl Tables {
         }
         // Otherwise, each attempt would add a commit to the topic's table while the error table is paused.
         newest_version(store, &Kind::Errors.location(store, topic)).await?;
+
         let mut records = Maintained::open(store, Kind::Records, topic, maintenance).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;
         records.writer.table.metadata.properties.insert(CLUSTER_ID.to_owned(), source.cluster_id.clone());
+
         let errors = match newest_version(store, &Kind::Errors.location(store, topic)).await? {
             None => None,
             Some(_) => Some(Maintained::open(store, Kind::Errors, topic, maintenance).await?),
@@ -348,6 +367,7 @@ impl Tables {
     /// Completes the profile if new declarations can name a field that it has omitted.
     async fn admit(&mut self, declarations: &str) -> Result<()> {
         let Some(admission) = Admission::begin(&mut self.records.columns, declarations) else { return Ok(()) };
+
         warn!("the table gets new rows after the lake has searched all its files for the newly declared fields");
         self.write_throttled().await?;
         let Maintained { writer, staged, columns, .. } = &mut self.records;
@@ -455,14 +475,17 @@ impl Tables {
     /// error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         self.admit(&settings.declarations).await?;
+
         let count = rows.len();
         self.filter(&mut rows, topic_id);
         self.has_erased |= rows.len() < count;
+
         // A query of an idle topic must not wait for the conversions of other topics.
         let permit = if rows.is_empty() { None } else { Some(self.shared.conversions.acquire().await) };
         self.records.stage(&mut rows, settings, self.errors.is_some()).await?;
         drop(permit);
         self.records.check_maintenance(settings)?;
+
         rows.retain(|row| row.error.is_some());
         self.commit_errors(rows, topic_id, settings).await
     }
@@ -493,6 +516,7 @@ impl Tables {
             self.errors =
                 Some(Maintained::open(&self.shared.store, Kind::Errors, &self.topic, settings.maintenance).await?);
         }
+
         let Some(errors) = &mut self.errors else { return Ok(()) };
         let mut progress = errors.writer.table.progress();
         follow_truncations(&mut progress, &self.records.writer.table.progress());
@@ -500,6 +524,7 @@ impl Tables {
         if rows.is_empty() && !errors.needs_upkeep(settings) {
             return Ok(());
         }
+
         errors.stage(&mut rows, &Settings { format: Format::Raw, ..Settings::default() }, true).await?;
         errors.commit(progress, settings).await
     }
@@ -531,11 +556,13 @@ fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
         let truncated_offsets = progress.truncated_offsets;
         *progress = Progress { topic_id: topic_id.to_owned(), truncated_offsets, ..Progress::default() };
     }
+
     let after = Position { epoch: row.epoch, offset: row.record.offset.saturating_add(1) };
     let timestamp_max = progress.timestamps_max.entry(row.partition).or_insert(row.record.timestamp);
     // A broker that starts from an old copy of its files repeats positions.
     let is_later = row.record.timestamp > *timestamp_max;
     *timestamp_max = row.record.timestamp.max(*timestamp_max);
+
     let is_new = is_later || progress.partitions.get(&row.partition).is_none_or(|known| after > *known);
     if is_new {
         progress.partitions.insert(row.partition, after);

@@ -70,7 +70,10 @@ impl Entry {
         };
         let (uuid, location) = claim.split_once(' ').ok_or(LakeError::PartlyDropped)?;
         check_location(location, &self.location)?;
-        self.load().await?.filter(|it| it.metadata.table_uuid == uuid).ok_or(LakeError::NotInCatalog).map(Some)
+        match self.load().await? {
+            Some(loaded) if loaded.metadata.table_uuid == uuid => Ok(Some(loaded)),
+            _ => Err(LakeError::NotInCatalog),
+        }
     }
 
     pub async fn newest_version(&self) -> Result<Option<Version>> {
@@ -89,6 +92,7 @@ impl Entry {
         if loaded.version(&self.location)?.number > 0 {
             return Err(LakeError::OnlyInCatalog);
         }
+
         let claim = format!("{} {}", loaded.metadata.table_uuid, self.location);
         self.store.create(&names::claim(&self.location), claim.into()).await?;
         Ok(loaded)
@@ -110,14 +114,18 @@ impl Entry {
             self.catalog.remove(&self.name).await?;
         }
         let path = names::claim(&self.location);
-        self.store.put(&path, TOMBSTONE.into()).await.map(|()| path)
+        self.store.put(&path, TOMBSTONE.into()).await?;
+        Ok(path)
     }
 }
 
 /// Fails if a folder has a file that neither the lake nor the catalog has written. `stored` has the sizes by path.
 pub fn check_own_files(stored: &BTreeMap<String, u64>) -> Result<()> {
     let foreign = stored.iter().find(|(path, bytes)| **bytes > 0 && names::is_foreign(path));
-    foreign.map_or(Ok(()), |(path, _)| Err(LakeError::ForeignFile(path.clone())))
+    match foreign {
+        Some((path, _)) => Err(LakeError::ForeignFile(path.clone())),
+        None => Ok(()),
+    }
 }
 
 /// A writer's view of its table in the catalog.
@@ -177,6 +185,7 @@ impl External {
             }
             response => Loaded::parse(response?)?,
         };
+
         // The deletion of files relies on the outcome, and the response can already include a later change.
         self.admit(&loaded.metadata)?;
         self.base = loaded.metadata;

@@ -90,14 +90,19 @@ impl Files {
     /// A version that arrives after the drop of its table is no table.
     pub async fn newest_version(&self) -> Result<Option<Version>> {
         let Some(&number) = self.versions.back() else { return Ok(None) };
-        let decode =
-            |file: &[u8]| if file == TOMBSTONE.as_bytes() { Some(None) } else { Metadata::decode(file).map(Some) };
         let file = self.path(number);
-        let metadata = read(&self.store, &file, decode).await?.ok_or(LakeError::PartlyDropped)?;
+        let decode = |content: &[u8]| {
+            if content == TOMBSTONE.as_bytes() {
+                return Some(Err(LakeError::PartlyDropped));
+            }
+            Metadata::decode(content).map(Ok)
+        };
+        let metadata = read(&self.store, &file, decode).await??;
         check_location(&metadata.location, &self.location)?;
         if number > dropped_version(&self.store, &self.location).await? {
             return Ok(Some(Version { number, file, metadata }));
         }
+
         // The hint can be late too. But an operator can have restored the table, and a successor would delete its rows.
         if metadata.snapshot().is_some() && self.store.exists(&names::version_hint(&self.location)).await? {
             return Err(LakeError::Reappeared(names::drop_notes(self.store.location(), &self.location)));
@@ -109,9 +114,13 @@ impl Files {
     pub async fn check_exclusion(&self, newest: &Metadata) -> Result<()> {
         match self.store.create(&self.path(self.newest()), newest.to_json().to_string().into()).await {
             Err(LakeError::Conflict) => Ok(()),
-            created => created.map(|_| {
-                warn!("the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process");
-            }),
+            Err(error) => Err(error),
+            Ok(_) => {
+                warn!(
+                    "the storage ignores conditional writes, so two lake processes would damage the table. Run only a single process"
+                );
+                Ok(())
+            }
         }
     }
 
@@ -142,6 +151,7 @@ impl Files {
     pub async fn commit(&mut self, version: u64, next: &Metadata) -> Result<String> {
         let path = self.path(version);
         let e_tag = self.store.create(&path, next.to_json().to_string().into()).await?;
+
         // A writer that was suspended for long can create a version that its successor has already deleted.
         if self.versions.is_empty() {
             // The file stays, because another writer can have continued it.
@@ -152,6 +162,7 @@ impl Files {
             self.store.delete(&[path]).await?;
             return Err(LakeError::Conflict);
         }
+
         self.e_tag = e_tag;
         self.versions.push_back(version);
         self.store.put(&names::version_hint(&self.location), version.to_string().into()).await?;

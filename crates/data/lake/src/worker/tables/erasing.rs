@@ -45,11 +45,16 @@ impl Tables {
     /// Removes the rows that the lake read before the broker hid them.
     pub(super) fn filter(&self, rows: &mut Vec<Row>, topic_id: &str) {
         let erasures = self.shared.erasures_of(&self.topic);
+        if erasures.is_empty() {
+            return;
+        }
+
         let mut starts = BTreeMap::new();
-        for row in rows.iter().take_while(|_| !erasures.is_empty()) {
+        for row in rows.iter() {
             let start = starts.entry(row.partition).or_insert(i64::MAX);
             *start = row.record.offset.min(*start);
         }
+
         let relevant = erasures.iter().filter(|it| it.reaches(&starts) && it.request.topic_id.to_string() == topic_id);
         let relevant = Vec::from_iter(relevant.map(|it| &**it));
         rows.retain(|row| !row.is_erased_by(&relevant));
@@ -71,6 +76,7 @@ impl Tables {
         if !self.can_erase() {
             return Ok(());
         }
+
         let all = self.shared.erasures_of(&self.topic);
         let progress = self.progress();
         let new = Vec::from_iter(all.iter().filter(|erasure| !self.has_applied(erasure)).map(|it| &it.request));
@@ -82,14 +88,17 @@ impl Tables {
             }
             erased
         };
+
         let listed: HashSet<String> = all.iter().map(|erasure| erasure.request.erasure_id.to_string()).collect();
         for table in self.errors.iter_mut().chain([&mut self.records]) {
             table.marks.retain(|id, mark| listed.contains(id) || mark.time_ms > now_ms() - MARK_KEPT_MS);
         }
+
         let mut fingerprints = self.fingerprints();
         fingerprints.forget_checksums();
         self.set_property(FINGERPRINTS, fingerprints.to_json());
         self.has_erased = true;
+
         // The marks of the topic's table come last, because they stand for both tables.
         if let Some(errors) = &mut self.errors {
             errors.erase(&rows_in(errors), &ids, &self.shared).await?;
@@ -106,14 +115,18 @@ impl Maintained {
         if ids.iter().all(|id| self.marks.contains_key(id)) {
             return Ok(());
         }
+
         let (affected, mut damage) = self.affected_files(erased, shared).await?;
-        let mut rewritten = Vec::new();
         // The intact files lose their rows at once.
-        if let Some(error) = damage.take_if(|_| affected.is_empty()) {
+        if affected.is_empty()
+            && let Some(error) = damage.take()
+        {
             return Err(error);
         }
+
         // The deletion of the old files cannot tell the output of a running merge from the remains of a crash.
         self.merges = Merges::default();
+        let mut rewritten = Vec::new();
         for input in &affected {
             let _permit = shared.small_merges.acquire().await;
             let content = read_data_file(&shared.store, &input.path).await?;
@@ -122,22 +135,27 @@ impl Maintained {
             if file.rows > 0 {
                 shared.store.put_throttled(&file.path, content).await?;
             }
-            let kept = Vec::from_iter(self.upserts.is_some().then_some(kept));
+            let kept = if self.upserts.is_some() { vec![kept] } else { Vec::new() };
             let file = DataFile { partition: input.partition, ..file };
             rewritten.push(Merged { inputs: vec![input.clone()], kept, file, misfits: Default::default() });
         }
-        if let Some(upserts) = self.upserts.as_mut().filter(|_| !affected.is_empty()) {
+
+        if !affected.is_empty()
+            && let Some(upserts) = &mut self.upserts
+        {
             upserts.replace(&rewritten, &mut self.writer)?;
         }
         let rewritten = rewritten.into_iter().map(|it| it.file).filter(|file| file.rows > 0).collect();
         self.writer.change(|table| table.erase(&affected, rewritten, now_ms()));
         self.writer.table.expire_history();
+
         info!(
             "erasures: {}, rewritten files: {}, in {}",
             ids.len(),
             affected.len(),
             self.writer.table.names.location()
         );
+        // With a damaged file, the erasure gets no mark, so a later attempt repeats it.
         match damage {
             Some(error) => self.commit_columns(now_ms()).await.and(Err(error)),
             None => self.commit_erasure(ids, shared).await,
@@ -157,7 +175,11 @@ impl Maintained {
             let _permit = shared.small_merges.acquire().await;
             match read_data_file(&shared.store, &file.path).await {
                 Err(error @ LakeError::Damaged(_)) => damage = Some(error),
-                content => affected.extend(erased.kept(&content?)?.contains(&false).then(|| file.clone())),
+                content => {
+                    if erased.kept(&content?)?.contains(&false) {
+                        affected.push(file.clone());
+                    }
+                }
             }
         }
         Ok((affected, damage))
@@ -168,13 +190,16 @@ impl Maintained {
     async fn commit_erasure(&mut self, ids: &[String], shared: &Shared) -> Result<()> {
         let mut stored = shared.store.all_files(self.writer.table.names.location()).await?;
         self.commit_columns(now_ms()).await?;
+
         let version = self.writer.version().number;
         let data_files = stored.keys().filter(|it| it.ends_with(".parquet"));
         let used = self.writer.table.files().chain(self.writer.table.delete_files()).count();
         let mark = Mark { version, time_ms: now_ms(), needs_grace: data_files.count() > used };
+
         // Only the writer of a dropped table can have left files for a later version.
         stored.retain(|path, _| names::written_for(path) > Some(version));
         shared.store.delete_durably(stored.keys()).await?;
+
         self.marks.extend(ids.iter().map(|id| (id.clone(), mark)));
         marks::save(&self.marks, &mut self.writer.table.metadata);
         self.writer.commit(now_ms()).await

@@ -78,12 +78,13 @@ struct Saved {
 
 /// Advises no drop, because the table has the only copy of its older rows.
 fn skipped_warning(count: i64) -> Option<String> {
-    (count > 0).then(|| {
-        format!(
-            "the table lacks the records of {count} offsets, which the broker deleted before the lake read them. \
-             Raise the topic's retention.ms or retention.bytes to prevent further gaps"
-        )
-    })
+    if count <= 0 {
+        return None;
+    }
+    Some(format!(
+        "the table lacks the records of {count} offsets, which the broker deleted before the lake read them. \
+         Raise the topic's retention.ms or retention.bytes to prevent further gaps"
+    ))
 }
 
 fn are_too_many(offsets: &BTreeSet<(i32, i64)>) -> bool {
@@ -105,18 +106,30 @@ impl Saved {
     }
 
     fn warnings(&self, progress: &Progress) -> Vec<String> {
-        let differences = [(progress.truncated_offsets > 0, LOST), (!self.vanished.is_empty(), VANISHED)];
-        let differences = differences.into_iter().filter(|it| it.0).map(|(_, text)| format!("{text}. {ONLY_COPY}"));
-        let differences = differences.chain(self.is_recreated.then(|| format!("{RECREATED}. {REFILL}")));
+        let mut warnings = Vec::new();
+        if progress.truncated_offsets > 0 {
+            warnings.push(format!("{LOST}. {ONLY_COPY}"));
+        }
+        if !self.vanished.is_empty() {
+            warnings.push(format!("{VANISHED}. {ONLY_COPY}"));
+        }
+        if self.is_recreated {
+            warnings.push(format!("{RECREATED}. {REFILL}"));
+        }
         // The console recognizes the name of a column by these words, and hides it from some viewers.
-        let incomplete = self.incomplete_columns.iter().map(|name| {
-            format!(
+        for name in &self.incomplete_columns {
+            warnings.push(format!(
                 "the column `{name}` can contain Debezium's placeholder for a large value that PostgreSQL did not log. \
                  Run `alter table NAME replica identity full` there, and take a new snapshot"
-            )
-        });
-        let others = [self.has_tie.then_some(TIE), self.has_copied_across_gap.then_some(OUTDATED)];
-        differences.chain(incomplete).chain(others.into_iter().flatten().map(str::to_owned)).collect()
+            ));
+        }
+        if self.has_tie {
+            warnings.push(TIE.to_owned());
+        }
+        if self.has_copied_across_gap {
+            warnings.push(OUTDATED.to_owned());
+        }
+        warnings
     }
 }
 
@@ -139,15 +152,19 @@ impl Upserts {
     pub async fn open(writer: &Writer) -> Result<Upserts> {
         let saved = writer.table.metadata.properties.get(STATE).and_then(|text| serde_json::from_str(text).ok());
         let saved = saved.ok_or_else(|| LakeError::Unreadable(writer.version().file.clone()))?;
-        let mut it = Upserts { saved, ..Upserts::default() };
-        it.keys.truncation = it.saved.truncation;
-        it.keys.has_tie = it.saved.has_tie;
-        it.unread = writer.table.files().map(|file| it.deletes.track(&file.path, file.rows as usize)).collect();
-        for file in writer.table.delete_files() {
-            let slots = positions::read_deletes(writer.read_file(&file.path).await?, &it.deletes)?;
-            it.deletes.resume(file.path.clone(), slots);
+        let mut upserts = Upserts { saved, ..Upserts::default() };
+        upserts.keys.truncation = upserts.saved.truncation;
+        upserts.keys.has_tie = upserts.saved.has_tie;
+
+        for file in writer.table.files() {
+            let number = upserts.deletes.track(&file.path, file.rows as usize);
+            upserts.unread.insert(number);
         }
-        Ok(it)
+        for file in writer.table.delete_files() {
+            let slots = positions::read_deletes(writer.read_file(&file.path).await?, &upserts.deletes)?;
+            upserts.deletes.resume(file.path.clone(), slots);
+        }
+        Ok(upserts)
     }
 
     /// Applies converted rows with the table's current schema, and returns their file.
@@ -160,6 +177,7 @@ impl Upserts {
         let Converted { schema, mut group, effects, .. } = new;
         let path = writer.table.names.data_file();
         let applied = self.keys.apply(&effects, &path, &mut self.deletes);
+
         let mut incomplete = if may_be_debezium { Incomplete::take(&schema, &mut group, &applied) } else { Vec::new() };
         for file in BTreeSet::from_iter(incomplete.iter().flat_map(Incomplete::files)).range(..applied.file) {
             let content = writer.read_file(self.deletes.path(*file)).await?;
@@ -171,6 +189,7 @@ impl Upserts {
         for column in incomplete {
             column.finish(&mut group, &applied);
         }
+
         group.retain_rows(&schema.fields, &applied.kept);
         if may_be_debezium {
             self.saved.incomplete_columns.extend(incomplete_columns(&schema, &group).into_iter().map(str::to_owned));
@@ -178,15 +197,16 @@ impl Upserts {
         if group.rows == 0 {
             return Ok(None);
         }
+
         let mut file = FileWriter::new(&schema)?;
         file.write(&group)?;
         Ok(Some(writer.add_encoded(file.finish(path)?)))
     }
 
     /// An event in a gap can have changed a copied value.
-    fn check_copies(&mut self, progress: &Progress) {
-        self.saved.has_copied_across_gap |=
-            std::mem::take(&mut self.has_copied) && self.saved.audited_gaps != progress.gaps;
+    fn note_copies(&mut self, progress: &Progress) {
+        let has_copied = std::mem::take(&mut self.has_copied);
+        self.saved.has_copied_across_gap |= has_copied && self.saved.audited_gaps != progress.gaps;
     }
 
     /// Deletes the rows whose records only a tombstone can have removed.
@@ -198,6 +218,7 @@ impl Upserts {
         let has_unknown_losses = saved.is_recreated && progress.losses.is_empty();
         let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
         let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
+
         if is_late {
             let is_deleted = |row: Origin| is_missing(row) && !audit.can_be_lost(row) && !saved.can_have_vanished(row);
             let count = keys.origins().filter(|row| is_deleted(*row)).count();
@@ -209,6 +230,7 @@ impl Upserts {
             }
             keys.delete_if(is_deleted, deletes);
         }
+
         saved.set_vanished(&Vec::from_iter(keys.origins().filter(|row| is_missing(*row))));
         let has_unchecked_rows = audit.has_unchecked_rows || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
@@ -235,6 +257,7 @@ impl Upserts {
             let inputs = inputs.iter().zip(kept).map(|(input, kept)| (&*input.path, &**kept));
             moves.extend(self.deletes.replace(inputs, &file.path));
         }
+
         for (old, (new, rows)) in &moves {
             if self.unread.remove(old) && rows.iter().any(Option::is_some) {
                 self.unread.insert(*new);
@@ -252,8 +275,9 @@ impl Maintained {
         if !self.columns.has_rows {
             self.columns.is_upsert = settings.is_upsert;
             self.columns.profile.stores_after = stores_after;
-            self.upserts = settings.is_upsert.then(|| self.upserts.take().unwrap_or_default());
+            self.upserts = if settings.is_upsert { Some(self.upserts.take().unwrap_or_default()) } else { None };
         }
+
         let differs = (settings.is_upsert, stores_after) != (self.columns.is_upsert, self.columns.profile.stores_after);
         // The table of a deleted topic has no settings.
         self.ignores_mode = differs && settings.is_enabled;
@@ -264,10 +288,11 @@ impl Maintained {
     /// It precedes the merges, which can have dropped the rows that it replaces.
     pub(super) fn upsert(&mut self, progress: &Progress, now_ms: i64) -> Result<()> {
         let Some(upserts) = &mut self.upserts else { return Ok(()) };
-        upserts.check_copies(progress);
+        upserts.note_copies(progress);
         let table = &self.writer.table;
         upserts.saved.is_recreated |=
             table.files().next().is_some() && table.progress().lineage() != progress.lineage();
+
         if !self.staged.is_empty() || upserts.deletes.has_pending() {
             upserts.write_deletes(&mut self.writer)?;
             self.writer.change(|table| table.append(std::mem::take(&mut self.staged), progress.clone(), now_ms));
@@ -281,6 +306,7 @@ impl Maintained {
             saved.truncation = keys.truncation;
             saved.has_tie = keys.has_tie;
         }
+
         let saved = self.upserts.as_ref().map(|upserts| &upserts.saved);
         let progress = self.writer.table.progress();
         let mut warnings = saved.map(|saved| saved.warnings(&progress)).unwrap_or_default();
@@ -288,14 +314,26 @@ impl Maintained {
         if saved.is_none() && !progress.losses.is_empty() {
             warnings.push(EARLIER_ROWS.to_owned());
         }
-        warnings.extend(self.ignores_mode.then(|| format!("{FROZEN_MODE}. {REFILL}")));
-        warnings.extend(self.has_whole_events().then(|| WHOLE_EVENTS.to_owned()));
-        let missed = saved.filter(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0);
-        let missed = progress.has_missed_history.then_some(REUSED).or(missed.map(|_| MISSED));
-        let missed = missed.map(|cause| format!("{cause}. {REFILL}"));
-        for it in warnings.iter().chain(&missed).filter(|it| self.columns.warned.insert(it.to_string())) {
-            warn!("{it}");
+        if self.ignores_mode {
+            warnings.push(format!("{FROZEN_MODE}. {REFILL}"));
         }
+        if self.has_whole_events() {
+            warnings.push(WHOLE_EVENTS.to_owned());
+        }
+
+        let missed = if progress.has_missed_history {
+            Some(format!("{REUSED}. {REFILL}"))
+        } else if saved.is_some_and(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0) {
+            Some(format!("{MISSED}. {REFILL}"))
+        } else {
+            None
+        };
+        for warning in warnings.iter().chain(&missed) {
+            if self.columns.warned.insert(warning.clone()) {
+                warn!("{warning}");
+            }
+        }
+
         let vanished = saved.filter(|saved| !saved.vanished.is_empty()).map(|_| VANISHED.to_owned());
         let skipped = (progress.skipped_offsets > 0).then(|| SKIPPED.to_owned());
         let values = [
@@ -304,11 +342,14 @@ impl Maintained {
             (WARNINGS, (!warnings.is_empty()).then(|| json!(warnings).to_string())),
             (INCOMPLETE_REASON, missed.or(vanished).or(skipped)),
         ];
+
         let properties = &mut self.writer.table.metadata.properties;
         let mut has_changed = false;
         for (key, value) in values {
             has_changed |= properties.remove(key) != value;
-            properties.extend(value.map(|value| (key.to_owned(), value)));
+            if let Some(value) = value {
+                properties.insert(key.to_owned(), value);
+            }
         }
         has_changed
     }
@@ -322,7 +363,10 @@ impl Maintained {
 
     /// Retention deletes whole files, which have an arbitrary part of the keys in an upsert table.
     pub(super) fn outdated_files(&self, settings: &Settings, now_ms: i64) -> Vec<Arc<DataFile>> {
-        self.writer.table.outdated_files(settings.retention_ms.filter(|_| self.upserts.is_none()), now_ms)
+        if self.upserts.is_some() {
+            return Vec::new();
+        }
+        self.writer.table.outdated_files(settings.retention_ms, now_ms)
     }
 }
 
@@ -335,10 +379,15 @@ impl Tables {
             return Err(LakeError::TooManyKeys(self.shared.keys_max));
         }
         let Some(&file) = unread.first() else { return Ok(true) };
-        damaged.clone().map(LakeError::Damaged).map_or(Ok(()), Err)?;
+        if let Some(path) = damaged {
+            return Err(LakeError::Damaged(path.clone()));
+        }
+
         let _permit = self.shared.conversions.acquire().await;
         let content = writer.read_file(deletes.path(file)).await;
-        *damaged = matches!(content, Err(LakeError::Damaged(_))).then(|| deletes.path(file).to_owned());
+        if matches!(content, Err(LakeError::Damaged(_))) {
+            *damaged = Some(deletes.path(file).to_owned());
+        }
         positions::read_keys(content?, |keyed, row| keys.resume(keyed, Slot { file, row }, deletes))?;
         unread.remove(&file);
         Ok(false)
@@ -349,13 +398,15 @@ impl Tables {
     pub fn settle(&mut self, done: Option<Audit>, progress: &Progress, settings: &Settings) -> Option<Audit> {
         let is_late = self.can_have_missed_tombstones(settings);
         let upserts = self.records.upserts.as_mut()?;
-        upserts.check_copies(progress);
+        upserts.note_copies(progress);
+
         let done = done.filter(|done| !done.is_void(progress));
         if let Some(done) = &done {
             let has_gaps = upserts.saved.audited_gaps != progress.gaps;
             upserts.apply_audit(done, progress, is_late && has_gaps);
             self.records.has_new_properties = true;
         }
+
         let Upserts { keys, deletes, saved, .. } = upserts;
         let has_doubts = done.is_none() && !progress.unconfirmed.is_empty();
         let has_unconfirmed_rows = has_doubts && keys.origins().any(|row| row.is_in(&progress.unconfirmed));
@@ -363,6 +414,7 @@ impl Tables {
         if saved.audited_gaps != progress.gaps || has_unconfirmed_rows || lacks_offsets {
             return Some(Audit::new(keys, progress));
         }
+
         if !saved.vanished.is_empty() && !keys.origins().any(|row| saved.can_have_vanished(row)) {
             saved.set_vanished(&[]);
             self.records.has_new_properties = true;
