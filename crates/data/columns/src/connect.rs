@@ -183,12 +183,14 @@ impl Schemas {
         if document.members(0).nth(2).is_some() {
             return None;
         }
+
         let text = document.source(document.member(0, "schema")?);
         let payload = document.member(0, "payload")?;
         let known = self.known.get(text).cloned();
         if known.is_some() || text == "null" {
             return Some(Envelope { schema: known, is_new: false, payload });
         }
+
         let schema = Arc::new(serde_json::from_str(text).ok().filter(Schema::is_valid)?);
         if self.bytes > CACHE_BYTES_MAX {
             *self = Schemas::default();
@@ -263,7 +265,8 @@ impl Payload {
                 let step_ns = if kind == Primitive::Date { DAY_NS } else { 1000 };
                 match (Scalar { unit_ns, ..Scalar::new(kind, Form::Quoted) }).convert(document, index)? {
                     (Cell::Integer(steps), true) => self.time(kind, steps.try_into().ok()?, step_ns),
-                    _ => self.push(unit_ns.is_none().then_some(source)?, of_time(kind)),
+                    _ if unit_ns.is_some() => return None,
+                    _ => self.push(source, of_time(kind)),
                 }
             }
             (Meaning::Logical(Logical::TimeOfDay(unit_ns)), Kind::Integer) => {
@@ -273,7 +276,10 @@ impl Payload {
             (Meaning::Base(Base::Double), Kind::Decimal) => {
                 self.push(&serde_json::Number::from_f64(source.parse().ok()?)?.to_string(), 0);
             }
-            (Meaning::Base(Base::Bytes), _) => self.push(bytes(document, index).map(|_| source)?, BINARY),
+            (Meaning::Base(Base::Bytes), _) => {
+                bytes(document, index)?;
+                self.push(source, BINARY);
+            }
             (Meaning::Base(Base::Array), Kind::Array) => {
                 self.write_all(ARRAY, document.elements(index), |out, index| out.write(items, document, index));
             }
@@ -305,7 +311,10 @@ fn pairs(document: &Document, map: usize) -> Option<Vec<[usize; 2]>> {
 }
 
 fn bytes(document: &Document, index: usize) -> Option<Vec<u8>> {
-    document.is_string(index).then(|| BASE64.decode(document.text(index).as_bytes()).ok())?
+    if !document.is_string(index) {
+        return None;
+    }
+    BASE64.decode(document.text(index).as_bytes()).ok()
 }
 
 fn unscaled(document: &Document, index: usize) -> Option<Vec<u8>> {

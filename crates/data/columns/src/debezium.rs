@@ -58,6 +58,7 @@ pub(crate) fn open<'a>(
     if is_flat(&event) {
         return Ok((event, Effect::Put));
     }
+
     let effect = match event.member(0, "op").map(|index| event.text(index)).as_deref() {
         Some("c" | "u" | "r") => return Ok((after(event, tokens).ok_or(NO_EVENT)?, Effect::Put)),
         Some("d") => Effect::Delete,

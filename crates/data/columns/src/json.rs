@@ -163,8 +163,12 @@ impl<'a> Document<'a> {
 
     /// Returns an object with the members whose values have these indexes, or `None` without an index.
     pub fn excerpt(&self, indexes: &[usize]) -> Option<String> {
+        if indexes.is_empty() {
+            return None;
+        }
+
         let members = indexes.iter().map(|index| [self.source(index - 1), self.source(*index)].join(":"));
-        (!indexes.is_empty()).then(|| format!("{{{}}}", Vec::from_iter(members).join(",")))
+        Some(format!("{{{}}}", Vec::from_iter(members).join(",")))
     }
 
     /// Returns the indexes of an array's elements.
@@ -208,12 +212,14 @@ pub(crate) fn is_bare_value(text: &str) -> bool {
 
 /// Returns the content of a string whose escape sequences the parser has checked.
 fn unescape(quoted: &str) -> String {
+    // `serde_json` refuses half of a surrogate pair, so such a string is decoded by hand.
     serde_json::from_str(quoted).unwrap_or_else(|_| {
         let mut units = Vec::new();
         let mut rest = &quoted[1..quoted.len() - 1];
         while let Some((plain, escape)) = rest.split_once('\\') {
             units.extend(plain.encode_utf16());
             let (code, after) = escape.split_at(if escape.starts_with('u') { 5 } else { 1 });
+            // The control characters 8 to 13 have these letters. No letter stands for 11.
             let letter = "btn_fr".find(code).map_or(code.as_bytes()[0].into(), |control| 8 + control as u16);
             units.push(u16::from_str_radix(&code[1..], 16).unwrap_or(letter));
             rest = after;
@@ -303,6 +309,7 @@ impl Parser<'_> {
         let start = self.at;
         self.tokens.push(Token::plain(kind, start, start, index));
         self.at += 1;
+
         let mut has_more = self.skip_space() != Some(close);
         while has_more {
             if self.tokens.len() >= TOKENS_MAX {
@@ -315,6 +322,7 @@ impl Parser<'_> {
             self.skip_space();
             has_more = self.take(b',');
         }
+
         if !self.take(close) {
             return Err(INVALID);
         }

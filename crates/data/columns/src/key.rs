@@ -13,6 +13,7 @@ use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 
 pub use self::versions::Versions;
 use crate::json::{Document, Kind, quote};
+use crate::reader::KeyPayload;
 use crate::{Profile, Reader, Typed};
 
 /// The members of a JSON object that are not null: each quoted name with the normal form of its value.
@@ -22,8 +23,13 @@ impl Reader {
     /// Returns `_key`: the `decoded` text from [`Reader::typed_key`], or else the payload of an envelope, or else the
     /// borrowed bytes. `None` for a null payload.
     pub fn key_text<'a>(&mut self, key: &'a [u8], decoded: Option<String>, profile: &Profile) -> Option<Cow<'a, [u8]>> {
-        match decoded.map(Some).or_else(|| self.unwrap_key(key, profile)) {
-            Some(text) => text.map(|text| text.into_bytes().into()),
+        if let Some(text) = decoded {
+            return Some(text.into_bytes().into());
+        }
+
+        match self.unwrap_key(key, profile) {
+            Some(KeyPayload::Text(text)) => Some(text.into_bytes().into()),
+            Some(KeyPayload::Null) => None,
             None => Some(key.into()),
         }
     }
@@ -34,10 +40,12 @@ impl Reader {
         if !matches!(key.trim_ascii_start().first(), Some(b'{' | b'[' | b'"')) {
             return key.into();
         }
+
         let mut text = self.key_text(key, None, &Profile::default()).unwrap_or(key.into());
         if text.starts_with(b"\"") {
             text = serde_json::from_slice::<String>(&text).map_or(text, |content| content.into_bytes().into());
         }
+
         let mut tokens = Vec::new();
         let document = Document::parse_value(&text, &mut tokens).ok();
         let nested = document.filter(|it| matches!(it.token(0).kind, Kind::Object | Kind::Array));
@@ -327,10 +335,12 @@ impl Widths {
     /// A likely key has the size of binary keys. For a likely number, the topic also has no other size.
     fn readings(&self, text: &str) -> Readings {
         let is_number = text.parse::<i64>().is_ok() || text.contains('.');
-        let keys = match is_number {
-            true => Vec::from_iter(binary_forms(text).into_iter().filter(|it| !is_binary(it))),
-            false => Vec::from_iter(BASE64.decode(text.as_bytes()).ok().filter(|it| is_binary(it))),
+        let keys = if is_number {
+            Vec::from_iter(binary_forms(text).into_iter().filter(|it| !is_binary(it)))
+        } else {
+            Vec::from_iter(BASE64.decode(text.as_bytes()).ok().filter(|it| is_binary(it)))
         };
+
         let mut readings = Readings::default();
         // The digits themselves can be the bytes of another number.
         if self.all == Widths::bit(text.as_bytes()) && self.expect_binary(text) {
@@ -360,13 +370,18 @@ fn binary_forms(text: &str) -> Vec<Vec<u8>> {
     if text.parse::<u64>().is_ok_and(|it| it > 9) {
         return Vec::new();
     }
-    if let Some(double) = text.parse::<f64>().ok().filter(|_| text.contains('.')) {
+
+    if text.contains('.')
+        && let Ok(double) = text.parse::<f64>()
+    {
         let float = text.parse::<f32>().ok().filter(|it| it.to_string() == double.to_string());
         return float.map(|it| it.to_be_bytes().to_vec()).into_iter().chain([double.to_be_bytes().to_vec()]).collect();
     }
-    let decoded = match text.ends_with('=') {
-        true => BASE64.decode(text.as_bytes()),
-        false => HEXLOWER_PERMISSIVE.decode(text.replace([' ', '\n'], "").as_bytes()),
+
+    let decoded = if text.ends_with('=') {
+        BASE64.decode(text.as_bytes())
+    } else {
+        HEXLOWER_PERMISSIVE.decode(text.replace([' ', '\n'], "").as_bytes())
     };
     decoded.into_iter().collect()
 }

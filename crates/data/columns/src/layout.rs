@@ -62,7 +62,11 @@ impl Type {
         match self {
             Type::Scalar(_) | Type::Mixed(_) => keeps.next()?.then(|| self.clone()),
             Type::List(element) => Some(Type::List(element.with_leaves(keeps)?.into())),
-            Type::Map(value) => Some(Type::Map(keeps.next().and_then(|_key| value.with_leaves(keeps))?.into())),
+            Type::Map(value) => {
+                // The leaf of the keys stays or goes with the values.
+                keeps.next()?;
+                Some(Type::Map(value.with_leaves(keeps)?.into()))
+            }
             Type::Struct(layout) => {
                 let part = |it: &Column| Some(Column { kind: it.kind.with_leaves(keeps)?, ..it.clone() });
                 let columns = Vec::from_iter(layout.columns.iter().filter_map(part));
@@ -140,15 +144,19 @@ impl Layout {
         let mut fields = members(&profile.fields.list);
         let absent = Node::default();
         let known = Spellings::of(fields.iter().map(|(name, _)| *name));
+
         // A name with dots can be a path or a top-level name. The first record with the field decides.
         let declared = declarations.iter().map(|it| &*it.path).filter(|it| !it.contains('.') && known.count(it) == 0);
         let unseen: BTreeSet<&str> = declared.collect();
         fields.extend(unseen.iter().map(|name| (*name, &absent)));
+
         let rules: Vec<Rule> =
             declarations.iter().map(|declaration| Rule { declaration, is_used: Cell::new(false) }).collect();
         let layout = Scope(rules.iter().map(|it| (Some(&*it.declaration.path), it)).collect()).layout(fields, true);
+
         let unused = rules.iter().filter(|it| !it.is_used.get()).map(|it| &*it.declaration.path);
-        let unmatched = unused.chain(unseen).filter(|_| profile.has_fields()).map(str::to_owned).collect();
+        let unmatched =
+            if profile.has_fields() { unused.chain(unseen).map(str::to_owned).collect() } else { BTreeSet::new() };
         Layout { unmatched, omits_fields: profile.omits_fields, schema_warnings: profile.writers.warnings(), ..layout }
     }
 
@@ -211,11 +219,8 @@ impl Layout {
                 path.escape_debug()
             )
         });
-        self.omits_fields
-            .then(|| OMITTED_FIELDS.to_owned())
-            .into_iter()
-            .chain(unmatched)
-            .chain(self.schema_warnings.iter().cloned())
+        let omitted = self.omits_fields.then(|| OMITTED_FIELDS.to_owned());
+        omitted.into_iter().chain(unmatched).chain(self.schema_warnings.iter().cloned())
     }
 
     /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and
@@ -251,10 +256,12 @@ fn last_values<'a>(document: &Document<'a>, members: impl Iterator<Item = usize>
 fn collect_notices(kind: &Type, path: &str, notices: &mut BTreeSet<String>) {
     match kind {
         Type::Scalar(_) => {}
-        Type::Mixed(name) => notices.extend([format!(
-            "no type holds all values of `{path}`. `max`, `min` and `order by` compare them as text. \
-             Query their text in `{path}.{name}`, or declare a type in yeoul.table.columns"
-        )]),
+        Type::Mixed(name) => {
+            notices.insert(format!(
+                "no type holds all values of `{path}`. `max`, `min` and `order by` compare them as text. \
+                 Query their text in `{path}.{name}`, or declare a type in yeoul.table.columns"
+            ));
+        }
         Type::List(element) => collect_notices(element, &format!("{path}[1]"), notices),
         Type::Map(value) => {
             notices
@@ -301,22 +308,31 @@ impl<'a> Scope<'a> {
         let is_declared = |name: &&str| !self.enter(name, false).0.is_empty();
         let declared = Spellings::of(names.clone().filter(is_declared));
         let mut seen = HashSet::new();
-        names
-            .filter(|name| seen.insert(name.to_lowercase()) && is_declared(name) && declared.count(name) == 1)
-            .collect()
+        let mut pinned = HashSet::new();
+        for name in names {
+            let is_first = seen.insert(name.to_lowercase());
+            if is_first && is_declared(&name) && declared.count(name) == 1 {
+                pinned.insert(name);
+            }
+        }
+        pinned
     }
 
     fn layout(&self, mut fields: Vec<(&str, &Node)>, is_top_level: bool) -> Layout {
         // A spelling that has only been null renames no column.
         let used = Spellings::of(fields.iter().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| *name));
         fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0);
+
         let pinned = self.pinned(&fields);
         let spellings = Spellings::of(fields.iter().map(|(name, _)| *name));
         let mut layout = Layout::default();
         for (field, node) in fields {
             match self.enter(field, spellings.count(field) == 1).kind(node) {
                 Some(kind) => layout.columns.push(Column { field: field.to_owned(), name: field.to_owned(), kind }),
-                None => layout.untyped.extend(node.values.has(KINDS).then(|| field.to_owned())),
+                None if node.values.has(KINDS) => {
+                    layout.untyped.insert(field.to_owned());
+                }
+                None => {}
             }
         }
         distinguish(&mut layout.columns, &spellings, &pinned, is_top_level);
@@ -339,30 +355,42 @@ impl<'a> Scope<'a> {
         if let Some(declared) = self.declared(node) {
             return Some(Type::Scalar(declared));
         }
+
         let scalar = |kind| Type::Scalar(Scalar { has_nan: node.values.has_nan, ..Scalar::new(kind, node.form) });
         // A stray string or number must not take a declared field away from its parent.
         let is_pinned = !self.0.is_empty() && node.values.has(ARRAY | OBJECT);
         // PHP writes an empty object as `[]`.
         let containers = if node.inner.is_none() && node.values.has(OBJECT) { OBJECT } else { ARRAY | OBJECT };
-        let kind = match node.values.traits & if is_pinned { containers | OPAQUE } else { KINDS } {
+        let considered = if is_pinned { containers | OPAQUE } else { KINDS };
+        let kind = match node.values.traits & considered {
             0 => None,
             ARRAY => self.repeated(node, "element", Type::List),
             OBJECT if node.values.has(MAP) => self.repeated(node, "value", Type::Map),
-            OBJECT => Some(self.layout(members(&node.members.list), false))
-                .filter(|it| !it.columns.is_empty())
-                .map(Type::Struct),
+            OBJECT => {
+                let layout = self.layout(members(&node.members.list), false);
+                if layout.columns.is_empty() { None } else { Some(Type::Struct(layout)) }
+            }
             _ => Some(node.values.primitive().map_or_else(|| mixed(node), scalar)),
         };
-        kind.or_else(|| ((node.values.traits & KINDS).count_ones() > 1).then(|| mixed(node)))
+        if kind.is_none() && (node.values.traits & KINDS).count_ones() > 1 {
+            return Some(mixed(node));
+        }
+        kind
     }
 
     fn repeated(&self, node: &Node, name: &str, wrap: fn(Box<Type>) -> Type) -> Option<Type> {
         // A path can omit `element` before the field of a struct.
         // In a map, such a path is left from the time when it was a struct.
-        let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
-        let scope = Scope(short.filter(|_| name == "element").copied().chain(self.enter(name, false).0).collect());
-        let kind = wrap(scope.kind(node.inner.as_ref()?)?.into());
-        let cells_max = if node.inner.as_ref()?.values.has(FIXED_NAMES) { DECLARED_CELLS_MAX } else { CELLS_MAX };
+        let mut scope = Scope(Vec::new());
+        if name == "element" {
+            let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
+            scope.0.extend(short.copied());
+        }
+        scope.0.extend(self.enter(name, false).0);
+
+        let inner = node.inner.as_ref()?;
+        let kind = wrap(scope.kind(inner)?.into());
+        let cells_max = if inner.values.has(FIXED_NAMES) { DECLARED_CELLS_MAX } else { CELLS_MAX };
         Some(if node.elements_max.saturating_mul(kind.leaves()) > cells_max { mixed(node) } else { kind })
     }
 }

@@ -59,6 +59,7 @@ pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, pinned:
     let suffixed = |field: &str| format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
     let mut given = HashSet::new();
     let taken = HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase()));
+
     for index in 0..columns.len() {
         let field = &columns[index].field;
         let is_invalid = field.is_empty() || field.contains(char::is_control) || (is_top_level && is_reserved(field));

@@ -22,6 +22,7 @@ impl Number {
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+
         let mut digits = 0_i128;
         let mut length = 0;
         let mut zeros = 0;
@@ -36,10 +37,13 @@ impl Number {
                 _ => return None,
             }
         }
+
         let exponent = i64::from(exponent.parse::<i32>().ok()?) + zeros - fraction.len() as i64;
         let digits = if text.starts_with('-') { -digits } else { digits };
-        let has_digits = !whole.is_empty() || !fraction.is_empty();
-        has_digits.then_some(Number { digits, exponent: if digits == 0 { 0 } else { exponent }, length })
+        if whole.is_empty() && fraction.is_empty() {
+            return None;
+        }
+        Some(Number { digits, exponent: if digits == 0 { 0 } else { exponent }, length })
     }
 
     /// Returns the number of digits before and after the point, each at most 255.
@@ -105,6 +109,7 @@ pub fn shortest(mut integer: i128, mut scale: u8) -> String {
 /// Returns the digits of a big-endian integer in two's complement. The time grows with the square of the length.
 pub fn from_twos_complement(bytes: &[u8]) -> String {
     let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
+    // The magnitude of a negative number is its inverted bytes plus one. The last step adds that one.
     let steps = bytes.iter().map(|byte| (256, u32::from(if is_negative { !byte } else { *byte })));
     let mut digits = vec![0];
     for (factor, mut carry) in steps.chain([(1, is_negative.into())]) {
@@ -118,6 +123,7 @@ pub fn from_twos_complement(bytes: &[u8]) -> String {
             carry /= 10;
         }
     }
+
     let digits = digits.iter().rev().filter_map(|digit| char::from_digit(*digit, 10));
     is_negative.then_some('-').into_iter().chain(digits).collect()
 }

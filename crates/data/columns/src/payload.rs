@@ -105,6 +105,7 @@ impl Payload {
         self.is_row = is_row;
         self.needs_comma = false;
         self.error = None;
+
         write(self)?;
         if self.tokens.is_empty() {
             self.null();
@@ -325,6 +326,7 @@ impl Payload {
         if let Some(name) = not_finite_name(value) {
             return self.word(&format!("\"{name}\""), Kind::Text, NUMBER | FRACTION);
         }
+
         let start = self.start(false);
         self.text.push_str(zmij::Buffer::new().format_finite(value));
         self.token(start, Kind::Decimal, 0, Known::Double, value.to_bits().cast_signed());
@@ -332,9 +334,10 @@ impl Payload {
 
     /// Writes a `double` with the fewest digits that identify the float, so 0.1 stays 0.1.
     pub fn float(&mut self, value: f32) {
-        match value.is_finite() {
-            true => self.word(zmij::Buffer::new().format_finite(value), Kind::Decimal, 0),
-            false => self.double(value.into()),
+        if value.is_finite() {
+            self.word(zmij::Buffer::new().format_finite(value), Kind::Decimal, 0);
+        } else {
+            self.double(value.into());
         }
     }
 
@@ -368,10 +371,13 @@ impl Payload {
     }
 
     fn scaled(&mut self, unscaled: &[u8], scale: i32, traits: u16) {
+        if unscaled.len() > DECIMAL_BYTES_MAX {
+            return self.bytes(unscaled);
+        }
+
         let sign = if unscaled.first().is_some_and(|first| *first >= 0x80) { -1 } else { 0 };
         let short = (unscaled.len() <= 16).then(|| unscaled.iter().fold(sign, |sum, it| sum << 8 | i128::from(*it)));
         match (short.and_then(|it| i64::try_from(it).ok()), scale) {
-            _ if unscaled.len() > DECIMAL_BYTES_MAX => self.bytes(unscaled),
             (Some(value), 1..=18) => self.short_decimal(value, scale as usize, traits),
             (_, 0..=38) => self.push(&with_point(&from_twos_complement(unscaled), scale as u8), traits),
             _ => self.push(&format!("{}e{}", from_twos_complement(unscaled), -i64::from(scale)), traits),
@@ -383,7 +389,9 @@ impl Payload {
         let mut buffer = itoa::Buffer::new();
         let digits = buffer.format(value.unsigned_abs());
         let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
-        self.text.extend((value < 0).then_some('-'));
+        if value < 0 {
+            self.text.push('-');
+        }
         self.text.push_str(if whole.is_empty() { "0" } else { whole });
         self.text.push('.');
         self.text.extend(std::iter::repeat_n('0', scale - fraction.len()));
@@ -397,6 +405,7 @@ impl Payload {
         let micros = count.checked_mul(unit_ns / 1000).filter(|it| MILLIS.contains(&it.div_euclid(1000)));
         let date = |it: i64| NaiveDate::from_num_days_from_ce_opt(it.div_euclid(DAY_US) as i32 + DAYS_BEFORE_1970);
         let Some((micros, date)) = micros.zip(micros.and_then(date)) else { return self.long(count) };
+
         let start = self.start(false);
         self.pairs(['"'], [date.year() as u32 / 100]);
         self.pair(date.year() as u32 % 100);
@@ -414,7 +423,7 @@ impl Payload {
     pub fn time_text(&mut self, kind: Primitive, text: &str) {
         self.string(text);
         let fits = Scalar::new(kind, Form::Quoted).time(text, true).is_some();
-        if let Some(token) = self.tokens.last_mut().filter(|_| fits) {
+        if fits && let Some(token) = self.tokens.last_mut() {
             token.traits = of_time(kind);
         }
     }
@@ -446,7 +455,9 @@ impl Payload {
             self.pairs(['.'], [fraction / 10_000]);
             self.pair(fraction / 100 % 100);
             self.pair(fraction % 100);
-            self.text.truncate(self.text.len() - if fraction.is_multiple_of(1000) { 3 } else { 0 });
+            if fraction.is_multiple_of(1000) {
+                self.text.truncate(self.text.len() - 3);
+            }
         }
     }
 

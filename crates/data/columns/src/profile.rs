@@ -125,8 +125,12 @@ impl Values {
     fn of_integer(text: &str, mut traits: u16) -> Values {
         let digits = text.len() - usize::from(text.starts_with(['-', '0']));
         if digits > DOUBLE_DIGITS {
-            traits |= if text.parse::<i64>().is_ok() { 0 } else { NOT_LONG };
-            traits |= if digits <= 17 && exact_double(text).is_some() { 0 } else { NOT_DOUBLE };
+            if text.parse::<i64>().is_err() {
+                traits |= NOT_LONG;
+            }
+            if digits > 17 || exact_double(text).is_none() {
+                traits |= NOT_DOUBLE;
+            }
         }
         Values { traits: traits | NUMBER, whole: digits.min(255) as u8, scale: 0, has_nan: false }
     }
@@ -135,6 +139,7 @@ impl Values {
         if let Some([whole, scale]) = known_places(text, known, traits) {
             return Values { traits: traits | NUMBER | FRACTION, whole, scale, has_nan: false };
         }
+
         let [whole, mut scale] = Number::parse(text).map_or([u8::MAX; 2], Number::places);
         if usize::from(whole.saturating_add(scale)) > DOUBLE_DIGITS && exact_double(text).is_none() {
             traits |= NOT_DOUBLE;
@@ -184,13 +189,13 @@ impl Values {
     fn numeric(self) -> Option<Primitive> {
         let fits = |scale: u8| self.scale <= scale && self.whole.saturating_add(scale) <= DIGITS_MAX;
         let decimal = |scale| fits(scale).then_some(Primitive::Decimal(DIGITS_MAX, scale));
-        match self.has(FRACTION) {
-            _ if self.has(FIXED_SCALE) => decimal(self.scale),
-            false if self.has(NOT_LONG) => decimal(0),
-            false => Some(Primitive::Long),
-            true if self.has(NOT_DOUBLE) => decimal(9).or(decimal(18)),
-            true => Some(Primitive::Double),
+        if self.has(FIXED_SCALE) {
+            return decimal(self.scale);
         }
+        if !self.has(FRACTION) {
+            return if self.has(NOT_LONG) { decimal(0) } else { Some(Primitive::Long) };
+        }
+        if self.has(NOT_DOUBLE) { decimal(9).or(decimal(18)) } else { Some(Primitive::Double) }
     }
 }
 
@@ -244,6 +249,7 @@ impl Node {
         let names = self.names();
         self.merge(Node { values, ..Node::default() });
         walk.names = walk.names.saturating_sub(names - self.names());
+
         let shape = |values: Values| (values.traits & (KINDS | MAP), values.primitive());
         let is_wider = before.has(KINDS) && shape(before) != shape(self.values);
         walk.note(if is_wider { Change::Widened } else { Change::Grown });
@@ -274,12 +280,11 @@ impl Node {
                 expected += 1;
                 continue;
             }
+
             let name = document.text(index - 1);
-            elements += match self
-                .members
-                .find(&name, expected)
-                .or_else(|| self.add_member(&name, is_declared(document, index), walk))
-            {
+            let known = self.members.find(&name, expected);
+            let position = known.or_else(|| self.add_member(&name, is_declared(document, index), walk));
+            elements += match position {
                 Some(position) => {
                     expected = position + 1;
                     self.members.visit(position, object, walk).observe(document, index, depth, walk)
@@ -296,6 +301,7 @@ impl Node {
         if self.values.has(MAP) || (walk.is_example && walk.names >= DECLARED_NAMES_MAX / 2) {
             return None;
         }
+
         let has_schema = self.values.has(FIXED_NAMES);
         let may_guess = walk.names < NESTED_NAMES_MAX + walk.declared_names;
         let has_room = match (is_declared, has_schema) {
@@ -304,15 +310,18 @@ impl Node {
             (false, true) => may_guess && !walk.omits_names,
             (false, false) => may_guess,
         };
+
         if !has_room || self.members.list.len() >= self.names_max() || name.len() > NAME_BYTES_MAX {
             // A map would remove the declared fields.
             if !has_schema {
                 self.widen(Values::with(MAP), walk);
-            } else if !std::mem::replace(&mut walk.omits_names, true) {
+            } else if !walk.omits_names {
+                walk.omits_names = true;
                 walk.note(Change::Grown);
             }
             return None;
         }
+
         walk.declared_names += usize::from(is_declared);
         walk.names += 1;
         walk.note(Change::Grown);
@@ -330,14 +339,17 @@ impl Node {
         }
         self.values = self.values.join(other.values);
         self.elements_max = self.elements_max.max(other.elements_max);
+
         for (name, member) in other.members.list {
             let position = self.members.find(&name, 0).unwrap_or_else(|| self.members.add(&name));
             self.members.list[position].1.merge(member);
         }
+
         if self.values.has(MAP) || self.members.list.len() > self.names_max() {
             self.values.traits |= MAP;
-            let members = std::mem::take(&mut self.members).list;
-            members.into_iter().for_each(|(_, member)| self.inner.get_or_insert_default().merge(member));
+            for (_, member) in std::mem::take(&mut self.members).list {
+                self.inner.get_or_insert_default().merge(member);
+            }
         }
         if let Some(inner) = other.inner {
             self.inner.get_or_insert_default().merge(*inner);
@@ -479,10 +491,11 @@ impl Profile {
                 expected += 1;
                 continue;
             }
+
             let name = document.text(index - 1);
-            if let Some(position) =
-                self.fields.find(&name, expected).or_else(|| self.add_field(&name, is_declared(document, index)))
-            {
+            let known = self.fields.find(&name, expected);
+            let position = known.or_else(|| self.add_field(&name, is_declared(document, index)));
+            if let Some(position) = position {
                 expected = position + 1;
                 self.fields.visit(position, object, &mut self.walk).observe(document, index, 0, &mut self.walk);
             }
@@ -505,10 +518,16 @@ impl Profile {
     fn add_field(&mut self, name: &str, is_declared: bool) -> Option<usize> {
         let fields_max = if is_declared { DECLARED_NAMES_MAX } else { FIELDS_MAX };
         let has_room = (self.fields.list.len() < fields_max && name.len() <= NAME_BYTES_MAX) || self.awaits(name);
-        if has_room || !std::mem::replace(&mut self.omits_fields, true) {
-            self.walk.note(Change::Grown);
+        if !has_room {
+            if !self.omits_fields {
+                self.omits_fields = true;
+                self.walk.note(Change::Grown);
+            }
+            return None;
         }
-        has_room.then(|| self.fields.add(name))
+
+        self.walk.note(Change::Grown);
+        Some(self.fields.add(name))
     }
 
     fn awaits(&self, name: &str) -> bool {

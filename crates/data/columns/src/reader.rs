@@ -55,10 +55,8 @@ impl<'a> Parsed<'a> {
         profile: &Profile,
         after: &'a mut Vec<Token>,
     ) -> Result<Parsed<'a>, &'static str> {
-        let (document, effect) = match profile.stores_after {
-            true => debezium::open(document, after)?,
-            false => (document, Effect::Put),
-        };
+        let (document, effect) =
+            if profile.stores_after { debezium::open(document, after)? } else { (document, Effect::Put) };
         Ok(Parsed { document, is_unwrapped, is_converted: false, effect, label: None })
     }
 }
@@ -70,7 +68,18 @@ fn fields_of<'a>(example: Document<'a>, profile: &Profile, after: &'a mut Vec<To
 
 /// Returns the `_key` for a key with an envelope. `None` for other keys, and for a null payload.
 pub fn unwrapped_key(key: &[u8]) -> Option<String> {
-    Reader::default().unwrap_key(key, &Profile::default())?
+    match Reader::default().unwrap_key(key, &Profile::default())? {
+        KeyPayload::Text(text) => Some(text),
+        KeyPayload::Null => None,
+    }
+}
+
+/// The payload of a key with an envelope.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum KeyPayload {
+    Null,
+    /// The content of a string, or else JSON.
+    Text(String),
 }
 
 /// What a reader remembers about a type of a schema.
@@ -94,6 +103,7 @@ impl Shape {
         if is_new {
             changed(SCHEMA_ID, Change::Grown);
         }
+
         let mut example = Payload::default();
         let mut after = Vec::new();
         // Without an example, the values still add their columns.
@@ -103,6 +113,7 @@ impl Shape {
         {
             profile.observe_example(&example, changed);
         }
+
         let is_foreign = outline.as_ref().is_some_and(|outline| outline.owner != Owner::Topic);
         Ok(Shape { label: outline.map(|outline| Arc::new(outline.label)), is_foreign })
     }
@@ -145,25 +156,30 @@ impl Reader {
                 (converted.as_slice(), true)
             }
         };
+
         let mut document = Document::parse(bytes, tokens)?;
         if profile.stores_after
             && let Some(data) = debezium::cloud_event_data(&document)
         {
             document = Document::parse(&bytes[data], event_tokens)?;
         }
+
         let envelope = if profile.keeps_envelopes { None } else { value_schemas.open(&document) };
         if let Some(envelope) = &envelope {
             let schema = envelope.schema.as_deref();
             let index = envelope.payload;
-            if let Some(schema) = schema.filter(|_| envelope.is_new) {
+            if envelope.is_new
+                && let Some(schema) = schema
+            {
                 let example = payload.unwrapped(schema.is_struct(), |out| out.write_example(schema))?;
-                for fields in fields_of(example, profile, after).iter() {
-                    profile.observe(fields, changed);
+                if let Some(fields) = fields_of(example, profile, after) {
+                    profile.observe(&fields, changed);
                 }
             }
             let is_object = schema.is_none_or(Schema::is_struct) && document.token(index).kind == Kind::Object;
             document = payload.unwrapped(is_object, |out| out.write(schema, &document, index))?;
         }
+
         let mut parsed = Parsed::new(document, envelope.is_some(), profile, after)?;
         if envelope.is_some_and(|envelope| envelope.schema.is_none()) && document.source(0) == NULL_PAYLOAD {
             parsed.effect = Effect::Delete;
@@ -182,6 +198,7 @@ impl Reader {
         changed: &mut dyn FnMut(&str, Change),
     ) -> Result<Parsed<'_>, String> {
         let document = self.payload.row(|out| schema.decode(bytes, out))?;
+
         if self.shapes.len() >= SHAPES_MAX {
             self.shapes.clear();
         }
@@ -194,13 +211,18 @@ impl Reader {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(Shape::learn(schema, bytes, profile, changed)?),
         };
+
         let completion = shape.label.as_ref().and_then(|label| profile.writers.resolution().completion(label, false));
         let is_completed = completion.is_some();
-        let completed = completion.map_or(Ok(document), |completion| completion.apply(&document, &mut self.completed));
+        let completed = match completion {
+            Some(completion) => completion.apply(&document, &mut self.completed),
+            None => Ok(document),
+        };
         let parsed = completed.and_then(|document| Parsed::new(document, true, profile, &mut self.after));
         if let Ok(parsed) = &parsed {
             profile.observe(&parsed.document, changed);
         }
+
         if !fields.is_empty() && (shape.is_foreign || (is_completed && profile.writers.foreign_ids().next().is_some()))
         {
             profile.writers.foreign_fields.extend(fields);
@@ -214,17 +236,17 @@ impl Reader {
         Ok(self.payload.value(|out| schema.decode(bytes, out))?.text(0).into_owned())
     }
 
-    /// Returns the payload of a key with an envelope: the content of a string, or else JSON.
-    /// The inner `None` is a null payload.
-    pub fn unwrap_key(&mut self, key: &[u8], profile: &Profile) -> Option<Option<String>> {
+    /// Returns `None` for a key without an envelope.
+    pub(crate) fn unwrap_key(&mut self, key: &[u8], profile: &Profile) -> Option<KeyPayload> {
         if profile.keeps_envelopes || !key.starts_with(b"{") {
             return None;
         }
+
         let document = Document::parse(key, &mut self.tokens).ok()?;
         let envelope = self.key_schemas.open(&document)?;
         let write = |out: &mut Payload| out.write(envelope.schema.as_deref(), &document, envelope.payload);
         let document = self.payload.unwrapped(false, write).ok()?;
         let payload = document.members(0).find(|index| document.token(*index).kind != Kind::Null);
-        Some(payload.map(|index| document.text(index).into_owned()))
+        Some(payload.map_or(KeyPayload::Null, |index| KeyPayload::Text(document.text(index).into_owned())))
     }
 }

@@ -125,7 +125,10 @@ impl<'a> Resolver<'a> {
 
     fn spend(&mut self, steps: usize) -> Option<()> {
         self.steps_left = self.steps_left.saturating_sub(steps);
-        (self.steps_left > 0).then_some(())
+        if self.steps_left == 0 {
+            return None;
+        }
+        Some(())
     }
 
     /// Returns the members of a record's other versions. Those whose defaults apply are last.
@@ -135,11 +138,13 @@ impl<'a> Resolver<'a> {
             versions.extend_from_slice(self.versions.get(identity.as_str())?);
             self.spend(versions.len())?;
         }
+
         versions.sort_by_key(|(id, _)| (id.len(), *id));
         // A database fills its rows when it adds a column. A later default changes none of them.
         if !self.writers.is_database {
             versions.reverse();
         }
+
         let mut seen = BTreeSet::new();
         let mut positions = Vec::new();
         for (_, other) in versions.into_iter().filter(|(other_id, _)| *other_id != id) {
@@ -172,6 +177,7 @@ impl<'a> Resolver<'a> {
             self.spend(member.identities.len())?;
             sources.extend(member.identities.iter().map(|identity| (identity.as_str(), *at)));
         }
+
         loop {
             let count = sources.len();
             for (_, member) in others {
@@ -195,6 +201,7 @@ impl<'a> Resolver<'a> {
         let others = self.others(id, record)?;
         let sources = self.sources(&own, &others)?;
         let by_name: HashMap<&str, &Member> = own.iter().map(|(_, member)| (member.name.as_str(), *member)).collect();
+
         // The name of one field can be the alias of another.
         if !record.only_warns && !others.is_empty() {
             for (at, member) in own.iter() {
@@ -203,6 +210,7 @@ impl<'a> Resolver<'a> {
                 }
             }
         }
+
         // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.
         let mut doubts_renames = record.only_warns || self.writers.is_database;
         let mut fills = BTreeMap::new();
@@ -218,9 +226,13 @@ impl<'a> Resolver<'a> {
                     doubts_renames = true;
                     self.warn(record, &other.name, REUSED);
                 }
-                (None, fill) => fills.extend(fill.map(|fill| (other.name.clone(), fill))),
+                (None, Some(fill)) => {
+                    fills.insert(other.name.clone(), fill);
+                }
+                (None, None) => {}
             }
         }
+
         let mut default_bytes = 0;
         fills.retain(|name, fill| {
             let doubt = match *fill {
@@ -231,8 +243,12 @@ impl<'a> Resolver<'a> {
                     is_omitted.then_some("has a default, but some versions lack it")
                 }
             };
-            doubt.inspect(|doubt| self.warn(record, name, doubt)).is_none()
+            if let Some(doubt) = doubt {
+                self.warn(record, name, doubt);
+            }
+            doubt.is_none()
         });
+
         let bytes = fills.keys().map(|name| name.len() + size_of::<(String, Fill)>()).sum();
         self.bytes_left = self.bytes_left.checked_sub(bytes)?;
         let parents = by_name.values().filter(|member| !member.nested.is_empty());
@@ -244,6 +260,7 @@ impl<'a> Resolver<'a> {
         if self.warnings.len() >= WARNINGS_MAX {
             return;
         }
+
         let path = format!("{}.{field}", record.name);
         self.warnings.insert(format!(
             "`{}` {difference}. Each row has what its producer wrote, so a consumer can read another value. \
@@ -270,9 +287,11 @@ impl<'a> Completion<'a> {
     /// Like [`Completion::apply`], but the result has only this top-level field.
     /// `None` if the row lacks its source, or is too large.
     pub fn field<'p>(self, row: &Document, name: &str, out: &'p mut Payload) -> Option<Document<'p>> {
-        let written = out.row(|out| {
+        let written: Result<_, &str> = out.row(|out| {
             out.begin_struct()?;
-            self.write_field(row, 0, name, self.rule.fills.get(name), out).map(|()| out.end())
+            self.write_field(row, 0, name, self.rule.fills.get(name), out)?;
+            out.end();
+            Ok(())
         });
         written.ok().filter(|field| field.members(0).next().is_some())
     }
@@ -303,14 +322,15 @@ impl<'a> Completion<'a> {
 
     fn write_field(self, row: &Document, object: usize, name: &str, fill: Option<&Fill>, out: &mut Payload) -> Written {
         if let Some(Fill::Default(at)) = fill {
-            if let Some(it) = self.members[*at].default.as_ref() {
-                out.name(name).marked(&it.json, &it.marks);
+            if let Some(default) = &self.members[*at].default {
+                out.name(name).marked(&default.json, &default.marks);
             }
             return Ok(());
         }
+
         let source = self.source(name);
-        row.member(object, source)
-            .map_or(Ok(()), |at| self.write_value(row, at, self.nested(source), "", out.name(name)))
+        let Some(at) = row.member(object, source) else { return Ok(()) };
+        self.write_value(row, at, self.nested(source), "", out.name(name))
     }
 
     fn write_value(self, row: &Document, at: usize, nested: &[Nested], containers: &str, out: &mut Payload) -> Written {
@@ -318,12 +338,14 @@ impl<'a> Completion<'a> {
         if nested.is_empty() || !matches!(kind, Kind::Array | Kind::Object) {
             return out.copy(row, at);
         }
+
         for place in nested.iter().filter(|place| kind == Kind::Object && place.containers == containers) {
             let has_name = |rule: &Rule| row.member(at, SCHEMA_NAME).is_some_and(|name| row.text(name) == rule.name);
             if let Some(rule) = self.rules.get(place.record).filter(|rule| !place.is_named || has_name(rule)) {
                 return Completion { rule, ..self }.write_record(row, at, out);
             }
         }
+
         let containers = [containers, if kind == Kind::Array { "[" } else { "{" }].concat();
         if !nested.iter().any(|place| place.containers.starts_with(&containers)) {
             return out.copy(row, at);
@@ -354,6 +376,7 @@ impl<'a> Completion<'a> {
         };
         let has_changed =
             |record: usize| self.rules[record].fills.iter().any(|(name, fill)| is_new(record, name, *fill));
+
         let filled = self.rule.fills.iter().filter(|(name, fill)| is_new(root, name, **fill)).map(|(name, _)| name);
         let fields = self.rule.nested.keys().chain(self.rule.fills.keys());
         let parents = fields.filter(|field| self.records_below(self.source(field)).into_iter().any(has_changed));
@@ -364,7 +387,9 @@ impl<'a> Completion<'a> {
         let mut found = BTreeSet::new();
         let mut open = Vec::from_iter(self.nested(field));
         while let Some(place) = open.pop() {
-            if let Some(rule) = self.rules.get(place.record).filter(|_| found.insert(place.record)) {
+            if let Some(rule) = self.rules.get(place.record)
+                && found.insert(place.record)
+            {
                 open.extend(rule.nested.values().flatten());
             }
         }

@@ -88,6 +88,7 @@ impl Scalar {
         {
             return Some((cell, true));
         }
+
         let text = document.text(index);
         let cell = match self.kind {
             Primitive::String => {
@@ -109,6 +110,7 @@ impl Scalar {
                 return self.time(&text, document.is_string(index));
             }
         };
+
         let is_whole = if document.is_string(index) {
             // The column cannot give back the zeros of "007" and "1.10".
             self.print(cell.clone()) == text && self.restores_text(&text, true)
@@ -163,10 +165,14 @@ impl Scalar {
             },
         };
         let is_restorable = is_restorable && (self.unit_ns.is_some() || is_string == (self.form == Form::Quoted));
+
         let millis = nanos.div_euclid(MILLISECOND_NS.into()).try_into().ok()?;
         let is_whole = nanos % self.step_ns() == 0;
         let fits = MILLIS.contains(&millis) && (is_whole || self.kind != Primitive::Date);
-        fits.then(|| (Cell::Integer(nanos.div_euclid(self.step_ns())), is_whole && is_restorable))
+        if !fits {
+            return None;
+        }
+        Some((Cell::Integer(nanos.div_euclid(self.step_ns())), is_whole && is_restorable))
     }
 
     fn step_ns(&self) -> i128 {
@@ -229,8 +235,12 @@ fn nanos_of(number: Number, unit_ns: i64) -> Option<(i128, bool)> {
 /// Returns the nanoseconds since 1970 of a time in ISO 8601, which must have a zone or must lack it.
 pub fn parse_time(text: &str, has_zone: bool) -> Option<i128> {
     // "26-03-01" does not mean the year 26.
-    text.get(..4).filter(|year| year.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let time = if has_zone { time_with_zone(text) } else { time_without_zone(text) }?.and_utc();
+    if !text.get(..4)?.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+
+    let time = if has_zone { time_with_zone(text)? } else { time_without_zone(text)? };
+    let time = time.and_utc();
     Some(i128::from(time.timestamp()) * BILLION + i128::from(time.timestamp_subsec_nanos()))
 }
 

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::json::Document;
+use super::reader::KeyPayload;
 use super::*;
 
 fn layout(values: &[impl AsRef<str>], declarations: &str) -> Layout {
@@ -192,7 +193,7 @@ fn a_connect_schema_gives_the_types_also_of_nulls() {
         let text = json!({"schema": {"type": "struct", "fields": [field]}, "payload": {"x": value}}).to_string();
         assert_eq!(layout(&[&text], "").to_string(), format!("x: {kind}"));
         let unwrapped = Reader::default().unwrap_key(text.as_bytes(), &Profile::default());
-        assert_eq!(unwrapped, Some(Some(format!(r#"{{"x":{expected}}}"#))));
+        assert_eq!(unwrapped, Some(KeyPayload::Text(format!(r#"{{"x":{expected}}}"#))));
     }
 }
 
@@ -207,5 +208,5 @@ fn only_a_valid_envelope_is_unwrapped() {
 fn an_envelope_with_a_null_schema_is_unwrapped() {
     assert_eq!(layout(&[r#"{"schema":null,"payload":{"x":1}}"#], "").to_string(), "x: long");
     let key = Reader::default().unwrap_key(br#"{"schema":null,"payload":"k"}"#, &Profile::default());
-    assert_eq!(key, Some(Some("k".into())));
+    assert_eq!(key, Some(KeyPayload::Text("k".into())));
 }

@@ -70,6 +70,7 @@ impl Writers {
             let records = self.store(&outline.records);
             self.by_id.insert(id.clone(), Writer { owner: outline.owner, records, roots: BTreeMap::new() });
         }
+
         let Some(writer) = self.by_id.get_mut(id) else { return false };
         // After a change of the registry, a default must not replace the real value of another schema with this id.
         let is_reused = writer.records.take_if(|known| !has_names(known, &self.members, &outline.records)).is_some();
@@ -99,6 +100,7 @@ impl Writers {
                 members: members.collect(),
             });
         }
+
         let bytes = self.bytes + serde_json::to_vec(&(&stored, &added)).ok()?.len();
         if bytes > OUTLINE_BYTES_MAX {
             return None;

@@ -207,7 +207,9 @@ impl Version {
             if is_omitted || target.is_none() {
                 assumed.push((name, field));
             }
-            values.extend(target.map(|name| (name, value)));
+            if let Some(target) = target {
+                values.insert(target, value);
+            }
         }
 
         let unset = Vec::from_iter(to.fields.iter().filter(|(name, _)| !values.contains_key(*name)));
