@@ -355,6 +355,7 @@ impl<S> Decoder<S> {
             Err(Error::Unavailable(why)) => return Err(Unavailable(why)),
             Err(error) => (self.miss(frame, error).await?, 0),
         };
+
         if self.entries.len() >= ENTRIES_MAX || self.cached_bytes + bytes > CACHED_BYTES_MAX {
             self.entries = HashMap::new();
             self.cached_bytes = 0;
@@ -371,12 +372,14 @@ impl<S> Decoder<S> {
             let has_subject = self.client.has_subject(&self.part.subject(&self.topic)).await;
             self.uses_registry = has_subject.map_err(|error| Unavailable(error.to_string()))?;
         }
+
         // A number can resemble the id of another tenant's schema. That must not stop the reader.
         let why = error.to_string();
         let is_denied = matches!(error, Error::Denied(_));
         if is_denied && self.expects_schema(frame) {
             return Err(Unavailable(why));
         }
+
         let until = Instant::now() + MISS_AGE_MAX;
         if self.misses_until < Instant::now() {
             self.misses = 0;
@@ -395,18 +398,25 @@ impl<S> Decoder<S> {
             Some(Entry::Missing { why, .. }) => return self.undecoded(frame, why.clone()),
             None => return Decoded::Plain,
         };
+
         let id = frame.id;
         let claim = frame.claim_as(relation);
         if claim == Claim::None || (claim == Claim::Possible && self.has_longs && frame.fits_long()) {
             return Decoded::Plain;
         }
+
         let value = match schema {
             Ok(schema) => read(schema, &frame.payload).map_err(|why| format!("it does not match schema {id}: {why}")),
             Err(why) => Err(format!("schema {id} is invalid: {why}")),
         };
         self.uses_registry |= claim == Claim::Certain || (value.is_ok() && frame.is_likely());
-        let value = value.map_err(|why| if self.uses_registry { why } else { self.client.with_advice(why) });
-        value.map_or_else(|why| self.undecoded(frame, why), Decoded::Value)
+        match value {
+            Ok(value) => Decoded::Value(value),
+            Err(why) => {
+                let why = if self.uses_registry { why } else { self.client.with_advice(why) };
+                self.undecoded(frame, why)
+            }
+        }
     }
 
     fn undecoded<T>(&mut self, frame: &Frame, why: String) -> Decoded<T> {

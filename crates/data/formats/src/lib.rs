@@ -80,6 +80,7 @@ impl Schema {
             Format::Protobuf => Box::new(protobuf::Protobuf::parse(source)?),
             Format::Json => Box::new(json::JsonSchema::parse(source)?),
         };
+
         let text_bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
         Ok(Schema {
             format: source.format,
@@ -114,7 +115,8 @@ impl Schema {
     /// Each reason names a field, and a remedy in the `new` schema.
     pub fn incompatibilities(&self, writer: &Schema, new: Role) -> Vec<String> {
         self.language.incompatibilities(&*writer.language, new).unwrap_or_else(|| {
-            let old = if new == Role::Reader { writer } else { self }.format.name();
+            let old = if new == Role::Reader { writer } else { self };
+            let old = old.format.name();
             vec![format!("The old schema has the type {old}. Keep this type, or use another subject")]
         })
     }

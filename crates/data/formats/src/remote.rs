@@ -125,7 +125,10 @@ impl Client {
         cluster: &Cluster,
     ) -> Result<Client, String> {
         let urls = flag.map(str::to_owned).or_else(|| settings("schema.registry.url"));
-        urls.map_or_else(|| Ok(Client::of_cluster(cluster)), |urls| Client::at(&urls, settings))
+        match urls {
+            Some(urls) => Client::at(&urls, settings),
+            None => Ok(Client::of_cluster(cluster)),
+        }
     }
 
     /// Returns the registry at these URLs, which commas separate. The word `none` is a registry without schemas.
@@ -172,6 +175,7 @@ impl Client {
             SchemaId::Guid(_) => Vec::new(),
             SchemaId::Number(_) => self.optional(&users).await?.unwrap_or_default(),
         };
+
         let qualified = subjects.first().filter(|it| split(it).0 != DEFAULT_CONTEXT);
         let query = qualified.map(|it| format!("?subject={}", escaped(it))).unwrap_or_default();
         let version: Version = match self.request(&format!("{path}{query}"), None).await {
@@ -179,12 +183,14 @@ impl Client {
             Err(Error::Invalid(why)) => return Err(Error::Unavailable(why)),
             version => version?,
         };
+
         let contexts: Vec<InContext> = match (id, &version.references) {
             (SchemaId::Guid(_), Some(_)) => self.optional(&format!("{path}/ids")).await?.unwrap_or_default(),
             _ => Vec::new(),
         };
         let context = qualified.map(|it| split(it).0).or(contexts.first().map(|it| &*it.context));
         let version = Version { context: context.unwrap_or(DEFAULT_CONTEXT).to_owned(), ..version };
+
         let late = |_| self.unavailable(format_args!("the references of schema {id} take too long"));
         let source = timeout(REFERENCES_TIMEOUT, self.resolve(version)).await.map_err(late)??;
         Ok(Registered { source, subjects: subjects.iter().map(|it| split(it).1.to_owned()).collect() })
@@ -197,6 +203,7 @@ impl Client {
         let mut open = vec![(String::new(), root)];
         let mut names = HashSet::new();
         let mut references = Vec::new();
+
         while let Some((_, version)) = open.last_mut() {
             let Some(reference) = version.references.as_mut().filter(|it| !it.is_empty()).map(|it| it.remove(0)) else {
                 references.extend(open.pop().map(|(name, version)| (name, version.schema)));
@@ -212,11 +219,14 @@ impl Client {
                     "the references exceed {REFERENCES_MAX} schemas, {LEVELS_MAX} levels or {SOURCE_BYTES_MAX} bytes"
                 )));
             }
+
             let version = self.referenced(&subject, reference.version).await?;
             bytes += version.bytes();
             open.push((reference.name, version));
         }
-        Ok(Source { format, text: references.pop().unwrap_or_default().1, references })
+        // The root ends last.
+        let (_, text) = references.pop().unwrap_or_default();
+        Ok(Source { format, text, references })
     }
 
     async fn referenced(&self, subject: &str, version: i32) -> Result<Version, Error> {
@@ -331,6 +341,7 @@ impl Client {
         if (200..300).contains(&status) {
             return serde_json::from_slice(body).map_err(|_| foreign());
         }
+
         let Rejection { error_code, message } = serde_json::from_slice(body).unwrap_or_default();
         let message = self.printable(message);
         let is_lookup = target.strip_prefix("/schemas/ids/").is_some_and(|id| !id.contains('/'));
@@ -434,6 +445,7 @@ impl Brokers {
             Some(connection) => connection,
             None => self.cluster.current_connection().await?.open_as(REPORT_CLIENT_ID).await?,
         };
+
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let request = CallRegistryRequest {
             method: method.into(),
@@ -445,6 +457,7 @@ impl Brokers {
             Err(ClientError::UnsupportedApi(_)) => None,
             response => Some(response?),
         };
+
         // After an error of the server, another broker may work.
         self.connection = response.as_ref().is_none_or(|response| response.status < 500).then_some(connection);
         Ok(response.map(|response| (response.status, response.body.into())))

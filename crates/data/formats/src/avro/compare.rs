@@ -61,6 +61,7 @@ impl<'a> Comparison<'a> {
                 "The schemas are too large or too deep to compare. Set the subject's compatibility to NONE".to_owned()
             );
         }
+
         if !self.known.contains_key(&(reader, writer)) {
             // A recursive type is compatible unless something else in it is not.
             self.known.insert((reader, writer), Vec::new());
@@ -68,6 +69,7 @@ impl<'a> Comparison<'a> {
             reasons.truncate(REASONS_MAX);
             self.known.insert((reader, writer), reasons);
         }
+
         let reasons = &self.known[&(reader, writer)];
         self.steps += 1 + reasons.iter().map(|it| it.path.len()).sum::<usize>();
         Ok(reasons.clone())
@@ -78,8 +80,12 @@ impl<'a> Comparison<'a> {
         let written = &self.writer.nodes[writer];
         let reason = |problem| Reason { problem, reader, writer, path: Vec::new() };
         let is_same_kind = discriminant(&read.kind) == discriminant(&written.kind);
-        let mut reasons = Vec::from_iter((is_same_kind && !has_name_of(read, written)).then(|| reason(Problem::Name)));
+        let mut reasons = Vec::new();
+        if is_same_kind && !has_name_of(read, written) {
+            reasons.push(reason(Problem::Name));
+        }
         self.steps += read.positions.len() + written.positions.len() + read.notes.aliases.len();
+
         match (&read.kind, &written.kind) {
             (_, Kind::Union(branches)) => {
                 for branch in branches {
@@ -94,22 +100,26 @@ impl<'a> Comparison<'a> {
                 for field in fields {
                     let mut found = match source_of(field, written)? {
                         Some(source) => self.pair(field.id, source, depth)?,
-                        None => Vec::from_iter(field.notes.default.is_none().then(|| reason(Problem::Default))),
+                        None if field.notes.default.is_none() => vec![reason(Problem::Default)],
+                        None => Vec::new(),
                     };
-                    for it in found.iter_mut() {
-                        it.path.push(&field.name);
+                    for inner in &mut found {
+                        inner.path.push(&field.name);
                     }
                     reasons.extend(found);
                 }
             }
             (Kind::Fixed(read), Kind::Fixed(written)) if read != written => reasons.push(reason(Problem::Size)),
-            (Kind::Enum(_), Kind::Enum(_)) if read.notes.default.is_none() => {
-                reasons.extend(missing_symbols(read, written).next().map(|_| reason(Problem::Symbols)));
+            (Kind::Enum(_), Kind::Enum(_))
+                if read.notes.default.is_none() && missing_symbols(read, written).next().is_some() =>
+            {
+                reasons.push(reason(Problem::Symbols));
             }
             (Kind::Long | Kind::Float | Kind::Double, Kind::Int | Kind::Long)
             | (Kind::Double, Kind::Float)
             | (Kind::Bytes | Kind::String, Kind::Bytes | Kind::String) => {}
-            _ => reasons.extend((!is_same_kind).then(|| reason(Problem::Type))),
+            _ if !is_same_kind => reasons.push(reason(Problem::Type)),
+            _ => {}
         }
         Ok(reasons)
     }
@@ -121,9 +131,12 @@ impl<'a> Comparison<'a> {
         for branch in branches {
             let has_name = has_name_of(&self.reader.nodes[branch.id], written);
             if has_name || !written.is_named() || branches.len() <= BRANCHES_MAX {
-                match self.pair(branch.id, missing.writer, depth)? {
-                    reasons if reasons.is_empty() => return Ok(reasons),
-                    reasons => closest = closest.or(has_name.then_some(reasons)),
+                let reasons = self.pair(branch.id, missing.writer, depth)?;
+                if reasons.is_empty() {
+                    return Ok(reasons);
+                }
+                if has_name && closest.is_none() {
+                    closest = Some(reasons);
                 }
             }
         }
@@ -138,6 +151,7 @@ impl<'a> Comparison<'a> {
         let writes = self.writer.describe(reason.writer);
         let (old, now) = if new == Role::Reader { (&writes, &reads) } else { (&reads, &writes) };
         let symbols = listed(missing_symbols(read, written));
+
         let text = match (reason.problem, new) {
             (Problem::Default, Role::Reader) => "is new and has no default, so old records cannot be read. \
                 Add a `default`. If you have renamed the field, add its old name to `aliases`"
@@ -171,9 +185,12 @@ impl<'a> Comparison<'a> {
             Problem::Branch => "MISSING_UNION_BRANCH",
             Problem::Default => "READER_FIELD_MISSING_DEFAULT_VALUE",
         };
-        match Vec::from_iter(reason.path.iter().rev().copied()).join(".") {
-            path if path.is_empty() => format!("The schema {text} ({code})"),
-            path => format!("The field `{path}` {text} ({code})"),
+
+        let path = Vec::from_iter(reason.path.iter().rev().copied()).join(".");
+        if path.is_empty() {
+            format!("The schema {text} ({code})")
+        } else {
+            format!("The field `{path}` {text} ({code})")
         }
     }
 }

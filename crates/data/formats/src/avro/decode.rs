@@ -116,6 +116,7 @@ impl<'a> Input<'a> {
                 branch => return labeled(nodes, branch, out, |id, out| self.value(id, out)),
             }
         }
+
         match &node.kind {
             Kind::Null | Kind::Undefined | Kind::Union(_) => out.null(),
             Kind::Boolean => out.boolean(*[false, true].get(usize::from(self.take(1)?[0])).ok_or(BAD_NUMBER)?),
@@ -130,8 +131,14 @@ impl<'a> Input<'a> {
                 _ => out.string(self.string()?),
             },
             Kind::Enum(symbols) => out.string(self.choice::<String>(symbols)?),
-            Kind::Array(items) => out.begin_array().and_then(|()| self.blocks(*items, false, out))?,
-            Kind::Map(values) => out.begin_map().and_then(|()| self.blocks(*values, true, out))?,
+            Kind::Array(items) => {
+                out.begin_array()?;
+                self.blocks(*items, false, out)?;
+            }
+            Kind::Map(values) => {
+                out.begin_map()?;
+                self.blocks(*values, true, out)?;
+            }
             Kind::Record { fields, .. } if matches!(node.meaning, Meaning::Plain) => {
                 self.record(node, fields.is_empty(), out)?
             }
@@ -164,7 +171,8 @@ impl<'a> Input<'a> {
                 self.long()?;
             }
             for _ in 0..count.unsigned_abs() {
-                self.spend(ELEMENT_BYTES).and(out.check())?;
+                self.spend(ELEMENT_BYTES)?;
+                out.check()?;
                 if has_names {
                     out.name(self.string()?);
                 }
@@ -188,7 +196,9 @@ fn labeled(
     }
     out.begin_struct()?;
     out.type_name(&nodes[branch.id].name);
-    write(branch.id, out.name(&nodes[branch.id].name)).map(|()| out.end())
+    write(branch.id, out.name(&nodes[branch.id].name))?;
+    out.end();
+    Ok(())
 }
 
 #[inline(always)]
@@ -238,17 +248,23 @@ impl Example<'_> {
             (Kind::Bytes | Kind::Fixed(_), meaning) => binary(&[0; 16], meaning, out)?,
             (Kind::Enum(_), _) => out.string(""),
             (Kind::Array(items), _) => {
-                out.begin_array().and_then(|()| self.each(None, *items, out)).map(|()| out.end())?
+                out.begin_array()?;
+                self.each(None, *items, out)?;
+                out.end();
             }
             (Kind::Map(values), _) => {
-                out.begin_map().and_then(|()| self.each(Some(""), *values, out)).map(|()| out.end())?
+                out.begin_map()?;
+                self.each(Some(""), *values, out)?;
+                out.end();
             }
             (Kind::Record { fields, .. }, Meaning::Plain) => {
                 out.begin_struct()?;
                 if is_named || fields.is_empty() {
                     out.type_name(&node.name);
                 }
-                fields.iter().try_for_each(|field| self.each(Some(&field.name), field.id, out))?;
+                for field in fields {
+                    self.each(Some(&field.name), field.id, out)?;
+                }
                 out.end();
             }
             _ => Input { nodes: self.nodes, rest: &[0; 8], output_left: 0 }.value(id, out)?,
@@ -261,7 +277,9 @@ impl Example<'_> {
     fn each(&mut self, name: Option<&str>, id: Id, out: &mut Payload) -> Decoded {
         let nodes = self.nodes;
         let only = [Branch::plain(id)];
-        for branch in if let Kind::Union(branches) = &nodes[id].kind { &branches[..] } else { &only } {
+
+        let branches = if let Kind::Union(branches) = &nodes[id].kind { &branches[..] } else { &only };
+        for branch in branches {
             if out.is_example_full() {
                 break;
             }
@@ -269,11 +287,10 @@ impl Example<'_> {
                 continue;
             }
             let out = if let Some(name) = name { out.name(name) } else { &mut *out };
-            match self.open.contains(&branch.id) {
-                true => out.null(),
-                false => {
-                    labeled(nodes, *branch, out, |id, out| self.value(id, branch.is_named && !branch.is_labeled, out))?
-                }
+            if self.open.contains(&branch.id) {
+                out.null();
+            } else {
+                labeled(nodes, *branch, out, |id, out| self.value(id, branch.is_named && !branch.is_labeled, out))?;
             }
         }
         Ok(())

@@ -47,16 +47,19 @@ enum Problem {
     Limit,
 }
 
-/// With the fields from the innermost to the outermost.
-struct Misfit(Problem, Vec<String>);
+struct Misfit {
+    problem: Problem,
+    /// The fields from the innermost to the outermost.
+    path: Vec<String>,
+}
 
 impl Misfit {
     fn of(problem: Problem) -> Misfit {
-        Misfit(problem, Vec::new())
+        Misfit { problem, path: Vec::new() }
     }
 
     fn inside(mut self, name: &str) -> Misfit {
-        self.1.push(name.to_owned());
+        self.path.push(name.to_owned());
         self
     }
 }
@@ -100,7 +103,7 @@ pub fn default(schema: &Avro, field: &Field, steps: &mut usize) -> Option<Vec<u8
     written.ok().map(|()| encoder.out)
 }
 
-fn explain(schema: &Avro, Misfit(problem, mut path): Misfit) -> String {
+fn explain(schema: &Avro, Misfit { problem, mut path }: Misfit) -> String {
     path.reverse();
     let place = if path.is_empty() { "the value".to_owned() } else { format!("the field `{}`", path.join(".")) };
     match problem {
@@ -161,6 +164,7 @@ impl Encoder<'_> {
         if self.steps > STEPS_MAX || value.depth > DEPTH_MAX {
             return Err(Misfit::of(Problem::Limit));
         }
+
         let node = &self.nodes[id];
         match (&node.kind, value.kind()) {
             (Kind::Union(branches), _) => self.union(id, branches, value),
@@ -180,7 +184,10 @@ impl Encoder<'_> {
             }
             self.value(id, value.at(part))?;
         }
-        self.out.extend(parts.first().map(|_| 0));
+        // An empty block ends the value. Without parts, the count above is that block.
+        if !parts.is_empty() {
+            self.out.push(0);
+        }
         Ok(())
     }
 
@@ -195,6 +202,7 @@ impl Encoder<'_> {
                 None => {}
             }
         }
+
         for (field, index) in node.fields().iter().zip(given) {
             let written = match index {
                 Some(index) => self.value(field.id, value.at(index)),
@@ -224,21 +232,25 @@ impl Encoder<'_> {
         let members = if value.kind() == Json::Object { document.members(value.index).collect() } else { Vec::new() };
         let mut attempts = Vec::from_iter((0..branches.len()).map(|position| (position, value.index)));
         attempts.sort_by_key(|(position, _)| rank(&nodes[branches[*position].id], value, members.len()));
+
         if let ([only], Origin::User) = (&members[..], value.origin) {
             let label = document.text(only - 1);
             let names = || branches.iter().map(|it| &*nodes[it.id].name);
             let position =
                 names().position(|it| it == label).or_else(|| names().position(|it| split_name(it).1 == label));
-            attempts.extend(position.map(|position| (position, *only)));
+            if let Some(position) = position {
+                attempts.push((position, *only));
+            }
         }
+
         self.steps += members.len();
         let start = self.out.len();
         let mut deepest = Misfit::of(Problem::Type(id));
         for (position, index) in attempts {
             self.long(position as i64);
             match self.value(branches[position].id, value.at(index)) {
-                done @ (Ok(()) | Err(Misfit(Problem::Limit, _))) => return done,
-                Err(misfit) if misfit.1.len() > deepest.1.len() || index != value.index => deepest = misfit,
+                done @ (Ok(()) | Err(Misfit { problem: Problem::Limit, .. })) => return done,
+                Err(misfit) if misfit.path.len() > deepest.path.len() || index != value.index => deepest = misfit,
                 Err(_) => {}
             }
             self.out.truncate(start);
@@ -252,6 +264,7 @@ impl Encoder<'_> {
         let meaning = if value.origin == Origin::User { node.meaning } else { Meaning::Plain };
         let is_special = matches!(&*text, "NaN" | "Infinity" | "-Infinity");
         let is_float = !is_string || is_special || value.origin != Origin::User;
+
         match (&node.kind, value.kind()) {
             (Kind::Null, Json::Null) => {}
             (Kind::Boolean, kind @ (Json::True | Json::False)) => self.out.push((kind == Json::True).into()),
@@ -358,15 +371,22 @@ pub fn decimal(text: &str, scale: Option<i32>, precision: usize) -> Option<(Vec<
     let scale = scale.unwrap_or(own);
     let digits = all.trim_matches('0');
     let trailing = all.len() - all.trim_end_matches('0').len();
+
     let zeros = if digits.is_empty() {
         0
     } else {
         usize::try_from(trailing as i64 + i64::from(scale) - i64::from(own)).ok()?
     };
+
     let fits = !all.is_empty()
         && all.bytes().all(|it| it.is_ascii_digit())
         && digits.len() + zeros <= precision.min(DECIMAL_DIGITS_MAX);
-    fits.then(|| (twos_complement(&(digits.to_owned() + &"0".repeat(zeros)), text.starts_with('-')), scale))
+    if !fits {
+        return None;
+    }
+
+    let unscaled = digits.to_owned() + &"0".repeat(zeros);
+    Some((twos_complement(&unscaled, text.starts_with('-')), scale))
 }
 
 /// Returns the shortest big-endian bytes, as Java does. Equal keys need equal bytes.

@@ -21,9 +21,11 @@ pub fn describe(schema: &Avro, bytes: &[u8], outline: &mut Outline) -> Result<()
     let positions = ids.iter().copied().zip(0..).collect();
     let records = named_records(schema, &ids, outline.owner);
     let mut builder = Builder { schema, positions, records, default_steps: 0, default_bytes: 0 };
+
     for (position, id) in ids.into_iter().enumerate() {
         builder.records[position].members = schema.nodes[id].fields().iter().map(|it| builder.member(it)).collect();
     }
+
     let own = decode::root(schema, bytes)?.id;
     for branch in branches(schema, schema.root) {
         let root = builder.record(branch).unwrap_or_else(|| {
@@ -34,6 +36,7 @@ pub fn describe(schema: &Avro, bytes: &[u8], outline: &mut Outline) -> Result<()
             outline.root = root;
         }
     }
+
     outline.label.name = schema.nodes[own].name.clone();
     outline.records = builder.records;
     Ok(())
@@ -46,6 +49,7 @@ fn named_records(schema: &Avro, ids: &[Id], owner: Owner) -> Vec<Record> {
     for node in nodes.clone() {
         *counts.entry(split_name(&node.name).1).or_insert(0) += 1;
     }
+
     let records = nodes.map(|node| {
         let short =
             Some(split_name(&node.name).1).filter(|it| owner == Owner::Topic && counts[it] == 1 && *it != node.name);
@@ -62,9 +66,10 @@ fn branches(schema: &Avro, id: Id) -> Vec<Branch> {
 impl Builder<'_> {
     fn member(&mut self, field: &Field) -> Member {
         let is_wanted = field.notes.default.is_some() && self.default_bytes <= OUTLINE_BYTES_MAX;
-        let bytes = is_wanted.then(|| encode::default(self.schema, field, &mut self.default_steps)).flatten();
+        let bytes = if is_wanted { encode::default(self.schema, field, &mut self.default_steps) } else { None };
         let default = bytes.and_then(|it| Payload::constant(|out| decode::part(self.schema, field.id, &it, out)));
         self.default_bytes += default.as_ref().map_or(0, |it| it.json.len());
+
         // As in Java, an alias comes before the name.
         let identities = field.notes.aliases.iter().chain([&field.name]).cloned().collect();
         let takes_null =

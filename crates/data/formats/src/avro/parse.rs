@@ -35,7 +35,10 @@ impl<'a> Part<'a> {
     }
 
     fn get(self, key: &str) -> Option<Part<'a>> {
-        (self.kind() == Json::Object).then(|| self.0.member(self.1, key))?.map(|index| Part(self.0, index))
+        if self.kind() != Json::Object {
+            return None;
+        }
+        self.0.member(self.1, key).map(|index| Part(self.0, index))
     }
 
     fn string(self) -> Option<String> {
@@ -102,6 +105,7 @@ impl Avro {
     }
 
     fn label_branches(&mut self) {
+        // Records with the same field names share a group. Each other node is a group of its own.
         let mut first_with = HashMap::new();
         let groups = Vec::from_iter(self.nodes.iter().enumerate().map(|(id, node)| match node.kind {
             Kind::Record { .. } => *first_with.entry(BTreeSet::from_iter(node.positions.keys())).or_insert(id),
@@ -109,18 +113,18 @@ impl Avro {
         }));
         let structs = Vec::from_iter(self.nodes.iter().map(Node::is_struct));
         let maps = Vec::from_iter(self.nodes.iter().map(|node| matches!(node.kind, Kind::Map(_))));
+
         for node in &mut self.nodes {
             let Kind::Union(branches) = &mut node.kind else { continue };
             let mut sizes = HashMap::new();
-            for it in branches.iter() {
-                *sizes.entry(groups[it.id]).or_insert(0) += 1;
-            }
-            for it in branches.iter_mut() {
-                it.is_labeled = sizes[&groups[it.id]] > 1;
+            for branch in branches.iter() {
+                *sizes.entry(groups[branch.id]).or_insert(0) += 1;
             }
             let objects = branches.iter().filter(|it| structs[it.id] || maps[it.id]).count();
-            for it in branches.iter_mut() {
-                it.is_named = it.is_labeled || (structs[it.id] && objects > 1);
+
+            for branch in branches.iter_mut() {
+                branch.is_labeled = sizes[&groups[branch.id]] > 1;
+                branch.is_named = branch.is_labeled || (structs[branch.id] && objects > 1);
             }
         }
     }
@@ -130,11 +134,13 @@ impl Parser {
     fn text(&mut self, text: &str) -> Result<Id, String> {
         let text = &*crate::without_comments(text);
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|why| format!("the schema is not JSON: {why}"))?;
+
         let mut tokens = Vec::new();
         let first = self.schema.nodes.len();
         // A record in a union needs four levels of JSON.
         let document = Document::parse_nested(text, 4 * LEVELS_MAX + 10, &mut tokens).map_err(|_| too_deep())?;
         let root = self.node(Part(document, 0), "", 0)?;
+
         match self.schema.nodes[first..].iter().find(|node| matches!(node.kind, Kind::Undefined)) {
             Some(Node { name, .. }) => {
                 Err(format!("the type `{name}` is unknown. Define it, or add a reference to its subject"))
@@ -176,11 +182,14 @@ impl Parser {
     fn node(&mut self, part: Part, space: &str, depth: usize) -> Result<Id, String> {
         if depth > LEVELS_MAX {
             return Err(too_deep());
-        } else if let Some(name) = part.string() {
+        }
+        if let Some(name) = part.string() {
             return self.find(&name, space);
-        } else if let Some(branches) = part.elements() {
+        }
+        if let Some(branches) = part.elements() {
             return self.union(branches.collect(), space, depth);
         }
+
         let name = part.text("type").ok_or("a type must be a name, an array, or an object with a string in `type`")?;
         let mut inner =
             |key| self.node(part.get(key).ok_or_else(|| format!("the {name} lacks `{key}`"))?, space, depth + 1);
@@ -191,6 +200,7 @@ impl Parser {
             ("record" | "error" | "enum" | "fixed", _) => return self.define(part, &name, space, depth),
             _ => return self.find(&name, space),
         };
+
         let notes = Notes { properties: part.properties(TYPE_KEYS), ..Notes::default() };
         Ok(self.add(Node { meaning: self.meaning(part, &kind), kind, name, notes, ..Node::default() }))
     }
@@ -211,6 +221,7 @@ impl Parser {
         if primitive(&name).is_some() {
             return Err(format!("`{name}` is a primitive type. Give the {keyword} another name"));
         }
+
         let id = self.reserve(name.clone());
         let node = self.definition(part, keyword, &name, depth)?;
         let known = &self.schema.nodes[id];
@@ -265,11 +276,13 @@ impl Parser {
         };
         let kind = part.get("type").ok_or_else(|| located("`type` is missing".to_owned()))?;
         let id = self.node(kind, split_name(record).0, depth + 1).map_err(located)?;
+
         let order =
             part.get("order").map(|it| it.string().unwrap_or_default().to_lowercase()).filter(|it| it != "ascending");
         if !matches!(order.as_deref(), None | Some("descending" | "ignore")) {
             return Err(located("`order` must be ascending, descending or ignore".to_owned()));
         }
+
         let notes = Notes {
             default: part.get("default").map(Part::compact),
             ..self.notes(part, FIELD_KEYS, "").map_err(located)?
@@ -346,7 +359,8 @@ fn positions<'a>(names: impl Iterator<Item = &'a String>, owner: &str) -> Result
     for (position, name) in names.enumerate() {
         if name.len() > NAME_BYTES_MAX {
             return Err(format!("{owner} has a name of more than 1,000 bytes"));
-        } else if positions.insert(name.clone(), position).is_some() {
+        }
+        if positions.insert(name.clone(), position).is_some() {
             return Err(format!("{owner} has `{name}` twice"));
         }
     }

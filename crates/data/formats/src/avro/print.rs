@@ -43,14 +43,14 @@ impl Printer<'_> {
     fn usage(&mut self, id: Id, space: &str, depth: usize) -> Result<String, String> {
         let node = &self.schema.nodes[id];
         if depth > LEVELS_MAX {
-            Err(too_deep())
-        } else if node.is_named()
-            && (self.style == Style::Outline || id < self.schema.first_own || !self.defined.insert(id))
-        {
-            Ok(relative(&node.name, space))
-        } else {
-            self.definition(node, space, depth)
+            return Err(too_deep());
         }
+
+        // Only the first use of a named type defines it.
+        if node.is_named() && (self.style == Style::Outline || id < self.schema.first_own || !self.defined.insert(id)) {
+            return Ok(relative(&node.name, space));
+        }
+        self.definition(node, space, depth)
     }
 
     fn definition(&mut self, node: &Node, outer: &str, depth: usize) -> Result<String, String> {
@@ -76,9 +76,14 @@ impl Printer<'_> {
             _ if node.notes.properties.is_empty() => return Ok(quoted(name)),
             _ => (name, None),
         };
+
         let mut members = vec![("type", quoted(keyword))];
-        members.extend(node.is_named().then(|| ("name", quoted(name))));
-        members.extend((node.is_named() && space != outer).then(|| ("namespace", quoted(space))));
+        if node.is_named() {
+            members.push(("name", quoted(name)));
+            if space != outer {
+                members.push(("namespace", quoted(space)));
+            }
+        }
         members.extend(self.doc(&node.notes).into_iter().chain(content));
         members.extend(node.notes.default.clone().map(|default| ("default", default)));
         members.extend(self.properties(&node.notes, true).into_iter().chain(self.aliases(&node.notes, space)));
@@ -98,21 +103,27 @@ impl Printer<'_> {
     fn default(&self, field: &Field, json: &str) -> String {
         let is_float =
             self.style != Style::Stored && matches!(self.schema.nodes[field.id].kind, Kind::Float | Kind::Double);
-        let number = json.parse().ok().filter(|_| is_float).and_then(serde_json::Number::from_f64);
-        number.map_or_else(|| self.json(json), |number| number.to_string())
+        if is_float && let Some(number) = json.parse().ok().and_then(serde_json::Number::from_f64) {
+            return number.to_string();
+        }
+        self.json(json)
     }
 
     fn json(&self, json: &str) -> String {
-        let Some(mut value) = serde_json::from_str::<Value>(json).ok().filter(|_| self.style != Style::Stored) else {
+        if self.style == Style::Stored {
             return json.to_owned();
-        };
+        }
+        let Ok(mut value) = serde_json::from_str::<Value>(json) else { return json.to_owned() };
         value.sort_all_objects();
         // A number can have more digits than a double.
         if value.is_number() { json.to_owned() } else { value.to_string() }
     }
 
     fn doc(&self, notes: &Notes) -> Option<(&'static str, String)> {
-        notes.doc.as_ref().filter(|_| self.style != Style::Outline).map(|doc| ("doc", quoted(doc)))
+        if self.style == Style::Outline {
+            return None;
+        }
+        notes.doc.as_ref().map(|doc| ("doc", quoted(doc)))
     }
 
     fn aliases(&self, notes: &Notes, space: &str) -> Option<(&'static str, String)> {
@@ -131,8 +142,8 @@ impl Printer<'_> {
         let mut members: Members = notes.properties.iter().map(|(key, json)| (&**key, self.json(json))).collect();
         if self.style != Style::Stored {
             let is_logical = is_type && members.iter().any(|(key, _)| *key == "logicalType");
-            members
-                .sort_by_key(|(key, _)| (!(is_logical && matches!(*key, "logicalType" | "precision" | "scale")), *key));
+            let comes_first = |key: &str| is_logical && matches!(key, "logicalType" | "precision" | "scale");
+            members.sort_by_key(|(key, _)| (!comes_first(key), *key));
         }
         members
     }

@@ -60,14 +60,20 @@ impl Bundle<'_> {
             successors: Vec::new(),
             patterns: BTreeSet::new(),
         };
+
         let is_dynamic = ["$dynamicRef", "$recursiveRef"].iter().any(|keyword| json.source(0).contains(keyword));
         let mut all = Vec::new();
         let mut successors = Vec::new();
         let mut total_bytes = 0;
         while let Some((at, mut scope)) = bundle.subschemas.get_index(all.len()).cloned() {
-            let entered = bundle.files.root(at).filter(|root| is_dynamic && !scope.contains(root));
-            scope.extend(entered);
+            if is_dynamic
+                && let Some(root) = bundle.files.root(at)
+                && !scope.contains(&root)
+            {
+                scope.push(root);
+            }
             bundle.scope = scope;
+
             let keywords = bundle.subschema(at)?;
             let bytes = keywords.to_string().len();
             total_bytes += bytes;
@@ -80,6 +86,7 @@ impl Bundle<'_> {
             successors.push(std::mem::take(&mut bundle.successors));
             all.push(json!({"if": {BUDGET: bytes}, "then": keywords, "else": false}));
         }
+
         if has_long_chain(&successors) {
             return Err(TOO_COMPLEX.to_owned());
         }
@@ -91,6 +98,7 @@ impl Bundle<'_> {
         if json.token(at).kind != Kind::Object {
             return Ok(self.link(at));
         }
+
         // Older drafts ignore the keywords beside a `$ref`.
         let has_only_ref = self.files.member(at, "$ref").is_some() && !self.files.is_modern(at);
         let mut keywords = Map::new();
@@ -104,10 +112,13 @@ impl Bundle<'_> {
                 }
             }
         }
-        self.patterns.extend(keywords.get("pattern").and_then(Value::as_str).map(str::to_owned));
-        self.patterns.extend(
-            keywords.get("patternProperties").and_then(Value::as_object).into_iter().flat_map(Map::keys).cloned(),
-        );
+
+        if let Some(pattern) = keywords.get("pattern").and_then(Value::as_str) {
+            self.patterns.insert(pattern.to_owned());
+        }
+        if let Some(by_pattern) = keywords.get("patternProperties").and_then(Value::as_object) {
+            self.patterns.extend(by_pattern.keys().cloned());
+        }
         Ok(keywords.into())
     }
 
@@ -115,7 +126,7 @@ impl Bundle<'_> {
     #[rustfmt::skip]
     fn keyword(&mut self, at: usize, name: &str, value: usize) -> Result<Option<(String, Value)>, String> {
         let json = self.json;
-let is_modern = self.files.is_modern(at);
+        let is_modern = self.files.is_modern(at);
         let is = |keyword: &str, kind: Kind| self.files.member(at, keyword).is_some_and(|at| json.token(at).kind == kind);
         let copy = || serde_json::from_str::<Value>(json.source(value)).map_err(|error| format!("`{name}`: {error}"));
         let (name, value) = match name {

@@ -113,7 +113,9 @@ impl<'a> Comparison<'a> {
         let was_trial = std::mem::replace(&mut self.progress.is_trial, true);
         self.compare(reader, writer);
         self.progress.is_trial = was_trial;
-        std::mem::replace(&mut self.progress.failures, failures) == failures
+        let has_failed = self.progress.failures != failures;
+        self.progress.failures = failures;
+        !has_failed
     }
 
     fn compare(&mut self, reader: Id, writer: Id) {
@@ -122,14 +124,20 @@ impl<'a> Comparison<'a> {
         let assumed = self.progress.assumed.len();
         if !self.spend(1) || self.progress.failed.contains(&(pair, self.progress.is_trial)) {
             self.progress.failures += 1;
-        } else if self.progress.assumed.insert(pair) {
-            self.progress.depth += 1;
-            self.nodes(pair.0, pair.1);
-            self.progress.depth -= 1;
-            if self.progress.failures > failures {
-                self.progress.assumed.truncate(assumed);
-                self.progress.failed.insert((pair, self.progress.is_trial));
-            }
+            return;
+        }
+        if !self.progress.assumed.insert(pair) {
+            return;
+        }
+
+        self.progress.depth += 1;
+        self.nodes(pair.0, pair.1);
+        self.progress.depth -= 1;
+
+        // The pairs that were assumed since then can rely on this pair.
+        if self.progress.failures > failures {
+            self.progress.assumed.truncate(assumed);
+            self.progress.failed.insert((pair, self.progress.is_trial));
         }
     }
 
@@ -173,16 +181,19 @@ impl<'a> Comparison<'a> {
         if !self.spend(readers.len() * writers.len()) {
             return;
         }
+
         let mut partners = vec![Vec::new(); writers.len()];
         for (writer, partners) in writers.iter().zip(&mut partners) {
             partners.extend((0..readers.len()).filter(|at| self.reads(readers[*at], *writer)));
         }
+
         let mut taken = vec![None; readers.len()];
         let single =
             Vec::from_iter((0..writers.len()).filter(|at| !assign(*at, &partners, &mut taken, &mut BTreeSet::new())));
         if writers.len() - single.len() == readers.len().min(writers.len()) || !self.fail() {
             return;
         }
+
         // A remaining pair of the same type shows the field inside that has changed.
         let free = readers.iter().zip(&taken).filter(|(_, writer)| writer.is_none());
         let pairs = free.flat_map(|(reader, _)| single.iter().map(|at| (*reader, writers[*at])));
@@ -228,6 +239,7 @@ impl<'a> Comparison<'a> {
                 self.reject_keyword(keyword);
             }
         }
+
         if reader.pattern.as_ref().is_some_and(|read| writer.pattern.as_ref().is_none_or(|it| it.text != read.text)) {
             self.reject_keyword("pattern");
         }
@@ -247,18 +259,19 @@ impl<'a> Comparison<'a> {
             let read = property(self.reader, reader, name);
             let written = property(self.writer, writer, name);
             let is_needed = reader.required.contains(name) && reader.properties.contains_key(name);
-            self.inside(name, |it| {
+            self.inside(name, |comparison| {
                 let is_open = written == ANY && read != ANY && !writer.properties.contains_key(name);
                 if is_open {
-                    it.reject(IN_OPEN_OBJECT)
+                    comparison.reject(IN_OPEN_OBJECT);
                 } else {
-                    it.compare(read, written)
+                    comparison.compare(read, written);
                 }
                 if is_needed && !writer.required.contains(name) && !reader.defaults.contains(name) {
-                    it.reject(REQUIRED);
+                    comparison.reject(REQUIRED);
                 }
             });
         }
+
         self.dependencies(reader, writer);
         self.others("additionalProperties", "*", reader.rest, writer.rest);
         self.others("unevaluatedProperties", "*", reader.unevaluated, writer.unevaluated);

@@ -41,8 +41,9 @@ pub fn compile(source: &Source) -> Compiled<Vec<Node>> {
     let files = Files::new(json)?;
     let nodes = vec![Node::Any, Node::Never];
     let mut compiler = Compiler { json, files, nodes, ids: BTreeMap::new(), pending: Vec::new(), patterns: 0 };
-    for root in json.members(0).take(1) {
-        _ = compiler.id(root);
+
+    if let Some(root) = json.members(0).next() {
+        compiler.id(root);
     }
     while let Some((at, id)) = compiler.pending.pop() {
         compiler.nodes[id] = compiler.node(at).map_err(|why| format!("at {:.500}: {why}", pointer(&json, at)))?;
@@ -145,6 +146,7 @@ impl Compiler<'_> {
             Kind::False => return Ok(Node::Reference(NEVER)),
             _ => return Err("a schema must be an object, true or false".to_owned()),
         }
+
         let mut parts = Vec::from_iter(self.reference(at)?);
         // Older drafts ignore the keywords beside a `$ref`.
         if parts.is_empty() || self.files.is_modern(at) {
@@ -204,6 +206,7 @@ impl Compiler<'_> {
             let parts = names.iter().map(|name| self.typed(at, named(name)?)).collect::<Compiled<_>>()?;
             return Ok(vec![self.combine("anyOf", parts)]);
         }
+
         let is_implied =
             |it: &&Type| it.0 != "integer" && it.1.iter().chain(it.2).any(|it| self.files.member(at, it).is_some());
         Vec::from_iter(TYPES.iter().filter(is_implied)).into_iter().map(|kind| self.typed(at, kind)).collect()
@@ -240,10 +243,13 @@ impl Compiler<'_> {
         for keyword in keywords {
             let number = match (keyword.strip_prefix("exclusive"), self.value::<bool>(at, keyword, "")) {
                 // In draft 4, a flag makes the other bound exclusive.
-                (Some(other), Ok(Some(flag))) => bounds.get(&*other.to_lowercase()).copied().filter(|_| flag),
+                (Some(other), Ok(Some(true))) => bounds.get(&*other.to_lowercase()).copied(),
+                (Some(_), Ok(Some(false))) => None,
                 _ => self.value(at, keyword, "a number")?,
             };
-            bounds.extend(number.map(|number| (*keyword, number)));
+            if let Some(number) = number {
+                bounds.insert(*keyword, number);
+            }
         }
         Ok(bounds)
     }
@@ -259,10 +265,14 @@ impl Compiler<'_> {
         let name = |at: usize| json.text(at - 1).into_owned();
         for at in self.children(at, "properties", Kind::Object)? {
             typed.properties.insert(name(at), self.id(at));
-            let default = self.files.member(at, "default");
-            typed.defaults.extend(default.map(|_| name(at)));
-            typed.filled.extend(default.filter(|it| json.token(*it).kind != Kind::Null).map(|_| name(at)));
+            if let Some(default) = self.files.member(at, "default") {
+                typed.defaults.insert(name(at));
+                if json.token(default).kind != Kind::Null {
+                    typed.filled.insert(name(at));
+                }
+            }
         }
+
         for at in self.children(at, "patternProperties", Kind::Object)? {
             typed.patterns.push((self.pattern(name(at)), self.id(at)));
         }
@@ -274,6 +284,7 @@ impl Compiler<'_> {
                 }
             }
         }
+
         typed.required = self.value(at, "required", "an array of names")?.unwrap_or_default();
         typed.rest = self.subschema(at, "additionalProperties");
         typed.unevaluated = if self.files.is_modern(at) { self.subschema(at, "unevaluatedProperties") } else { ANY };

@@ -29,6 +29,7 @@ impl JsonSchema {
             }
             next += 1;
         }
+
         if all.len() < DUPLICATES_MIN { all } else { all.into_iter().collect::<IndexSet<_>>().into_iter().collect() }
     }
 
@@ -59,7 +60,9 @@ impl JsonSchema {
     }
 
     fn time(&self, ids: &[Id]) -> Option<Primitive> {
-        self.typed(ids, "string").map(|string| string.time).reduce(|one, other| one.filter(|_| one == other))?
+        let mut times = self.typed(ids, "string").map(|string| string.time);
+        let first = times.next()?;
+        if times.all(|time| time == first) { first } else { None }
     }
 
     /// In a union of several types, a value does not show which one it has.
@@ -68,7 +71,11 @@ impl JsonSchema {
             Node::Typed(typed) if typed.name != "null" => Some(typed),
             _ => None,
         });
-        types.next()?.connect.as_deref().filter(|_| types.next().is_none())
+        let first = types.next()?;
+        if types.next().is_some() {
+            return None;
+        }
+        first.connect.as_deref()
     }
 
     fn is_struct(&self, ids: &[Id]) -> bool {
@@ -85,18 +92,23 @@ impl JsonSchema {
         if self.connect_type(ids).is_some_and(|connect| connect.write(json, at, out)) {
             return out.check();
         }
+
         match (json.token(at).kind, self.time(ids)) {
             (Kind::Object, _) if at == 0 || self.is_struct(ids) || self.is_map(ids) => {
-                if at > 0 && self.is_map(ids) { out.begin_map() } else { out.begin_struct() }?;
+                if at > 0 && self.is_map(ids) {
+                    out.begin_map()?;
+                } else {
+                    out.begin_struct()?;
+                }
                 for at in json.members(at) {
                     let name = json.text(at - 1);
                     let (member, is_declared) = self.property(ids, &name);
-                    self.write(
-                        &member,
-                        json,
-                        at,
-                        if is_declared { out.name(&name) } else { out.undeclared_name(&name) },
-                    )?;
+                    if is_declared {
+                        out.name(&name);
+                    } else {
+                        out.undeclared_name(&name);
+                    }
+                    self.write(&member, json, at, out)?;
                 }
                 out.end();
             }
@@ -129,7 +141,8 @@ impl JsonSchema {
             Node::Values(_, values) => values.first()?.starts_with('"').then_some("string"),
             _ => None,
         });
-        names.next().filter(|first| names.all(|name| name == *first))
+        let first = names.next()?;
+        names.all(|name| name == first).then_some(first)
     }
 
     /// `outer` has the nodes of the values around this one.
@@ -138,11 +151,13 @@ impl JsonSchema {
             connect.write_example(out);
             return Ok(());
         }
+
         let outer_count = outer.len();
         let is_root = outer.is_empty();
         let is_end = out.is_example_full() || ids.iter().any(|id| outer.contains(id));
         outer.extend(ids.iter().filter(|id| matches!(self.node(**id), Node::Typed(it) if it.name != "null")));
-        match (self.single_type(&ids).filter(|_| !is_end), self.time(&ids)) {
+        let single_type = if is_end { None } else { self.single_type(&ids) };
+        match (single_type, self.time(&ids)) {
             (Some("string"), Some(kind)) => out.time(kind, 0, 1000),
             (Some("string"), None) => out.string(""),
             (Some("integer"), _) => out.long(0),
@@ -161,13 +176,16 @@ impl JsonSchema {
             (name, _) if is_root || name.is_some() && self.is_struct(&ids) => {
                 out.begin_struct()?;
                 for name in self.typed(&ids, "object").flat_map(|it| it.properties.keys()).collect::<IndexSet<_>>() {
-                    let member = if out.is_example_full() { break } else { self.member(&ids, name) };
-                    self.write_example(member, outer, out.name(name))?;
+                    if out.is_example_full() {
+                        break;
+                    }
+                    self.write_example(self.member(&ids, name), outer, out.name(name))?;
                 }
                 out.end();
             }
             _ => out.null(),
         }
+
         outer.truncate(outer_count);
         Ok(())
     }

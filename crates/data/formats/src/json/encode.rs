@@ -14,6 +14,7 @@ impl JsonSchema {
         let mut forms = Vec::new();
         let json = Document::parse_value(text.as_bytes(), &mut tokens)?;
         self.find_forms(&self.alternatives([ROOT]), &json, 0, &mut forms);
+
         let mut out = String::new();
         let mut copied = 0;
         for (at, form) in forms {

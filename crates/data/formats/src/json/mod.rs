@@ -162,6 +162,7 @@ impl Language for JsonSchema {
         let json = self.with_connect_forms(json)?;
         let validator = self.validator.get_or_init(|| validate::build(&self.source));
         validate::validate(validator.as_ref().map_err(String::clone)?, &json)?;
+
         // Confluent's serializers write no spaces, and equal keys need equal bytes.
         let mut text = String::new();
         compact(&Document::parse_value(json.as_bytes(), &mut Vec::new())?, 0, false, &mut text);
@@ -180,9 +181,12 @@ fn compact(json: &Document, at: usize, sorts: bool, out: &mut String) {
     if sorts {
         children.sort();
     }
+
     out.push(brackets[0]);
     for (position, (name, at)) in children.into_iter().enumerate() {
-        out.extend((position > 0).then_some(','));
+        if position > 0 {
+            out.push(',');
+        }
         if let Some(name) = name {
             quote(&name, out);
             out.push(':');

@@ -18,6 +18,7 @@ pub fn describe(schema: &JsonSchema, outline: &mut Outline) {
     let mut open =
         VecDeque::from([(outline.label.name.clone(), schema.alternatives([ROOT]), Rc::new(BTreeSet::<Id>::new()))]);
     let mut properties_left = PROPERTIES_MAX;
+
     while let Some((path, mut ids, outer)) = open.pop_front() {
         ids.extend(schema.items(&ids));
         ids.retain(|id| matches!(schema.node(*id), Node::Typed(it) if it.name == "object"));
@@ -25,6 +26,7 @@ pub fn describe(schema: &JsonSchema, outline: &mut Outline) {
         if ids.iter().all(|id| outer.contains(id)) {
             continue;
         }
+
         let outer = Rc::new(BTreeSet::from_iter(outer.iter().chain(&ids).copied()));
         let objects = Vec::from_iter(schema.typed(&ids, "object"));
         let names = BTreeSet::from_iter(objects.iter().flat_map(|object| object.properties.keys()));
@@ -34,6 +36,7 @@ pub fn describe(schema: &JsonSchema, outline: &mut Outline) {
             members.push(Member { name: name.clone(), default, ..Member::default() });
             open.push_back((format!("{path:.1000}.{name}"), schema.member(&ids, name), Rc::clone(&outer)));
         }
+
         properties_left -= members.len();
         let identities = vec![format!("#{path}")];
         outline.records.push(Record { name: path, identities, is_labeled: false, only_warns: true, members });
@@ -52,10 +55,12 @@ pub fn check_names(schema: &JsonSchema, json: &Document) -> Result<(), &'static 
     if json.token(0).kind != Kind::Object {
         return if object.name == "object" && !object.is_implied { Err("the value is not an object") } else { Ok(()) };
     }
+
     let names = || json.members(0).map(|at| json.text(at - 1));
     if names().filter(|name| object.required.contains(&**name)).count() < object.required.len() {
         return Err("the value lacks a required property");
     }
+
     let is_closed = object.patterns.is_empty() && matches!(schema.node(object.rest), Node::Never);
     if is_closed && names().any(|name| !object.properties.contains_key(&*name)) {
         return Err("the value has a property that the schema forbids");

@@ -47,7 +47,7 @@ impl<'a> Files<'a> {
 
     fn index(&mut self, at: usize, mut scope: Scope, level: usize) -> Result<(), String> {
         let json = self.json;
-        let mut children = match json.token(at).kind {
+        let children = match json.token(at).kind {
             Kind::Array | Kind::Object if level > LEVELS_MAX => {
                 return Err(format!("the schema has more than {LEVELS_MAX} levels of nesting"));
             }
@@ -59,7 +59,10 @@ impl<'a> Files<'a> {
             }
             _ => return Ok(()),
         };
-        children.try_for_each(|child| self.index(child, scope.clone(), level + 1))
+        for child in children {
+            self.index(child, scope.clone(), level + 1)?;
+        }
+        Ok(())
     }
 
     fn enter(&mut self, at: usize, scope: &mut Scope) -> Result<(), String> {
@@ -67,6 +70,7 @@ impl<'a> Files<'a> {
         let old_id = self.text(at, "id").filter(|id| at == scope.file || id.starts_with('#'));
         let id = self.text(at, "$id").or(old_id).unwrap_or_default();
         let (address, anchor) = id.split_once('#').unwrap_or((&id, ""));
+
         let outer = Rc::clone(&scope.address);
         if !address.is_empty() && anchor.is_empty() {
             scope.address = join(&scope.address, address).into();
@@ -77,6 +81,7 @@ impl<'a> Files<'a> {
         if scope.address.len() > ADDRESS_BYTES_MAX {
             return Err(format!("an `$id` or the name of a reference has more than {ADDRESS_BYTES_MAX} bytes"));
         }
+
         let anchors = [self.text(at, "$anchor"), self.text(at, "$dynamicAnchor"), Some(anchor.into())];
         for anchor in anchors.iter().flatten().filter(|anchor| !anchor.is_empty()) {
             self.addresses.insert(format!("{}#{anchor}", scope.root), at);
@@ -127,8 +132,12 @@ impl<'a> Files<'a> {
             "" => self.member(*at, "$recursiveAnchor").is_some_and(|flag| self.json.token(flag).kind == Kind::True),
             _ => self.text(*at, "$dynamicAnchor").as_deref() == Some(anchor),
         };
+        if !is_anchor(&target) {
+            return target;
+        }
+
         let outermost = roots.iter().filter_map(|root| self.target(*root, &format!("#{anchor}"))).find(is_anchor);
-        outermost.filter(|_| is_anchor(&target)).unwrap_or(target)
+        outermost.unwrap_or(target)
     }
 
     fn child(&self, at: usize, step: &str) -> Option<usize> {
@@ -151,6 +160,7 @@ fn join(base: &str, address: &str) -> String {
     let mut parts = Vec::from_iter(base.split('/'));
     let origin = if base.contains("://") { 3 } else { 0 };
     parts.truncate(if address.starts_with('/') { origin } else { origin.max(parts.len() - 1) });
+
     for part in address.split('/') {
         match part {
             "" | "." => {}

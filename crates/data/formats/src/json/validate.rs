@@ -29,11 +29,13 @@ pub fn build(source: &Source) -> Result<Validator, String> {
     if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX || patterns.iter().any(|it| expands(it)) {
         return Err(TOO_COMPLEX.to_owned());
     }
+
     // Lookarounds split a pattern into many automata, which repetitions and Unicode classes make large.
     // Usual patterns have about four of these in a single automaton.
     let count = |part: &str| patterns.iter().map(|pattern| pattern.matches(part).count()).sum::<usize>();
     let large_parts = count("{") + count(r"\p") + count(r"\P");
     let share = AUTOMATA_BYTES_MAX / patterns.len().max(large_parts / 4).max(8);
+
     let options = jsonschema::options()
         .offline()
         .with_draft(Draft::Draft202012)
@@ -46,6 +48,7 @@ pub fn build(source: &Source) -> Result<Validator, String> {
         .should_validate_formats(true)
         .with_format("date", |text: &str| is_time(Primitive::Date, text))
         .with_format("date-time", |text: &str| is_time(Primitive::Timestamptz, text));
+
     within_budget(None, || options.build(&schema))
         .ok_or(TOO_COMPLEX)?
         .map_err(|error| format!("the schema cannot check values: {:.300}", error.to_string()))
@@ -71,6 +74,7 @@ pub fn validate(validator: &Validator, json: &str) -> Result<(), String> {
     if within_budget(None, || validator.is_valid(&value)).ok_or(TOO_COMPLEX)? {
         return Ok(());
     }
+
     let error = within_budget(Some(EXPLAINED_BYTES_MAX), || validator.validate(&value).err()).flatten();
     let (path, problem) = error.as_ref().map_or((Vec::new(), "does not match the schema".to_owned()), explain);
     Err(if path.is_empty() {
@@ -125,7 +129,8 @@ thread_local! {
 fn within_budget<T>(bytes_left: Option<usize>, work: impl FnOnce() -> T) -> Option<T> {
     CURRENT.set(Some(Budget { deadline: Instant::now() + DURATION_MAX, stack_start: stack_position(), bytes_left }));
     let result = work();
-    CURRENT.take().map(|_| result)
+    let is_exhausted = CURRENT.take().is_none();
+    if is_exhausted { None } else { Some(result) }
 }
 
 fn stack_position() -> usize {
@@ -145,13 +150,18 @@ impl<'i> Keyword<'i> for Charge {
 
     fn is_valid(&self, value: &'i Value) -> bool {
         CURRENT.with_borrow_mut(|current| {
-            current.take_if(|budget| {
-                budget.bytes_left =
-                    budget.bytes_left.map(|left| left.saturating_sub(self.schema_bytes + value.to_string().len()));
-                let stack_bytes = budget.stack_start.abs_diff(stack_position());
-                budget.bytes_left == Some(0) || stack_bytes > STACK_BYTES_MAX || Instant::now() > budget.deadline
-            });
-            current.is_some()
+            let Some(budget) = current.as_mut() else { return false };
+            if let Some(left) = &mut budget.bytes_left {
+                *left = left.saturating_sub(self.schema_bytes + value.to_string().len());
+            }
+
+            let stack_bytes = budget.stack_start.abs_diff(stack_position());
+            let is_exhausted =
+                budget.bytes_left == Some(0) || stack_bytes > STACK_BYTES_MAX || Instant::now() > budget.deadline;
+            if is_exhausted {
+                *current = None;
+            }
+            !is_exhausted
         })
     }
 }

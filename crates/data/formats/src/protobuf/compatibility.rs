@@ -17,6 +17,7 @@ pub fn compare(reader: &FileDescriptor, writer: &FileDescriptor, new: Role) -> V
     if old != new {
         return vec![format!("The package changes from `{old}` to `{new}`. Keep the package, or use another subject")];
     }
+
     comparison.declared(reader.messages(), writer.messages());
     let mut compared = BTreeSet::new();
     while let Some([reader, writer]) = comparison.pending.pop() {
@@ -73,6 +74,7 @@ impl Comparison {
         for field in writer.fields().filter(|it| it.is_required() && reader.get_field(it.number()).is_none()) {
             self.reject(&subject(&field), [removed, added]);
         }
+
         for oneof in reader.oneofs() {
             self.joined_fields(&oneof, writer);
         }
@@ -80,6 +82,7 @@ impl Comparison {
         for oneof in writer.oneofs() {
             self.lost_choices(&oneof, reader, names.contains(oneof.name()));
         }
+
         self.declared(reader.child_messages(), writer.child_messages());
     }
 
@@ -128,8 +131,12 @@ impl Comparison {
         if let (Some(readers), Some(writers)) = (entry_fields(reader), entry_fields(writer)) {
             return readers.iter().zip(&writers).all(|(reader, writer)| self.has_same_encoding(reader, writer));
         }
+
+        if reader.is_map() != writer.is_map() || reader.is_group() != writer.is_group() {
+            return false;
+        }
+
         match [reader, writer].map(|field| encoding(field.kind())) {
-            _ if reader.is_map() != writer.is_map() || reader.is_group() != writer.is_group() => false,
             [Kind::Message(reader), Kind::Message(writer)] if local_name(&reader) == local_name(&writer) => {
                 self.pending.push([reader, writer]);
                 true

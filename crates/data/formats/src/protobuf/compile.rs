@@ -58,6 +58,7 @@ fn link(
         public_paths: 0,
         needs_suffixes,
     };
+
     let mut linker = new_linker(false);
     match linker.add_text(ROOT, text) {
         // After an error, the library's pool has wrong extensions.
@@ -80,8 +81,11 @@ fn standard(name: &str) -> Option<FileDescriptorProto> {
 /// The debug form of the libraries' errors has the file and the line.
 fn located(error: impl std::fmt::Debug) -> String {
     let text: String = format!("{error:?}").chars().take(1000).collect();
+    if text.ends_with("found 'edition'") {
+        return NO_EDITIONS.to_owned();
+    }
+
     match text.strip_prefix("default:") {
-        _ if text.ends_with("found 'edition'") => NO_EDITIONS.to_owned(),
         Some(rest) => rest.strip_prefix(' ').map_or_else(|| format!("line {rest}"), str::to_owned),
         None => text,
     }
@@ -93,10 +97,12 @@ fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
         Ok(file) => return Ok(file.into()),
         Err(error) => error,
     };
+
     let escaped = names::escaped(text);
     if escaped == text {
         return Err(located(error));
     }
+
     let file = File::from_source(name, &ascii(&escaped)).map_err(|it| names::unescaped(&located(it)))?;
     let file = FileDescriptorProto { source_code_info: None, ..file.into() };
     let bytes = names::edited(&file.encode_to_vec(), names::unescape)?;
@@ -127,6 +133,7 @@ impl Linker<'_> {
         if self.open.len() > LEVELS_MAX || self.open.iter().any(|open| open == name) {
             return Err(format!("the import \"{name}\" is in a cycle, or more than {LEVELS_MAX} imports deep"));
         }
+
         match (standard(name), built_in(name).as_deref().or(self.references.get(name).copied())) {
             (Some(file), _) => self.add(name, file, None),
             (_, Some(text)) => self.add_text(name, text),
@@ -138,11 +145,13 @@ impl Linker<'_> {
         if text.trim().is_empty() || text.len() > SCHEMA_BYTES_MAX {
             return Err("the schema is empty, or has more than 1 MiB as text".to_owned());
         }
+
         let bytes = descriptor_bytes(text);
         let mut file = match bytes.as_deref().map(FileDescriptorProto::decode) {
             Some(file) => file.map_err(|_| "the schema is neither .proto text nor a descriptor in base64")?,
             None => parse(name, text)?,
         };
+
         // Some clients register descriptor.proto itself. The library works only with its own version.
         if file.package() == "google.protobuf"
             && file.message_type.iter().any(|message| message.name() == "FileDescriptorSet")
@@ -150,11 +159,13 @@ impl Linker<'_> {
         {
             return self.add(name, own, None);
         }
+
         self.limits.check(&mut file)?;
         // Confluent's converter for Connect omits this import.
         if self.limits.uses_meta && !file.dependency.iter().any(|import| import == META) {
             file.dependency.push(META.to_owned());
         }
+
         let dropped = if bytes.is_none() { self.drop_unknown_imports(&mut file) } else { None };
         self.add(name, file, bytes).map_err(|why| match dropped {
             Some(import) => format!("{why}, and {}", unknown_import(&import)),
@@ -172,6 +183,7 @@ impl Linker<'_> {
                 && DescriptorPool::global().get_file_by_name(name).is_none()
         };
         let first = file.dependency.iter().find(|name| is_unknown(name))?.clone();
+
         let public = BTreeSet::from_iter(std::mem::take(&mut file.public_dependency));
         let imports = std::mem::take(&mut file.dependency).into_iter().zip(0_i32..);
         for (name, index) in imports.filter(|(name, _)| !is_unknown(name)) {
@@ -189,6 +201,7 @@ impl Linker<'_> {
         self.open.push(name.to_owned());
         let mut visible = file.dependency.iter().map(|import| self.import(import)).collect::<Result<Vec<_>, _>>()?;
         self.open.pop();
+
         while let Some(import) = visible.pop() {
             visible.extend(import.public_dependencies());
             self.public_paths += 1 + import.dependencies().len() + import.public_dependencies().len();
@@ -196,6 +209,7 @@ impl Linker<'_> {
                 return Err("the files of the schema import each other in too many ways".to_owned());
             }
         }
+
         let named = |file| FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..file };
         // An appended field replaces the earlier one.
         let renamed = |bytes| [bytes, named(FileDescriptorProto::default()).encode_to_vec()].concat();
@@ -203,12 +217,14 @@ impl Linker<'_> {
             Some(bytes) => names::edited(&renamed(bytes), limits::drop_positions)?,
             None => named(file).encode_to_vec(),
         };
+
         if self.pass == Pass::Names {
             bytes = names::edited(&bytes, limits::drop_uninterpreted_options)?;
         }
         if self.needs_suffixes {
             bytes = names::edited(&bytes, names::add_suffixes)?;
         }
+
         let added = self.pool.decode_file_descriptor_proto(&*bytes);
         self.needs_suffixes |= added.is_err();
         added.map_err(located)?;

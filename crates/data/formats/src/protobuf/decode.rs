@@ -70,7 +70,11 @@ pub fn value(field: &FieldDescriptor, item: &Value, out: &mut Payload) -> Writte
             Some(symbol) => out.string(declared(symbol.name())),
             None => out.string(&number.to_string()),
         },
-        Value::Message(it) => known(field, it, out).map_or_else(|| message(it, out), Ok)?,
+        Value::Message(it) => {
+            if known(field, it, out).is_none() {
+                message(it, out)?;
+            }
+        }
         Value::List(items) => {
             out.begin_array()?;
             for item in items.iter() {
@@ -111,6 +115,7 @@ fn known(field: &FieldDescriptor, message: &DynamicMessage, out: &mut Payload) -
         out.variable_decimal(get(2)?.as_bytes()?, get(1)?.as_i32()?);
         return Some(());
     }
+
     match Known::of(&message.descriptor())? {
         Known::Timestamp => {
             let time = DateTime::from_timestamp(get(1)?.as_i64()?, count(2)?)?;

@@ -15,7 +15,8 @@ use super::{Known, declared_scale, entry_fields};
 /// Returns the indexes and the bytes of a top-level message.
 pub fn first_fitting(file: &FileDescriptor, json: &Document) -> Result<Vec<u8>, String> {
     let (kind, index) = closest(file, json)?.into_iter().next().ok_or("the schema has no message")?;
-    let mut bytes = Vec::from_iter((index > 0).then_some(2));
+    // The indexes are zigzag varints after their count. A single zero stands for the first message.
+    let mut bytes = if index > 0 { vec![2] } else { Vec::new() };
     encode_varint(2 * index, &mut bytes);
     Ok([bytes, message(&kind, json, 0)?.encode_to_vec()].concat())
 }
@@ -42,13 +43,16 @@ fn closest(file: &FileDescriptor, json: &Document) -> Result<Vec<(MessageDescrip
         let chosen = kinds.find(|(kind, _)| name == kind.full_name());
         return chosen.map(|it| vec![it]).ok_or_else(|| format!("no top-level message has the full name `{name}`"));
     }
+
     let fewest = file.messages().map(|kind| unknown_names(&kind, json)).min();
     Ok(kinds.filter(|(kind, _)| Some(unknown_names(kind, json)) == fewest).collect())
 }
 
 /// Returns the index of the value that names the message, unless that member is a field.
 fn type_member(file: &FileDescriptor, json: &Document) -> Option<usize> {
-    json.member(0, SCHEMA_NAME).filter(|_| file.messages().all(|kind| named(&kind, SCHEMA_NAME).is_none()))
+    let at = json.member(0, SCHEMA_NAME)?;
+    let is_field = file.messages().any(|kind| named(&kind, SCHEMA_NAME).is_some());
+    if is_field { None } else { Some(at) }
 }
 
 fn unknown_names(kind: &MessageDescriptor, json: &Document) -> usize {
@@ -72,11 +76,13 @@ fn message(kind: &MessageDescriptor, json: &Document, object: usize) -> Result<D
         if json.token(at).kind == Json::Null {
             continue;
         }
+
         if let Some(other) = field.containing_oneof().and_then(|it| it.fields().find(|it| message.has_field(it))) {
             return Err(format!("the fields `{}` and `{name}` share a oneof. Set only one", other.name()));
         }
         message.try_set_field(&field, whole(&field, json, at)?).map_err(|_| mismatch(&field))?;
     }
+
     match kind.fields().find(|field| field.is_required() && !message.has_field(field)) {
         Some(field) => Err(format!("the required field `{}` is missing", field.full_name())),
         None => Ok(message),
@@ -160,6 +166,7 @@ fn known(field: &FieldDescriptor, kind: MessageDescriptor, json: &Document, at: 
         Known::Decimal => decimal(&text, declared_scale(field))?,
         Known::Wrapper => vec![scalar(&kind.get_field(1)?.kind(), json, at)?],
     };
+
     let mut message = DynamicMessage::new(kind);
     for (value, number) in values.into_iter().zip(1..) {
         message.try_set_field_by_number(number, value).ok()?;
@@ -181,6 +188,7 @@ fn decimal(text: &str, scale: Option<u8>) -> Option<Vec<Value>> {
     let spelled = text.split_once('.').map_or(0, |(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
     let scale = scale.unwrap_or(number.places()[1].max(spelled.try_into().ok()?));
     let unscaled = number.scaled(scale)?;
+
     let sign_bytes = (unscaled.leading_zeros().max(unscaled.leading_ones()) as usize - 1) / 8;
     let precision = unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) + 1;
     let bytes = unscaled.to_be_bytes()[sign_bytes..].to_vec();

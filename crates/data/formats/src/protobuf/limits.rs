@@ -56,6 +56,7 @@ impl Limits {
             Some("editions") => return Err(NO_EDITIONS.to_owned()),
             Some(syntax) => return Err(format!("the syntax \"{syntax:.60}\" is unknown. Use proto2 or proto3")),
         }
+
         let package = full_name("", file.package())?;
         check_options!(self, [&mut *file], file.extension, file.service);
         self.extensions(&package, &file.extension)?;
@@ -64,6 +65,7 @@ impl Limits {
             check_options!(self, service.method);
         }
         self.types(&package, &mut file.message_type, &mut file.enum_type)?;
+
         if self.extension_count * self.message_ranges_max > RANGE_CHECKS_MAX {
             return Err("a message has too many ranges for so many extensions. Join the ranges with `to`".to_owned());
         }
@@ -79,6 +81,7 @@ impl Limits {
             }
             check_options!(self, item.value);
         }
+
         for item in messages {
             let name = full_name(scope, item.name())?;
             if name.starts_with("google.protobuf.") && name.ends_with("Options") {
@@ -90,7 +93,9 @@ impl Limits {
             if item.field.iter().any(|field| field.extendee.is_some()) {
                 return Err(format!("{name} has an extension among its fields. Declare it with `extend`"));
             }
-            item.field.iter().try_for_each(check_field)?;
+            for field in &item.field {
+                check_field(field)?;
+            }
             self.extensions(&name, &item.extension)?;
             let ranges = item.reserved_range.len() + item.extension_range.len();
             self.message_ranges_max = self.message_ranges_max.max(ranges);
@@ -115,17 +120,20 @@ impl Limits {
 
     fn ranges(&mut self, name: &str, numbers: usize, ranges: usize) -> Checked {
         self.range_checks += numbers * ranges;
-        match self.range_checks {
-            ..=RANGE_CHECKS_MAX => Ok(()),
-            _ => Err(format!("{name} has too many reserved ranges. Join them with `to`")),
+        if self.range_checks > RANGE_CHECKS_MAX {
+            return Err(format!("{name} has too many reserved ranges. Join them with `to`"));
         }
+        Ok(())
     }
 
     fn options(&mut self, options: &mut Vec<UninterpretedOption>) -> Checked {
         if options.iter().any(|it| it.name.len() + levels(it.aggregate_value()) > OPTION_LEVELS_MAX) {
             return Err(format!("an option has more than {OPTION_LEVELS_MAX} levels of nesting"));
         }
-        options.retain(|option| !self.drops_options || option.name.iter().all(|part| !part.is_extension));
+
+        if self.drops_options {
+            options.retain(|option| option.name.iter().all(|part| !part.is_extension));
+        }
         let mut names = options.iter().flat_map(|option| &option.name);
         self.uses_meta |= names.any(|name| name.name_part.trim_start_matches('.').starts_with("confluent."));
         Ok(())
@@ -205,6 +213,7 @@ pub fn check_text(text: &str) -> Checked {
         if !is_extend && !starts_with(first, "extensions") {
             continue;
         }
+
         let rest = std::iter::from_fn(|| code.next_if(|token| *token == "," || token.starts_with(is_in_word)));
         let head = String::from_iter([first].into_iter().chain(rest));
         if is_extend && head.len() > "extend.".len() + NAME_BYTES_MAX {
@@ -226,9 +235,10 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
 pub fn ascii(text: &str) -> String {
     let mut escaped = String::new();
     for byte in text.trim_start_matches('\u{feff}').bytes() {
-        match byte.is_ascii() {
-            true => escaped.push(byte.into()),
-            false => escaped.extend(byte.escape_ascii().map(char::from)),
+        if byte.is_ascii() {
+            escaped.push(byte.into());
+        } else {
+            escaped.extend(byte.escape_ascii().map(char::from));
         }
     }
     escaped
@@ -283,6 +293,7 @@ fn is_broken_map_entry(message: &DescriptorProto) -> bool {
                 Type::Double | Type::Float | Type::Bytes | Type::Message | Type::Group | Type::Enum
             )
     };
+
     message.options.as_ref().is_some_and(|it| it.map_entry() || it.uninterpreted_option.iter().any(sets))
         && !matches!(&message.field[..], [key, value] if is_key(key) && is_plain(key, 1) && is_plain(value, 2))
 }

@@ -53,8 +53,9 @@ impl Protobuf {
         if let Some((candidates, body)) = self.indexed(bytes) {
             return Ok((choose(&candidates, body)?, body));
         }
+
         // KafkaJS writes no indexes. Its first byte is a tag, which as a count means at least four levels.
-        let first = self.file.messages().next().filter(|_| bytes.first() >= Some(&8));
+        let first = if bytes.first() >= Some(&8) { self.file.messages().next() } else { None };
         Ok((first.ok_or("the message indexes of the value name no message of its schema")?, bytes))
     }
 
@@ -84,7 +85,8 @@ fn choose(candidates: &[MessageDescriptor], body: &[u8]) -> Result<MessageDescri
     let fits = |kind: &MessageDescriptor| {
         DynamicMessage::decode(kind.clone(), body).is_ok_and(|message| message.unknown_fields().next().is_none())
     };
-    let mut fitting = candidates.iter().filter(|kind| !(2..=TRIALS_MAX).contains(&candidates.len()) || fits(kind));
+    let needs_trials = (2..=TRIALS_MAX).contains(&candidates.len());
+    let mut fitting = candidates.iter().filter(|kind| !needs_trials || fits(kind));
     match fitting.next() {
         Some(first) if fitting.all(|it| it.descriptor_proto().field == first.descriptor_proto().field) => {
             Ok(first.clone())
@@ -202,7 +204,10 @@ fn declared_fields(message: &MessageDescriptor) -> impl Iterator<Item = FieldDes
 
 /// Returns the key and the value of a map's entries, or `None` for another field.
 fn entry_fields(field: &FieldDescriptor) -> Option<[FieldDescriptor; 2]> {
-    let entry = field.is_map().then(|| field.kind())?;
+    if !field.is_map() {
+        return None;
+    }
+    let entry = field.kind();
     Some([entry.as_message()?.get_field(1)?, entry.as_message()?.get_field(2)?])
 }
 

@@ -30,6 +30,7 @@ pub fn escaped(text: &str) -> String {
         let is_word = token.starts_with(is_in_word);
         let is_reserved = last_word == "reserved" && token.starts_with(['"', '\'']);
         let is_name = is_reserved || (is_word && !is_number(token));
+
         for (letter, before) in token.chars().zip(".".chars().chain(token.chars())) {
             let is_valid = match letter {
                 '0'..='9' => before != '.' && !is_reserved,
@@ -97,6 +98,7 @@ pub fn add_suffixes(scope: &mut DynamicMessage) {
             add_suffix(field, index);
         }
     }
+
     let mut taken = HashSet::<String>::new();
     for (index, item) in children(scope, "enum_type").enumerate() {
         let own = Vec::from_iter(children(item, "value").map(|value| name_of(value)));

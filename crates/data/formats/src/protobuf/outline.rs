@@ -28,6 +28,7 @@ pub fn describe(file: &FileDescriptor, root: &MessageDescriptor, outline: &mut O
         let only_warns = kind.as_enum().is_some();
         outline.records.push(Record { name, identities, is_labeled: false, only_warns, members });
     }
+
     outline.root = position(root, &mut types);
     outline.label.name = root.full_name().to_owned();
 }

@@ -15,17 +15,24 @@ use super::{declared_fields, entry_fields, sorted_entries};
 
 /// With `normalize`, it sorts imports, fields and reservations.
 pub fn file(file: &FileDescriptor, normalize: bool) -> String {
-    print(file, normalize, false)
+    print(file, normalize, Purpose::Text)
 }
 
 /// Also ignores the order of imports, and the place of oneofs and nested messages among the fields.
 /// Confluent's registry and Karapace change these before they store a schema. With `normalize`, only the order of
 /// messages and groups counts, and the first value of an enum and of each of its numbers.
 pub fn identity(file: &FileDescriptor, normalize: bool) -> String {
-    print(file, normalize, true)
+    print(file, normalize, Purpose::Identity)
 }
 
-fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
+#[derive(PartialEq, Eq)]
+enum Purpose {
+    Text,
+    Identity,
+}
+
+fn print(file: &FileDescriptor, normalize: bool, purpose: Purpose) -> String {
+    let is_identity = purpose == Purpose::Identity;
     let proto = file.file_descriptor_proto();
     let is_proto3 = file.syntax() == Syntax::Proto3;
     let mut printer = Printer { text: String::new(), level: 0, is_proto3, normalize, is_identity };
@@ -34,6 +41,7 @@ fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
         printer.line(format!("package {};", proto.package()));
     }
     printer.gap();
+
     let public = BTreeSet::from_iter(&proto.public_dependency);
     printer.unordered(proto.dependency.iter().zip(0..).map(|(name, index)| {
         format!("import {}{};", if public.contains(&index) { "public " } else { "" }, quoted(name))
@@ -42,6 +50,7 @@ fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
     printer.options(&file.options());
     printer.gap();
     printer.types(&mut file.messages().collect(), file.enums(), file.extensions());
+
     for service in printer.by_name(file.services(), ServiceDescriptor::name).iter() {
         printer.service(service);
     }
@@ -63,7 +72,7 @@ pub fn map_type(field: &FieldDescriptor) -> Option<String> {
 
 /// Ignores the oneof that stands for proto3's `optional`.
 pub fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
-    field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
+    if field.field_descriptor_proto().proto3_optional() { None } else { field.containing_oneof() }
 }
 
 /// The messages of a scope that are not printed yet.
@@ -83,7 +92,9 @@ impl Printer {
     }
 
     fn gap(&mut self) {
-        self.text.extend(self.text.ends_with(";\n").then_some('\n'));
+        if self.text.ends_with(";\n") {
+            self.text.push('\n');
+        }
     }
 
     fn unordered(&mut self, lines: impl Iterator<Item = String>) {
@@ -157,6 +168,7 @@ impl Printer {
         self.options(&message.options());
         self.reserved(message.reserved_ranges().map(inclusive), message.reserved_names());
         self.unordered(message.extension_ranges().map(|it| format!("extensions {};", range(inclusive(it)))));
+
         let mut pending = Pending::from_iter(message.child_messages());
         let mut oneofs = BTreeMap::<_, Vec<_>>::new();
         let mut fields = self.field_order(message);
@@ -169,12 +181,15 @@ impl Printer {
             let entries = BTreeSet::from_iter(maps.map(|it| it.field_descriptor_proto().type_name()));
             pending.retain(|child| !entries.contains(&*format!(".{}", child.full_name())));
         }
+
         let oneof_of = |field: &FieldDescriptor| field.field_descriptor_proto().oneof_index;
         for field in fields.iter() {
             oneofs.entry(oneof_of(field)).or_default().push(field);
         }
         for field in &fields {
-            if let Some(kind) = map_type(field).filter(|_| self.is_identity) {
+            if self.is_identity
+                && let Some(kind) = map_type(field)
+            {
                 let options = bracketed(field_options(field.field_descriptor_proto(), &field.options()));
                 self.line(format!("{kind} {} = {}{options};", declared(field.name()), field.number()));
                 continue;
@@ -190,11 +205,12 @@ impl Printer {
             }
             self.block(format!("oneof {}", oneof.name()), |printer| {
                 printer.options(&oneof.options());
-                for it in members.iter() {
-                    printer.field(it.field_descriptor_proto(), &it.options(), &mut pending);
+                for member in &members {
+                    printer.field(member.field_descriptor_proto(), &member.options(), &mut pending);
                 }
             });
         }
+
         self.types(&mut pending, message.child_enums(), message.child_extensions());
     }
 
@@ -212,6 +228,7 @@ impl Printer {
             _ if field.proto3_optional() || !self.is_proto3 && field.oneof_index.is_none() => "optional ",
             _ => "",
         };
+
         let name = declared(field.name());
         let rest = format!("= {}{}", field.number(), bracketed(field_options(field, options)));
         match pending.pop_front_if(|message| declares(field, message)) {
@@ -241,7 +258,9 @@ impl Printer {
             let mut values = Vec::from_iter(item.values());
             values.sort_by_key(|value| value.path().last().copied());
             // The first value is the default.
-            if let (true, [_, others @ ..]) = (printer.normalize, &mut values[..]) {
+            if printer.normalize
+                && let [_, others @ ..] = &mut values[..]
+            {
                 others.sort_by_key(|value| value.number());
             }
             for value in values {
@@ -259,9 +278,10 @@ impl Printer {
                 let input = side(method.is_client_streaming(), method.input());
                 let output = side(method.is_server_streaming(), method.output());
                 let head = format!("rpc {} ({input}) returns ({output})", method.name());
-                match assignments(&method.options(), false).is_empty() {
-                    true => printer.line(head + ";"),
-                    false => printer.block(head, |printer| printer.options(&method.options())),
+                if assignments(&method.options(), false).is_empty() {
+                    printer.line(head + ";");
+                } else {
+                    printer.block(head, |printer| printer.options(&method.options()));
                 }
             }
         });
@@ -310,9 +330,10 @@ fn assignments(message: &DynamicMessage, is_nested: bool) -> Vec<String> {
         message.extensions().map(|(it, value)| (format!("{open}{}{close}", it.full_name()), it.kind(), value));
     let assign = |(name, kind, value): (String, Kind, &Value)| {
         let values = literals(value, &kind);
-        match is_nested && matches!(value, Value::List(_) | Value::Map(_)) {
-            true => vec![format!("{name}: [{}]", values.join(", "))],
-            false => values.iter().map(|value| format!("{name}{sign} {value}")).collect(),
+        if is_nested && matches!(value, Value::List(_) | Value::Map(_)) {
+            vec![format!("{name}: [{}]", values.join(", "))]
+        } else {
+            values.iter().map(|value| format!("{name}{sign} {value}")).collect()
         }
     };
     fields.chain(extensions).flat_map(assign).collect()

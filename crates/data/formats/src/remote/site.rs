@@ -34,9 +34,13 @@ impl Site {
     pub fn list(urls: &str, settings: Settings) -> Result<Vec<Site>, String> {
         let has_scheme = |text: &str| ["http://", "https://"].iter().any(|it| text.trim_start().starts_with(it));
         let ends = urls.match_indices(',').map(|(at, _)| at).filter(|at| has_scheme(&urls[at + 1..]));
+        let mut sites = Vec::new();
         let mut start = 0;
-        let parse = |end| Site::parse(urls[std::mem::replace(&mut start, end + 1)..end].trim(), settings);
-        ends.chain([urls.len()]).map(parse).collect()
+        for end in ends.chain([urls.len()]) {
+            sites.push(Site::parse(urls[start..end].trim(), settings)?);
+            start = end + 1;
+        }
+        Ok(sites)
     }
 
     fn parse(text: &str, settings: Settings) -> Result<Site, String> {
@@ -46,10 +50,16 @@ impl Site {
         let (login, place) = rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));
         let port = place.split('/').next().filter(|host| !host.ends_with(']')).and_then(|host| host.rsplit_once(':'));
         let is_plain = port.is_none_or(|(_, port)| port.parse::<u16>().is_ok()) && !place.contains(['?', '#']);
+
+        if !is_plain {
+            return Err(invalid.to_owned());
+        }
+
         let url = format!("{scheme}://{}", place.trim_end_matches('/'));
         let own = |name: &str| settings(&format!("{PREFIX}{name}"));
-        let endpoint = Endpoint::external(Url::parse(&url).filter(|_| is_plain).ok_or(invalid)?, own);
+        let endpoint = Endpoint::external(Url::parse(&url).ok_or(invalid)?, own);
         let endpoint = endpoint.map_err(|error| with_prefix(&error.to_string()))?;
+
         let login = login.map(|login| Vec::from_iter(percent_decode_str(login)).into());
         Ok(Site {
             url,
