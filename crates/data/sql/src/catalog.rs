@@ -78,6 +78,7 @@ impl Catalog<'_> {
         struct Loaded {
             metadata: LakeTable,
         }
+
         let response = self.get(&format!("namespaces/topics/tables/{name}"), timeout).await?;
         if response.status == 404 {
             return Ok(None);
@@ -96,6 +97,7 @@ impl Catalog<'_> {
         let url = url
             .filter(|url| url.is_https() == self.login.is_some())
             .ok_or_else(|| io::Error::other("the address is not a valid http:// URL"))?;
+
         let client = self.login.map_or_else(|| Endpoint::new(url.clone()).client, |it| it.endpoint.client.clone());
         let endpoint = Endpoint { url, client, timeout, response_bytes_max: RESPONSE_BYTES_MAX };
         match self.login {
@@ -161,7 +163,10 @@ impl LakeTable {
 
     /// Returns the number of values that did not fit, by the path of their column.
     pub fn misfits(&self) -> BTreeMap<String, u64> {
-        self.parsed(property::MISFITS).filter(|_| !self.hides_foreign_fields).unwrap_or_default()
+        if self.hides_foreign_fields {
+            return BTreeMap::new();
+        }
+        self.parsed(property::MISFITS).unwrap_or_default()
     }
 
     /// Returns the hidden columns by their names.
@@ -180,16 +185,28 @@ impl LakeTable {
 
     /// Returns a sentence for each reason why a query of a topic's table lacks rows or values.
     pub fn notices(&self, topic: &str) -> Vec<String> {
-        let incomplete =
-            self.property(property::INCOMPLETE_REASON).map(|why| format!("it can lack records, because {why}"));
-        let hidden = self.widenings().into_iter().map(|(name, Widening { cause, files_left })| {
-            format!("the column `{name}` is unavailable while it widens, because of {cause}. Files left: {files_left}")
-        });
-        let errors = Some(self.count(property::ERROR_ROWS)).filter(|count| *count > 0).map(|count| {
-            format!("it lacks {count} of the records, which were unreadable. lake.topics.{topic}.errors has them")
-        });
-        let raw = (self.count(property::RAW_ROWS) > 0).then(|| OTHER_VALUES.to_owned());
-        let notices = [incomplete, errors, raw].into_iter().flatten().chain(hidden).chain(self.warnings());
-        notices.chain(self.misfits().iter().map(misfit_notice)).chain(self.layout().warnings()).collect()
+        let mut notices = Vec::new();
+        if let Some(why) = self.property(property::INCOMPLETE_REASON) {
+            notices.push(format!("it can lack records, because {why}"));
+        }
+        let count = self.count(property::ERROR_ROWS);
+        if count > 0 {
+            notices.push(format!(
+                "it lacks {count} of the records, which were unreadable. lake.topics.{topic}.errors has them"
+            ));
+        }
+        if self.count(property::RAW_ROWS) > 0 {
+            notices.push(OTHER_VALUES.to_owned());
+        }
+        for (name, Widening { cause, files_left }) in self.widenings() {
+            notices.push(format!(
+                "the column `{name}` is unavailable while it widens, because of {cause}. Files left: {files_left}"
+            ));
+        }
+
+        notices.extend(self.warnings());
+        notices.extend(self.misfits().iter().map(misfit_notice));
+        notices.extend(self.layout().warnings());
+        notices
     }
 }

@@ -79,6 +79,7 @@ fn become_duckdb(arguments: &[OsString]) -> Result<Infallible, Box<dyn Error>> {
             format!("{why}. If you trust all users of the console, you can set {UNCONFINED}=true for the broker")
         })?;
     }
+
     let mut duckdb = Command::new(&program);
     let error = duckdb.args(["-batch", "-bail", "-init", "/dev/null", "-f"]).arg(directory.join(SCRIPT)).exec();
     Err(format!("cannot start {}: {error}", program.display()).into())

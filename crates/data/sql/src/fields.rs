@@ -38,11 +38,15 @@ impl<'a> Writer<'a> {
             Some(position) => values.push((position, index)),
             None => rest.push(index),
         });
+
         values.sort_unstable();
         // If the object repeats a name, the last value counts.
         for &(position, index) in values.chunk_by(|a, b| a.0 == b.0).filter_map(<[_]>::last) {
             let column = &layout.columns()[position];
-            rest.extend((!self.entry(Some(&column.name), &column.name, &column.kind, index)).then_some(index));
+            let is_whole = self.entry(Some(&column.name), &column.name, &column.kind, index);
+            if !is_whole {
+                rest.push(index);
+            }
         }
         rest.sort_unstable();
         rest
@@ -51,17 +55,22 @@ impl<'a> Writer<'a> {
     /// Writes a member or an element, with nulls for the parts that do not fit.
     /// Returns false if `_rest` must keep the original.
     fn entry(&mut self, key: Option<&str>, step: &'a str, kind: &'a Type, index: usize) -> bool {
-        self.out.extend((!self.out.ends_with(['{', '['])).then_some(','));
+        if !self.out.ends_with(['{', '[']) {
+            self.out.push(',');
+        }
         if let Some(key) = key {
             quote(key, self.out);
             self.out.push(':');
         }
+
         self.path.push(step);
         let is_null = self.document.token(index).kind == Kind::Null;
         let written = if is_null { None } else { self.value(kind, index) };
-        self.out.extend(written.is_none().then_some("null"));
-        if written.is_none() && !is_null {
-            *self.misfits.entry(self.path.join(".")).or_default() += 1;
+        if written.is_none() {
+            self.out.push_str("null");
+            if !is_null {
+                *self.misfits.entry(self.path.join(".")).or_default() += 1;
+            }
         }
         self.path.pop();
         written.unwrap_or(is_null)
@@ -74,12 +83,19 @@ impl<'a> Writer<'a> {
             (Type::Scalar(scalar), _) => self.scalar(scalar, index)?,
             (Type::Mixed(name), _) => self.between("{", "}", |it| it.entry(Some(name), name, &TEXT, index)),
             (Type::Struct(layout), Kind::Object) => self.between("{", "}", |it| it.members(layout, index).is_empty()),
-            (Type::List(element), Kind::Array) => self.between("[", "]", |it| {
-                document.elements(index).fold(true, |all, index| it.entry(None, "element", element, index) & all)
+            (Type::List(element), Kind::Array) => self.between("[", "]", |writer| {
+                let mut is_whole = true;
+                for index in document.elements(index) {
+                    is_whole &= writer.entry(None, "element", element, index);
+                }
+                is_whole
             }),
-            (Type::Map(value), Kind::Object) => self.between("{", "}", |it| {
-                let entries = Layout::entries(&document, index).into_iter();
-                entries.fold(true, |all, (key, index)| it.entry(Some(&key), "value", value, index) & all)
+            (Type::Map(value), Kind::Object) => self.between("{", "}", |writer| {
+                let mut is_whole = true;
+                for (key, index) in Layout::entries(&document, index) {
+                    is_whole &= writer.entry(Some(&key), "value", value, index);
+                }
+                is_whole
             }),
             _ => return None,
         })

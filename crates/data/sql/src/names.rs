@@ -56,7 +56,11 @@ pub fn explain_missing(name: &str, existing: &[String]) -> String {
 
 /// Returns the most similar topic, if the difference is small enough for a typing error.
 fn nearest<'a>(name: &str, existing: &'a [String]) -> Option<&'a String> {
-    let name = Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?.to_ascii_lowercase();
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
+
+    let name = name.to_ascii_lowercase();
     let distances = existing.iter().map(|topic| (strsim::levenshtein(&topic.to_ascii_lowercase(), &name), topic));
     distances.min().filter(|(distance, _)| *distance <= 1 + name.len() / 4).map(|(_, topic)| topic)
 }

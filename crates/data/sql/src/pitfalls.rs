@@ -30,7 +30,10 @@ const COMPARISONS: [&str; 13] = [
 /// result.
 pub fn explain(layout: &Layout, query: &str, has_failed: bool) -> Vec<String> {
     let is_misled = !compared_as_text(layout, query).is_empty() || confuses_spellings(layout, query);
-    layout.notices().into_iter().filter(|_| has_failed || is_misled).take(NOTICES_MAX).collect()
+    if !has_failed && !is_misled {
+        return Vec::new();
+    }
+    layout.notices().into_iter().take(NOTICES_MAX).collect()
 }
 
 /// Returns the names of the mixed columns and fields that a query may compare as text, which puts 9 above 100.

@@ -58,6 +58,7 @@ impl Query {
         let mut query = Query { lists_tables, ..Query::default() };
         let attaches = tokens.iter().any(|token| token.is(&["attach"]));
         let attaches_lake = attaches && tokens.windows(2).any(|pair| pair[0].is(&["as"]) && pair[1].is(&["lake"]));
+
         let mut copied = 0;
         for (range, name) in tables(text, &tokens) {
             if range.start < copied {
@@ -66,12 +67,13 @@ impl Query {
             let topic = names::resolve(name, existing);
             // A topic can have the whole name.
             let in_lake = lake_table(text, range.start, &tokens).filter(|(end, _)| topic.is_none() || *end > range.end);
-            if let Some((end, table)) = in_lake.filter(|_| !attaches_lake) {
+            if !attaches_lake && let Some((end, table)) = in_lake {
                 query.lake_tables.push(table.to_owned());
                 query.text.extend([&text[copied..range.start], LAKE_PREFIX, &identifier(table)]);
                 copied = end;
                 continue;
             }
+
             query.topics.extend(topic.map(str::to_owned));
             // With quotes, a misspelled topic is a missing table for DuckDB, and not a syntax error.
             let is_misspelled = range.len() == name.len() && is_only_valid_as_topic(name, attaches);
@@ -113,6 +115,7 @@ fn tables<'a>(text: &'a str, tokens: &'a [Token<'a>]) -> Vec<(Range<usize>, &'a 
             index += 1;
             continue;
         }
+
         let (range, name) = table_name(text, token);
         index += tokens[index..].iter().take_while(|token| token.start < range.end).count();
         // A colon follows an alias, as in `from f: flights`.
@@ -186,11 +189,12 @@ impl Position {
             self.expects_table = if token.is(&[":"]) { expected_table } else { self.level.lists_tables };
         } else if !follows(&["."]) {
             let is_first = before.is_empty() || follows(&[";", "("]) || expected_table;
-            self.on_word(token, is_first, follows(&["distinct"]));
+            self.on_word(token, before.last(), is_first);
         }
     }
 
-    fn on_word(&mut self, token: &Token, is_first: bool, follows_distinct: bool) {
+    fn on_word(&mut self, token: &Token, previous: Option<&Token>, is_first: bool) {
+        let follows_distinct = previous.is_some_and(|previous| previous.is(&["distinct"]));
         if token.is(&["join"]) || (token.is(&["from"]) && !self.level.ignores_from && !follows_distinct) {
             self.level.lists_tables = true;
             self.expects_table = true;
@@ -205,7 +209,9 @@ impl Position {
 /// Returns the name if the tokens end with `NAME as`, which precedes the brackets of a definition.
 fn defined_table(before: &[Token]) -> Option<String> {
     let mut words = before.iter().rev().skip_while(|token| token.is(&["not", "materialized"]));
-    words.next().filter(|token| token.is(&["as"]))?;
+    if !words.next()?.is(&["as"]) {
+        return None;
+    }
     words.next().map(|name| name.unquoted().to_owned())
 }
 

@@ -96,11 +96,13 @@ impl Rows {
         let declared = own.or_else(|| table?.property(property::DECLARATIONS)).unwrap_or_default();
         let mut empty = Profile::default();
         empty.keeps_envelopes = settings.get(YEOUL_TABLE_ENVELOPE.name).is_some_and(|value| value.trim() == "none");
+
         // The topic has whole change events, also if its table has only their `after`.
         let mut profile =
             table.and_then(LakeTable::profile).filter(|it| it.has_fields() && !it.stores_after).unwrap_or(empty);
         let declarations = Declaration::parse_list(declared).unwrap_or_default();
         profile.admit(&declarations);
+
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
         Rows { profile, declarations, is_upsert: mode == Some("upsert"), ..Rows::default() }
     }
@@ -132,6 +134,7 @@ impl Rows {
             out.push_str(parts);
             let object = ["{", fields].concat();
             let mut document = Document::parse(object.as_bytes(), &mut tokens).map_err(io::Error::other)?;
+
             // The line can be older than the reader's first record of another version.
             if has_fills && let Some(completion) = read_label(parts).and_then(|it| resolution.completion(&it, false)) {
                 document = completion.apply(&document, &mut completed).map_err(io::Error::other)?;
@@ -140,7 +143,8 @@ impl Rows {
             self.line_bytes_max = self.line_bytes_max.max(out.len() - start);
             line.clear();
         }
-        converted.write_all(out.as_bytes()).map(|()| out.len())
+        converted.write_all(out.as_bytes())?;
+        Ok(out.len())
     }
 
     fn convert_fields(&mut self, document: Document, out: &mut String) {
@@ -160,12 +164,19 @@ impl Rows {
 
     /// Returns a sentence for each reason why the columns lack values.
     pub fn notices(&self) -> Vec<String> {
-        let raw = self.has_raw_rows().then(|| OTHER_VALUES.to_owned());
-        let undecoded = self.undecoded.iter().map(|(part, (count, why))| {
-            format!("{count} of the {part}s cannot be decoded, so `_{part}` has their bytes. {why}")
-        });
-        let first = self.is_upsert.then(|| HISTORY.to_owned()).into_iter().chain(undecoded);
-        first.chain(self.misfits.iter().map(misfit_notice)).chain(self.layout.warnings()).chain(raw).collect()
+        let mut notices = Vec::new();
+        if self.is_upsert {
+            notices.push(HISTORY.to_owned());
+        }
+        for (part, (count, why)) in &self.undecoded {
+            notices.push(format!("{count} of the {part}s cannot be decoded, so `_{part}` has their bytes. {why}"));
+        }
+        notices.extend(self.misfits.iter().map(misfit_notice));
+        notices.extend(self.layout.warnings());
+        if self.has_raw_rows() {
+            notices.push(OTHER_VALUES.to_owned());
+        }
+        notices
     }
 
     /// Appends the line of a record.
@@ -207,6 +218,7 @@ impl Rows {
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
             write!(lines, ",\"_timestamp\":{}", record.timestamp)?;
         }
+
         if let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile)) {
             self.keys = self.keys.max(write_bytes("_key", &key, lines)?);
         }
@@ -219,6 +231,7 @@ impl Rows {
         } else if let Some(value) = record.value {
             self.write_value(value, lines)?;
         }
+
         lines.extend_from_slice(b"}\n");
         self.count += 1;
         self.line_bytes_max = self.line_bytes_max.max(lines.len() - start);
@@ -274,7 +287,9 @@ fn read_label(parts: &str) -> Option<Label> {
 
 fn write_fields(object: &str, lines: &mut Vec<u8>) {
     let fields = object[1..object.len() - 1].trim_ascii();
-    lines.extend_from_slice(if fields.is_empty() { b"" } else { b"\t," });
+    if !fields.is_empty() {
+        lines.extend_from_slice(b"\t,");
+    }
     // In valid JSON, a line break can occur only between tokens.
     for part in fields.split('\n') {
         lines.extend_from_slice(part.as_bytes());

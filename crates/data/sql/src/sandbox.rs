@@ -108,9 +108,11 @@ impl Job<'_> {
             "SELECT [UNPACK(shortened(COLUMNS(*)::VARCHAR))] AS cells FROM query(getvariable('query')) LIMIT {}",
             ROWS_MAX + 1
         );
-        let outcome = self.run(&(self.copy(columns, COLUMNS, "json") + &self.copy(&rows, RESULT, "json")));
-        // The first rows of a result that exceeds the limit are in the file.
-        outcome.or_else(|failure| if matches!(failure, Failure::TooLarge) { Ok(()) } else { Err(failure) })?;
+        match self.run(&(self.copy(columns, COLUMNS, "json") + &self.copy(&rows, RESULT, "json"))) {
+            // The first rows of a result that exceeds the limit are in the file.
+            Ok(()) | Err(Failure::TooLarge) => {}
+            Err(failure) => return Err(failure),
+        }
         let (columns, has_more_columns) = self.lines(COLUMNS, usize::MAX)?;
         let (rows, is_truncated) = self.lines(RESULT, ROWS_MAX)?;
         if has_more_columns { Err(Failure::TooLarge) } else { Ok(Preview { columns, rows, is_truncated }) }
@@ -176,6 +178,7 @@ impl Job<'_> {
         if fs::metadata(self.directory.join(RESULT)).is_ok_and(|file| file.len() >= RESULT_BYTES_MAX) {
             return Err(Failure::TooLarge);
         }
+
         let mut messages = Vec::new();
         File::open(self.directory.join(MESSAGES))?.take(MESSAGE_BYTES_MAX).read_to_end(&mut messages)?;
         Err(match first_error(&String::from_utf8_lossy(&messages)) {

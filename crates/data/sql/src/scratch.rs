@@ -59,7 +59,9 @@ impl Drop for Scratch {
 
 fn lock(directory: &Path) -> Option<File> {
     // The dot fails for a named pipe, which would block.
-    File::open(directory.join(".")).ok().filter(|file| file.try_lock().is_ok())
+    let file = File::open(directory.join(".")).ok()?;
+    file.try_lock().ok()?;
+    Some(file)
 }
 
 /// The owner locks its directory before it creates the first file.

@@ -45,7 +45,9 @@ pub fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut start = 0;
     while let Some(first) = text[start..].chars().next() {
         let (kind, length) = next(&text[start..], first);
-        found.extend(kind.map(|kind| Token { kind, text: &text[start..start + length], start }));
+        if let Some(kind) = kind {
+            found.push(Token { kind, text: &text[start..start + length], start });
+        }
         start += length;
     }
     found
@@ -101,7 +103,11 @@ fn quoted_length(text: &[u8], has_escapes: bool) -> usize {
 /// Returns the length of a string such as `$tag$text$tag$`, or `None` for a parameter such as `$1`.
 fn dollar_quoted_length(text: &str) -> Option<usize> {
     let tag_end = 1 + text[1..].find(|letter| !is_letter(letter))?;
-    let tag = text[tag_end..].starts_with('$').then(|| &text[..=tag_end])?;
+    if !text[tag_end..].starts_with('$') {
+        return None;
+    }
+
+    let tag = &text[..=tag_end];
     Some(text[tag.len()..].find(tag).map_or(text.len(), |length| length + 2 * tag.len()))
 }
 

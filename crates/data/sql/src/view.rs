@@ -28,6 +28,7 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
     let types = fields.chain(PARTS.into_iter().chain(labels(rows)).map(|(name, sql)| (name, sql.to_owned())));
     let types: Vec<String> = types.map(|(name, sql)| format!("{}: {}", identifier(name), literal(&sql))).collect();
     let paths: Vec<String> = paths.iter().map(|path| literal(path)).collect();
+
     format!(
         "CREATE VIEW {} AS SELECT {} FROM read_json([{}], format = 'newline_delimited', records = true, \
          compression = 'uncompressed', hive_partitioning = false, maximum_object_size = {}, columns = {{{}}});\n",
@@ -101,7 +102,10 @@ fn selection(rows: &Rows) -> Vec<String> {
     if has_value(rows) {
         columns.push(format!("{} AS _value", bytes("_value", "\"_value:base64\"", rows.other_values)));
     }
-    columns.extend(rows.has_rest.then(|| "_rest".to_owned()));
+    if rows.has_rest {
+        columns.push("_rest".to_owned());
+    }
+
     // `header.key` would refer to a column named `header`.
     let value = bytes("header['value']", "header['value:base64']", rows.header_values);
     let header = format!("{{key: header['key'], value: {value}}}");

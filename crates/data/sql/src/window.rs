@@ -63,6 +63,7 @@ impl Window {
             (Some(max), _) if free < max as f64 * FULL => 0,
             (_, Some(density)) => ((free * AIM / density) as u64).clamp(1, self.offsets.saturating_mul(GROWTH_MAX)),
         };
+
         let allowed = self.too_many.map_or(left, |too_many| (too_many - self.offsets) / 2);
         Some(step.min(allowed)).filter(|step| *step > 0)
     }

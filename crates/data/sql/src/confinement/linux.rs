@@ -45,6 +45,7 @@ pub(super) fn confine(program: &Path, directory: &Path) -> Result<PathBuf, Strin
         let install = program::INSTALL;
         format!("{path} is not a native program, so the sandbox cannot run it. Replace it with `{install}`")
     })?;
+
     restrict_files(&program, directory).map_err(|error| {
         format!(
             "Landlock cannot confine DuckDB ({error}). It needs Linux 5.13 with `landlock` in /sys/kernel/security/lsm. \
@@ -91,7 +92,11 @@ fn native(program: &Path) -> Option<PathBuf> {
     if start.starts_with(b"\x7fELF") {
         return Some(program);
     }
-    let prefix = program.parent()?.parent().filter(|_| String::from_utf8_lossy(&start).contains("duckdb_cli"))?;
+    if !String::from_utf8_lossy(&start).contains("duckdb_cli") {
+        return None;
+    }
+
+    let prefix = program.parent()?.parent()?;
     let pythons = ["lib", "lib64"].into_iter().flat_map(|name| fs::read_dir(prefix.join(name))).flatten().flatten();
     let packages = pythons.flat_map(|python| ["site-packages", "dist-packages"].map(|name| python.path().join(name)));
     packages.map(|packages| packages.join("duckdb_cli/duckdb")).find(|path| program::is_executable(path))
