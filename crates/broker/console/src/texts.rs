@@ -1,4 +1,4 @@
-//! Translations. The English sentence is the key, and each area has a table with the Korean sentences.
+//! Translations. The English sentence is the key, and the gettext file `ko.po` has the Korean sentences.
 //!
 //! | in a sentence | result |
 //! |---|---|
@@ -36,20 +36,10 @@ pub(crate) use {t, tn};
 
 type Arguments<'a> = [(&'a str, &'a dyn Render)];
 
-const TABLES: [&[(&str, &str)]; 10] = [
-    crate::access::korean::TEXTS,
-    crate::schemas::korean::TEXTS,
-    crate::costs::korean::TEXTS,
-    crate::queries::korean::TEXTS,
-    crate::topics::korean::TEXTS,
-    crate::groups::korean::TEXTS,
-    crate::groups::korean_advice::TEXTS,
-    crate::korean_erasures::TEXTS,
-    crate::korean_outages::TEXTS,
-    crate::korean::TEXTS,
-];
+/// The English and the Korean sentence of each entry in `ko.po`. `build.rs` generates the list.
+const KOREAN_ENTRIES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/korean.rs"));
 
-static KOREAN: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| TABLES.into_iter().flatten().copied().collect());
+static KOREAN: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| KOREAN_ENTRIES.iter().copied().collect());
 
 /// The implementation of `t!` and `tn!`.
 pub(crate) fn translate(language: Language, key: &str, english: &str, arguments: &Arguments) -> Markup {
@@ -62,7 +52,7 @@ pub(crate) fn translate(language: Language, key: &str, english: &str, arguments:
     PreEscaped(html)
 }
 
-/// Translates a text of a broker's report for a command. `None` if this version lacks the sentence.
+/// Translates a text of a command, or of a broker's report. `None` if this version lacks the sentence.
 pub fn in_korean(text: &str, phrases: &[Phrase]) -> Option<String> {
     Some(match phrases.iter().find(|phrase| phrase.text == text) {
         Some(phrase) => phrase.translated(KOREAN.get(phrase.key.as_str())?, KOREAN_UNITS),
@@ -209,6 +199,18 @@ mod tests {
         calls().into_iter().map(|(sentence, _)| sentence).chain(limits_of_receipts()).collect()
     }
 
+    /// Returns the code with the texts that only `yeoul lag` and `yeoul status` print. It uses no macro for them.
+    fn code_of_commands() -> String {
+        let paths = [
+            "../server/src/api/report.rs",
+            "../server/src/monitoring/checklist.rs",
+            "../server/src/monitoring/checklist/fixes.rs",
+            "../../yeoul/src/commands/lag/text.rs",
+            "../../yeoul/src/commands/status/text.rs",
+        ];
+        paths.iter().flat_map(|path| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path))).collect()
+    }
+
     fn placeholders(sentence: &str) -> BTreeSet<&str> {
         let names = |open, close| sentence.split(open).skip(1).filter_map(move |rest: &str| rest.split(close).next());
         names("{", '}').chain(names("](", ')')).collect()
@@ -224,13 +226,16 @@ mod tests {
     #[test]
     fn each_translation_is_used() {
         let used = used_sentences();
-        let unused: Vec<_> = KOREAN.keys().filter(|sentence| !used.contains(**sentence)).collect();
+        let commands = code_of_commands();
+        let is_used = |sentence: &str| used.contains(sentence) || commands.contains(sentence);
+
+        let unused: Vec<&str> = KOREAN.keys().copied().filter(|sentence| !is_used(sentence)).collect();
         assert!(unused.is_empty(), "{unused:#?}");
     }
 
     #[test]
     fn a_translation_has_the_placeholders_of_its_sentence() {
-        for (english, korean) in TABLES.into_iter().flatten() {
+        for (english, korean) in KOREAN_ENTRIES {
             assert_eq!(placeholders(english), placeholders(korean), "{english}");
         }
     }

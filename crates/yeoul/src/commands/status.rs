@@ -1,7 +1,6 @@
 //! `yeoul status`: shows the nodes and the problems of a cluster. A broker applies the rules of `diagnostics`.
 
 pub mod backup;
-pub(super) mod korean;
 mod text;
 
 use std::io::{self, Write};

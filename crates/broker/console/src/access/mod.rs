@@ -4,7 +4,6 @@
 mod acl_change;
 mod acl_effects;
 mod acls;
-pub(crate) mod korean;
 mod quota_change;
 mod quotas;
 mod user_change;

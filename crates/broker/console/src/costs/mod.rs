@@ -1,8 +1,6 @@
 //! The page Plan: the monthly cost of a workload on premises and in a cloud, against the write rate.
 //! The crate `plan` has the model.
 
-pub(crate) mod korean;
-
 use plan::{BreakEven, Choice, DEFAULT_REGION, Estimate, MIB, OutOfRange, Plan, Prices, Resource, Workload};
 
 use crate::prelude::*;

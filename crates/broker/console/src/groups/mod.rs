@@ -4,8 +4,6 @@ pub(crate) mod advice;
 mod collision;
 mod delete;
 mod group;
-pub(crate) mod korean;
-pub(crate) mod korean_advice;
 mod list;
 mod members;
 mod plan;

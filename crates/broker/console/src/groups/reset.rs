@@ -275,7 +275,10 @@ fn select_partitions(cx: &Context, query: &ResetQuery, committed: &Offsets) -> R
         Some(text) => match plan::parse_partitions(text) {
             Some(numbers) => Some(numbers),
             None => {
-                return invalid(t!(cx, "Enter partition numbers with commas between them, such as 0, 2."), "partitions");
+                return invalid(
+                    t!(cx, "Enter partition numbers with commas between them, such as 0, 2."),
+                    "partitions",
+                );
             }
         },
         None => None,

@@ -1,6 +1,5 @@
 //! SQL on topics. The broker reads the topics as the viewer, and a locked DuckDB in a child process runs the query.
 
-pub(crate) mod korean;
 mod page;
 mod run;
 

@@ -7,7 +7,6 @@ mod decoding;
 mod difference;
 mod kept;
 mod keys;
-pub(crate) mod korean;
 mod parsers;
 mod subjects;
 mod versions;

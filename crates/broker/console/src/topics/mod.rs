@@ -7,7 +7,6 @@ mod erase;
 mod grow;
 mod header;
 mod kept;
-pub(crate) mod korean;
 mod leaders;
 mod list;
 mod loss;
