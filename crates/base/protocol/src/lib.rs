@@ -15,6 +15,7 @@ mod header;
 mod message;
 pub mod messages;
 pub mod metadata_record;
+mod partition;
 mod principal;
 mod reader;
 mod record_set;
@@ -32,6 +33,7 @@ pub use header::{
     request_header_version, response_header_version,
 };
 pub use message::{Message, Record, Request, Struct};
+pub use partition::{PartitionId, TopicPartition};
 pub use principal::Principal;
 pub use reader::{Element, Reader, Weights};
 pub use record_set::Records;

@@ -147,9 +147,9 @@ pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
 pub use erasure::{ErasureError, erase_in_logs};
 pub use error::{LostOffsets, LostRecords, StorageError};
 pub use export::{Export, ExportError, Exported};
+pub use files::TopicIdPartition;
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
-pub use files::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
     AppendError, AppendInfo, Appended, CleanerPause, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError,

@@ -16,10 +16,10 @@ use diagnostics::{Fault, ReplicaFault};
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
-use protocol::Uuid;
+use protocol::{TopicPartition, Uuid};
 use quorum::{CommittedImage, MetadataListener};
 use replica::Witnessed;
-use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition, TopicPartition};
+use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition};
 use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
 

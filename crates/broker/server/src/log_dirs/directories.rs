@@ -6,8 +6,8 @@ use std::sync::Arc;
 use host::HashMap;
 use host::threads::Mutex;
 use metadata::DirectoryId;
-use protocol::Uuid;
-use storage::{LogDir, StorageError, TopicPartition};
+use protocol::{TopicPartition, Uuid};
+use storage::{LogDir, StorageError};
 
 use crate::log_dirs::acknowledgements::Acknowledgements;
 use crate::node::internal_topics::METADATA;

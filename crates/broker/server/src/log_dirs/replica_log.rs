@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::Uuid;
-use storage::{Log, TopicPartition};
+use protocol::{TopicPartition, Uuid};
+use storage::Log;
 
 use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::node::Node;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use host::threads::{self, Condvar, JoinHandle, Mutex, channel, uptime};
 use protocol::messages::AssignReplicasToDirsRequest;
-use protocol::{ErrorCode, Struct, Uuid};
+use protocol::{ErrorCode, Struct, TopicPartition, Uuid};
 use quorum::QuorumError;
-use storage::{AppendError, Log, StorageError, Throttle, TopicIdPartition, TopicPartition};
+use storage::{AppendError, Log, StorageError, Throttle, TopicIdPartition};
 use thiserror::Error;
 use tokio::runtime::Handle;
 

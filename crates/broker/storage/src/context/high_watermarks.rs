@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 
+use protocol::TopicPartition;
+
 use super::offset_files::Offsets;
 use super::{Context, Member};
 use crate::error::StorageError;
-use crate::files::{TopicPartition, offset_checkpoint};
+use crate::files::offset_checkpoint;
 
 impl<L: Member> Context<L> {
     /// Returns 0 if the file does not contain the partition.

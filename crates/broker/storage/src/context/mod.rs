@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use host::threads::{Mutex, RwLock};
 use host::{HashMap, Host};
+use protocol::TopicPartition;
 
 pub use erased::ErasedTopic;
 pub(crate) use offset_files::{Offsets, UnopenedLog};
@@ -40,7 +41,7 @@ pub use suspects::ReadCheck;
 pub(crate) use work::{CheckpointWaiter, Todo};
 
 use crate::error::StorageError;
-use crate::files::{TopicPartition, names};
+use crate::files::names;
 use crate::journal::{Journal, JournalCallbacks, JournalLimits, JournalParts, Owner};
 use crate::pacing::ColdReads;
 use announcer::Announcer;

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use host::HashMap;
-use protocol::Uuid;
+use protocol::{TopicPartition, Uuid};
 
 use super::{Context, Member};
 use crate::error::StorageError;
-use crate::files::{TopicPartition, offset_checkpoint};
+use crate::files::offset_checkpoint;
 
 /// Offsets by partition.
 pub(crate) type Offsets = HashMap<TopicPartition, i64>;

@@ -5,8 +5,8 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::threads::{Condvar, Mutex};
+use protocol::TopicPartition;
 
-use crate::files::TopicPartition;
 use crate::segment::Segment;
 
 /// The segments whose indexes a reader has found without a checksum.

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use host::threads::Mutex;
+use protocol::TopicPartition;
 use protocol::records::BatchError;
 
-use crate::files::{TopicIdPartition, TopicPartition};
+use crate::files::TopicIdPartition;
 use crate::segment::{BatchChecker, Segment};
 
 /// The segments in which a reader has met damage, with their base offsets.

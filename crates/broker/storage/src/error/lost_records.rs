@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-use crate::files::{TopicPartition, names};
+use protocol::TopicPartition;
+
+use crate::files::names;
 
 /// An error message lists at most this many partitions.
 const NAMED_MAX: usize = 50;

@@ -3,29 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use protocol::Uuid;
-
-/// A partition, identified by topic name and number.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct TopicPartition {
-    /// Name of the topic.
-    pub topic: Arc<str>,
-    /// Number of the partition, from 0.
-    pub partition: i32,
-}
-
-impl TopicPartition {
-    /// Creates the identifier.
-    pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> TopicPartition {
-        TopicPartition { topic: topic.into(), partition }
-    }
-}
-
-impl fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
+use protocol::{TopicPartition, Uuid};
 
 /// A partition, identified by topic id as well. A topic that is deleted and created again has a new id (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -29,7 +29,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-pub use ids::{TopicIdPartition, TopicPartition};
+pub use ids::TopicIdPartition;
 pub use whole::{load_whole, make_durable_dir, remove_if_there, set_marker, store_whole};
 
 /// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
+use protocol::TopicPartition;
 
 pub use lifecycle::close::recover;
 pub use lifecycle::open::{LOCK_FILE, lock};
@@ -26,7 +27,7 @@ pub use status::usage::LogDirUsage;
 
 use crate::context::Context;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
+use crate::files::{TopicIdPartition, names, partition_metadata};
 use crate::journal::{self, Journal};
 use crate::log::{Log, LogConfig};
 use destage::destager::request_journal_for_logs;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use coordinator::{Cause, GroupType, Reply, Request};
 use futures::future::join_all;
 use host::HashMap;
+use protocol::TopicPartition;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use storage::{Log, NextMessage, TopicPartition};
+use storage::{Log, NextMessage};
 
 use super::family::{Family, Labels, Value};
 use super::remote_ends::RemoteEnds;

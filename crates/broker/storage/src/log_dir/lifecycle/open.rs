@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use host::threads::{self, Mutex, RwLock};
 use host::{DirEntry, Disk, FileLock, HashMap, HashSet, Host};
-use protocol::Uuid;
+use protocol::{TopicPartition, Uuid};
 
 use super::broker_epoch::{self, BrokerEpoch};
 use super::lost_records::find_lost_records;
@@ -17,8 +17,7 @@ use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLi
 use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
 use crate::files::{
-    FileError, TopicIdPartition, TopicPartition, clean_shutdown, make_durable_dir, names, partition_metadata,
-    store_whole,
+    FileError, TopicIdPartition, clean_shutdown, make_durable_dir, names, partition_metadata, store_whole,
 };
 use crate::journal::{self, Entry, FoundJournal, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_deletion, finish_replacement};

@@ -4,8 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use protocol::TopicPartition;
+
 use crate::error::LostRecords;
-use crate::files::TopicPartition;
 use crate::log::{Conflict, LogRecovery};
 
 /// The result of opening a log directory.

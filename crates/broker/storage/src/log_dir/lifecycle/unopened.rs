@@ -3,9 +3,11 @@
 use std::io;
 use std::path::Path;
 
+use protocol::TopicPartition;
+
 use crate::context::UnopenedLog;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
+use crate::files::{TopicIdPartition, clean_shutdown, names};
 use crate::log_dir::LogDir;
 use crate::segment::SegmentError;
 

@@ -1,8 +1,10 @@
 //! The cleaner's access to the ends of the cleaned parts of the logs.
 
+use protocol::TopicPartition;
+
 use crate::context::Offsets;
 use crate::error::StorageError;
-use crate::files::{TopicPartition, offset_checkpoint, remove_if_there};
+use crate::files::{offset_checkpoint, remove_if_there};
 use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
 

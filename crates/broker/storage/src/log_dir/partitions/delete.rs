@@ -12,9 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use protocol::TopicPartition;
+
 use super::futures::copied_partition;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, names};
+use crate::files::{TopicIdPartition, names};
 use crate::journal::{EntryKind, Lsn};
 use crate::log::Log;
 use crate::log_dir::LogDir;

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::TopicPartition;
+
 use super::delete::unique_name;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
+use crate::files::{TopicIdPartition, names, partition_metadata};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 use crate::log_dir::LogDir;
 

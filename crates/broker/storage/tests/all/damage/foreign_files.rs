@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use host::sim::SimDisk;
 use host::{Disk, OpenMode};
-use protocol::Uuid;
 use protocol::records::Batches;
-use storage::{LogDir, StorageError, TopicIdPartition, TopicPartition};
+use protocol::{TopicPartition, Uuid};
+use storage::{LogDir, StorageError, TopicIdPartition};
 
 use crate::support::*;
 

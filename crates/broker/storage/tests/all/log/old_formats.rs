@@ -4,9 +4,10 @@ use std::path::Path;
 
 use host::sim::SimDisk;
 use host::{Disk, OpenMode};
+use protocol::TopicPartition;
 use protocol::compression::Compression;
 use protocol::records::{BatchHeader, records};
-use storage::{OffsetSpec, TopicPartition};
+use storage::OffsetSpec;
 
 use crate::compaction_support::*;
 use crate::support::{DIR, NOW_MS, id, read_all};
