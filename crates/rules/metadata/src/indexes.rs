@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::Uuid;
+use protocol::PartitionId;
 
 use crate::Partition;
 use crate::chunked_set::ChunkedSet;
-
-/// A topic id and a partition number.
-type PartitionId = (Uuid, i32);
 
 /// A set of partitions that the image maintains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

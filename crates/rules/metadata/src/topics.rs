@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord, PartitionRecord, TopicRecord};
+use protocol::{PartitionId, Uuid};
 use rpds::RedBlackTreeMapSync;
 
 use crate::indexes::Indexes;
@@ -245,7 +245,7 @@ impl Topics {
 
     /// Returns the partitions in an index with their topics and numbers, ordered by topic id and number.
     pub fn indexed(&self, index: Index) -> impl Iterator<Item = (&Arc<Topic>, i32, &Arc<Partition>)> {
-        self.indexes.get(index).filter_map(|(topic_id, number)| {
+        self.indexes.get(index).filter_map(|PartitionId { topic_id, partition: number }| {
             let topic = self.by_id(topic_id)?;
             Some((topic, number, topic.partition(number)?))
         })
@@ -280,7 +280,7 @@ impl Topics {
         self.by_id.remove_mut(&topic_id);
         self.by_name.remove_mut(&topic.name);
         for (number, partition) in topic.partitions() {
-            self.indexes.update((topic_id, number), Some(partition), None);
+            self.indexes.update(PartitionId::new(topic_id, number), Some(partition), None);
         }
         Ok(topic)
     }
@@ -337,7 +337,11 @@ impl Topics {
     /// Copies only the parts of the trees that another image shares.
     fn put(&mut self, topic_id: Uuid, number: i32, partition: Partition) {
         let topic = self.by_id.get_mut(&topic_id).expect("the caller has found the topic");
-        self.indexes.update((topic_id, number), topic.partition(number).map(Arc::as_ref), Some(&partition));
+        self.indexes.update(
+            PartitionId::new(topic_id, number),
+            topic.partition(number).map(Arc::as_ref),
+            Some(&partition),
+        );
         Arc::make_mut(topic).partitions.insert_mut(number, Arc::new(partition));
     }
 
