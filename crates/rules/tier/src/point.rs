@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
 use metadata::{Image, RESTORE_POINTS, Topic};
-use protocol::Uuid;
 use protocol::messages::{
     TierCut, TierEpoch, TierGroup, TierGroupOffset, TierObject, TierPartitionId, TierPoint, TierPointPart,
     TierPointTopic,
 };
+use protocol::{PartitionId, Uuid};
 
 use crate::copy::is_first_copy_unfinished;
 use crate::objects_from;
@@ -24,9 +24,6 @@ const MARGIN_MS: i64 = 60_000;
 const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 const COORDINATOR_TOPICS: [&str; 3] = [CONSUMER_OFFSETS, SHARE_GROUP_STATE, "__transaction_state"];
-
-/// A topic id and the number of a partition.
-pub type PartitionId = (Uuid, i32);
 
 /// Who leads a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +64,7 @@ pub fn leaders(image: &Image) -> BTreeMap<PartitionId, Leadership> {
         for (number, known) in topic.partitions() {
             if has_coordinators || covers(image, topic, number) {
                 let leadership = Leadership { broker: known.leading_broker(), epoch: known.leader_epoch };
-                leaders.insert((topic.id, number), leadership);
+                leaders.insert(PartitionId::new(topic.id, number), leadership);
             }
         }
     }
@@ -148,7 +145,7 @@ pub fn assemble(image: &Image, parts: BTreeMap<PartitionId, TierPointPart>, prev
     let committing = BTreeSet::from_iter(parts.values().flat_map(|it| &it.committing_producers).copied());
     let mut point = TierPoint {
         topics: topics.collect(),
-        stuck: stuck.map(|(topic_id, partition)| TierPartitionId { topic_id, partition }).collect(),
+        stuck: stuck.map(|PartitionId { topic_id, partition }| TierPartitionId { topic_id, partition }).collect(),
         committing_producers: committing.iter().copied().collect(),
         ..Default::default()
     };
@@ -191,7 +188,7 @@ impl Offsets {
                 };
                 let Some(topic) = topic else { continue };
                 let named = TierGroupOffset { topic: topic.name.to_string(), topic_id: topic.id, ..offset };
-                known.insert((topic.id, named.partition), named);
+                known.insert(PartitionId::new(topic.id, named.partition), named);
             }
         }
     }
@@ -221,13 +218,14 @@ pub fn stuck_coordinators(point: &TierPoint) -> Vec<String> {
 /// Returns a partition that keeps a restore from reaching the moment of a new point.
 pub fn first_omitted(image: &Image, point: &TierPoint) -> Option<PartitionId> {
     let copied = image.topics.iter().filter(|it| image.tiers.generation(it.id).is_some());
-    let mut partitions = copied.flat_map(|topic| topic.partitions().map(move |(number, _)| (topic.id, number)));
-    let stuck = point.stuck.first().map(|it| (it.topic_id, it.partition));
+    let mut partitions =
+        copied.flat_map(|topic| topic.partitions().map(move |(number, _)| PartitionId::new(topic.id, number)));
+    let stuck = point.stuck.first().map(|it| PartitionId::new(it.topic_id, it.partition));
     stuck.or_else(|| partitions.find(|id| cut_of(point, *id).is_none()))
 }
 
 /// Returns `None` if the point omits the partition. A partition that is younger than the point was empty.
-pub fn cut_of(point: &TierPoint, (topic_id, partition): PartitionId) -> Option<TierCut> {
+pub fn cut_of(point: &TierPoint, PartitionId { topic_id, partition }: PartitionId) -> Option<TierCut> {
     if let Ok(index) = point.cuts.binary_search_by_key(&(topic_id, partition), |it| (it.topic_id, it.partition)) {
         return Some(point.cuts[index].clone());
     }

@@ -11,8 +11,8 @@ use metadata::Image;
 use protocol::messages::{
     TierGroup, TierGroupOffset, TierPartitionId, TierPendingOffset, TierPointPart, TierRoundQuestion, TierRoundReply,
 };
-use protocol::{ErrorCode, Message, Reader};
-use tier::point::{self, CutState, PartitionId};
+use protocol::{ErrorCode, Message, PartitionId, Reader};
+use tier::point::{self, CutState};
 use tokio::time::{Instant, sleep};
 
 use super::{HOLD_MAX, Step, encode};
@@ -164,7 +164,11 @@ fn release(broker: &Broker, number: i64) -> Result<(), &'static str> {
 }
 
 /// Returns `None` while the log or its coordinator is not ready.
-fn read_partition(broker: &Broker, image: &Image, (topic_id, number): PartitionId) -> Option<(LedCut, TierPointPart)> {
+fn read_partition(
+    broker: &Broker,
+    image: &Image,
+    PartitionId { topic_id, partition: number }: PartitionId,
+) -> Option<(LedCut, TierPointPart)> {
     let led = broker.partitions.served.get(topic_id, number)?;
     let coordinators = &broker.coordinators;
     let part = match &*led.log.id().topic {

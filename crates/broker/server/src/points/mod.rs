@@ -24,8 +24,8 @@ use bytes::Bytes;
 use diagnostics::PointStatus;
 use host::threads::Mutex;
 use metadata::Image;
-use protocol::{Message, Writer};
-use tier::point::{self, PartitionId};
+use protocol::{Message, PartitionId, Writer};
+use tier::point;
 use tokio::time::Instant;
 
 pub(crate) use answers::answer;
@@ -109,7 +109,7 @@ pub(crate) fn status(broker: &Broker) -> Option<PointStatus> {
     }
 
     let Findings { omitted, delaying, stored_ms } = *broker.points.findings.lock();
-    let name = |(topic_id, number): PartitionId| Some((image.topics.by_id(topic_id)?.name.to_string(), number));
+    let name = |id: PartitionId| Some((image.topics.by_id(id.topic_id)?.name.to_string(), id.partition));
     let measured_ms = broker.points.moment().map(|moment| moment.elapsed().as_millis() as i64);
     let estimated_ms = stored_ms.map(|ms| broker.node.host.clock.now_ms().saturating_sub(ms)).filter(|ms| *ms >= 0);
     let interval_ms = broker.node.config().tier.backup_interval_ms.cast_signed();

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use metadata::Image;
 use protocol::messages::{TierPoint, TierPointPart, TierRoundQuestion, TierRoundReply};
-use protocol::{Message, Reader};
+use protocol::{Message, PartitionId, Reader};
 use store::StoreError;
 use tier::backup::{BackupName, Subject};
-use tier::point::{self, Leadership, PATIENCE_MS, PartitionId};
+use tier::point::{self, Leadership, PATIENCE_MS};
 use tier::{Folder, seal};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -51,7 +51,7 @@ impl Obstacle {
     }
 
     fn describe(&self, image: &Image) -> String {
-        let named = self.partition.and_then(|(id, number)| Some((&image.topics.by_id(id)?.name, number)));
+        let named = self.partition.and_then(|id| Some((&image.topics.by_id(id.topic_id)?.name, id.partition)));
         match named {
             Some((topic, number)) => format!("{topic}-{number}: {}", self.reason),
             None => self.reason.clone(),
@@ -272,7 +272,7 @@ impl<'a> Round<'a> {
         let leaders = point::leaders(&broker.node.quorum.image().image);
         let optional = match Instant::now() >= overdue_at {
             true => leaders.keys().copied().collect(),
-            false => newest.stuck.iter().map(|it| (it.topic_id, it.partition)).collect(),
+            false => newest.stuck.iter().map(|it| PartitionId::new(it.topic_id, it.partition)).collect(),
         };
         let members = leaders.values().filter_map(|it| it.broker).chain([broker.node.id]).collect();
         Round { broker, number, leaders, optional, overdue_at, members, parts: BTreeMap::new() }
@@ -329,9 +329,9 @@ impl<'a> Round<'a> {
         loop {
             let mut waiting = BTreeSet::new();
             for reply in self.send(Step::Collect).await? {
-                waiting.extend(reply.waiting.iter().map(|it| (it.topic_id, it.partition)));
+                waiting.extend(reply.waiting.iter().map(|it| PartitionId::new(it.topic_id, it.partition)));
                 for part in reply.parts {
-                    let id = (part.cut.topic_id, part.cut.partition);
+                    let id = PartitionId::new(part.cut.topic_id, part.cut.partition);
                     if self.leaders.get(&id).is_some_and(|it| it.epoch == part.leader_epoch) {
                         self.parts.insert(id, part);
                     }

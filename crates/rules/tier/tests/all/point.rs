@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 
 use metadata::{Delta, Image};
-use protocol::Uuid;
 use protocol::messages::{
     MetadataRecord, PartitionRecord, TierCut, TierEpoch, TierGroup, TierGroupOffset, TierManifest, TierObject,
     TierPendingOffset, TierPoint, TierPointPart, TierTailBackup, TierTopicRecord, TopicRecord,
 };
+use protocol::{PartitionId, Uuid};
 use tier::ManifestName;
 use tier::backup::{BackupName, garbage};
 use tier::point::{self, CopyLimits, CutState};
@@ -50,7 +50,7 @@ fn part(topic_id: Uuid) -> TierPointPart {
 }
 
 fn assemble(parts: Vec<TierPointPart>, previous: &TierPoint) -> TierPoint {
-    let parts = BTreeMap::from_iter(parts.into_iter().map(|it| ((it.cut.topic_id, 0), it)));
+    let parts = BTreeMap::from_iter(parts.into_iter().map(|it| (PartitionId::new(it.cut.topic_id, 0), it)));
     point::assemble(&image(), parts, previous)
 }
 
@@ -84,7 +84,7 @@ fn plan() -> Plan {
 
 #[test]
 fn a_round_reads_the_coordinators_but_no_first_copy_and_no_excluded_topic() {
-    let read = Vec::from_iter(point::leaders(&image()).into_keys().map(|(topic_id, _)| topic_id));
+    let read = Vec::from_iter(point::leaders(&image()).into_keys().map(|PartitionId { topic_id, .. }| topic_id));
     assert_eq!(read, [ORDERS, OFFSETS, TRANSACTIONS, SHARES]);
 }
 
@@ -127,9 +127,14 @@ fn the_start_offsets_of_a_stuck_share_coordinator_stay() {
 #[test]
 fn a_younger_partition_is_empty_but_an_omitted_one_has_no_cut() {
     let point = assemble([ORDERS, OFFSETS, TRANSACTIONS, SHARES].map(part).into(), &TierPoint::default());
-    let ids = [(ORDERS, 0), (ORDERS, 1), (Uuid([9; 16]), 0), (FIRST_COPY, 0)];
+    let ids = [
+        PartitionId::new(ORDERS, 0),
+        PartitionId::new(ORDERS, 1),
+        PartitionId::new(Uuid([9; 16]), 0),
+        PartitionId::new(FIRST_COPY, 0),
+    ];
     assert_eq!(ids.map(|id| point::cut_of(&point, id).map(|it| it.end_offset)), [Some(9), Some(0), Some(0), None]);
-    assert_eq!(point::first_omitted(&image(), &point), Some((FIRST_COPY, 0)));
+    assert_eq!(point::first_omitted(&image(), &point), Some(PartitionId::new(FIRST_COPY, 0)));
 }
 
 #[test]

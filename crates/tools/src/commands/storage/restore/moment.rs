@@ -1,6 +1,7 @@
 //! Chooses the cuts of a restore, and reports whether it has reached one moment.
 
 use metadata::Topic;
+use protocol::PartitionId;
 use protocol::messages::{TierCut, TierPoint};
 use tier::backup::Subject;
 use tier::point;
@@ -26,7 +27,7 @@ impl Restore<'_> {
 
     /// Returns `None` if the partition gets its newest records in any case.
     pub(super) fn wanted_cut(&self, topic: &Topic, partition: i32) -> Option<TierCut> {
-        point::cut_of(self.wanted_point()?, (topic.id, partition))
+        point::cut_of(self.wanted_point()?, PartitionId::new(topic.id, partition))
     }
 
     /// Notes the moment, and each deviation from it. Call it after the topics.

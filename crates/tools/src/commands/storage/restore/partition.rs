@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use metadata::Topic;
+use protocol::PartitionId;
 use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject, TierPointer};
 use protocol::records::ErasedRecords;
 use storage::files::producer_snapshot;
@@ -129,7 +130,9 @@ impl<'a> Copier<'a> {
 
         // The newest records get the commits of the point too, because its offsets count on them.
         let newest_point = self.restore.source.point();
-        let point_end = newest_point.and_then(|it| point::cut_of(it, (topic.id, partition))).map(|it| it.end_offset);
+        let point_end = newest_point
+            .and_then(|it| point::cut_of(it, PartitionId::new(topic.id, partition)))
+            .map(|it| it.end_offset);
         let ending = Ending {
             unstable,
             limit: cut.as_ref().map_or(i64::MAX, |cut| cut.end_offset),

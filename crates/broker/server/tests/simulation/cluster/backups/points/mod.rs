@@ -8,6 +8,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use protocol::PartitionId;
 use protocol::messages::TierPoint;
 use protocol::records::{BatchHeader, Record};
 use tier::point::{cut_of, stuck_coordinators};
@@ -64,7 +65,7 @@ impl Clients {
 
     /// The full copy for a gap waits for no point, and all copies stop waiting after some minutes.
     fn may_miss(&self, point: &TierPoint, copy: &PartitionCopy) -> bool {
-        cut_of(point, (copy.topic_id, copy.number)).is_none()
+        cut_of(point, PartitionId { topic_id: copy.topic_id, partition: copy.number }).is_none()
             || self.history.cleanup.is_compacted
             || self.events.contains(Event::TimeJump)
     }
