@@ -16,7 +16,7 @@ use diagnostics::{Fault, ReplicaFault};
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
-use protocol::{TopicPartition, Uuid};
+use protocol::{PartitionId, TopicPartition, Uuid};
 use quorum::{CommittedImage, MetadataListener};
 use replica::Witnessed;
 use storage::{AppendError, Log, LogConfig, LogDir, StorageError, TopicIdPartition};
@@ -124,11 +124,11 @@ pub(crate) struct Publisher {
     /// Sends the directories of replicas to the task that reports them to the controller.
     pub(crate) assigned: UnboundedSender<Assignment>,
     /// Partitions whose logs are unusable. They are retried.
-    pub(crate) unusable: HashMap<(Uuid, i32), Unusable>,
+    pub(crate) unusable: HashMap<PartitionId, Unusable>,
     /// Whether stray logs still need their new names. A full disk prevents the rename, so it is retried.
     pub(crate) has_strays: bool,
     /// The removed replicas whose logs could be neither opened nor renamed. They count as strays.
-    pub(crate) removed_unopened: BTreeMap<(Uuid, i32), TopicPartition>,
+    pub(crate) removed_unopened: BTreeMap<PartitionId, TopicPartition>,
     pub(crate) cluster_id: String,
     pub(crate) starts: Starts,
 }
@@ -228,10 +228,10 @@ impl Publisher {
             self.rename_strays(&committed);
         }
         let unusable: Vec<_> = self.unusable.iter().map(|(key, unusable)| (*key, unusable.is_new)).collect();
-        for ((topic_id, number), is_new) in unusable {
-            match committed.image.topics.by_id(topic_id) {
-                Some(topic) => self.apply_partitions(&committed, topic, &BTreeSet::from([number]), is_new),
-                None => drop(self.unusable.remove(&(topic_id, number))),
+        for (id, is_new) in unusable {
+            match committed.image.topics.by_id(id.topic_id) {
+                Some(topic) => self.apply_partitions(&committed, topic, &BTreeSet::from([id.partition]), is_new),
+                None => drop(self.unusable.remove(&id)),
             }
         }
     }
@@ -245,7 +245,11 @@ impl Publisher {
         self.starts.answers.clear();
     }
 
-    fn check_again(&mut self, (topic_id, number): (Uuid, i32), last_step: Result<(), AppendError>) {
+    fn check_again(
+        &mut self,
+        PartitionId { topic_id, partition: number }: PartitionId,
+        last_step: Result<(), AppendError>,
+    ) {
         let committed = self.published.get();
         let Some(topic) = committed.image.topics.by_id(topic_id) else { return };
         match last_step {
@@ -376,8 +380,8 @@ impl Publisher {
     /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the logs to delete:
     /// a crash at the end of a move leaves one in each of two directories.
     fn remove_replica(&mut self, topic: &Topic, number: i32) -> Vec<Arc<Log>> {
-        self.unusable.remove(&(topic.id, number));
-        self.starts.forget((topic.id, number));
+        self.unusable.remove(&PartitionId::new(topic.id, number));
+        self.starts.forget(PartitionId::new(topic.id, number));
         let name = TopicPartition::new(Arc::clone(&topic.name), number);
 
         // The role ends first, because the disk of a copy can be slow.
@@ -387,7 +391,7 @@ impl Publisher {
         for opened in self.directories.online().filter(|opened| opened.dir.is_unopened(&name)) {
             if let Err(error) = opened.dir.rename_strays(std::slice::from_ref(&name)) {
                 tracing::error!(%error, "cannot set the damaged log of a removed replica aside; retrying every second");
-                self.removed_unopened.insert((topic.id, number), name.clone());
+                self.removed_unopened.insert(PartitionId::new(topic.id, number), name.clone());
                 self.has_strays = true;
             }
         }
@@ -505,11 +509,11 @@ impl Publisher {
     }
 
     fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
-        self.removed_unopened.remove(&(topic.id, number));
+        self.removed_unopened.remove(&PartitionId::new(topic.id, number));
         match self.apply_replica(assigned) {
             // A full truncation that keeps failing logs its reason only once.
-            Ok(()) if self.starts.will_truncate_fully((topic.id, number)) => {}
-            Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
+            Ok(()) if self.starts.will_truncate_fully(PartitionId::new(topic.id, number)) => {}
+            Ok(()) => drop(self.unusable.remove(&PartitionId::new(topic.id, number))),
             Err(error) => self.note_unusable(topic, number, is_new, &error),
         }
     }
@@ -534,7 +538,8 @@ impl Publisher {
         if !self.check_backup(assigned, &log, &directory)? {
             tracing::debug!(partition = %name, "the replica waits for its backup");
         } else if assigned.kind == ReplicaKind::Tiered
-            && let Some(tiered) = Tiered::in_image(&assigned.committed.image, &self.cluster_id, (topic.id, number))
+            && let Some(tiered) =
+                Tiered::in_image(&assigned.committed.image, &self.cluster_id, PartitionId::new(topic.id, number))
         {
             self.apply_tiered(assigned, &log, directory, tiered)?;
         } else {
@@ -581,7 +586,7 @@ impl Publisher {
         directory: &OpenDirectory,
     ) -> Result<bool, AppendError> {
         let Assigned { committed, topic, number, known, kind, .. } = *assigned;
-        let id = (topic.id, number);
+        let id = PartitionId::new(topic.id, number);
         let is_backed_up = kind != ReplicaKind::Witness && committed.image.tiers.is_backed_up(topic.id);
         let is_unclean_leader =
             known.leader == self.node_id && known.leader_recovery == metadata::LeaderRecovery::Recovering;
@@ -622,7 +627,7 @@ impl Publisher {
         let Assigned { topic, number, known, .. } = *assigned;
         let node_id = self.node_id;
         let start = tiered.pointer.start;
-        let id = (topic.id, number);
+        let id = PartitionId::new(topic.id, number);
         let checked =
             TieredLog { id, tiered: &tiered, is_backed_up: false, known, node_id, log, directory: &directory };
         let stored_end = self.starts.check(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)))?;
@@ -649,7 +654,7 @@ impl Publisher {
         let Assigned { committed, topic, settings, number, known, .. } = *assigned;
         complete_truncation(log, directory, known, self.node_id)?;
         if known.replicas.len() == 1 {
-            self.replicas.remove((topic.id, number));
+            self.replicas.remove(PartitionId::new(topic.id, number));
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
@@ -658,8 +663,8 @@ impl Publisher {
         }
         // The witness is not among these replicas. Its records begin after those that all brokers have.
         log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
-        let role = Role::of(&committed.image, (topic.id, number), known, settings, &self.config.load());
-        Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
+        let role = Role::of(&committed.image, PartitionId::new(topic.id, number), known, settings, &self.config.load());
+        Ok(Some(self.replicas.assign(PartitionId::new(topic.id, number), log, directory, &role)?))
     }
 
     /// Serves the clients of a partition.
@@ -708,7 +713,7 @@ impl Publisher {
         let served = self.partitions.in_any_role(topic.id, number).map(|partition| Arc::clone(&partition.log));
         self.partitions.remove(topic.id, number);
         self.resign(&topic.name, number);
-        self.replicas.remove((topic.id, number)).map(|replica| replica.log()).or(served)
+        self.replicas.remove(PartitionId::new(topic.id, number)).map(|replica| replica.log()).or(served)
     }
 
     fn resign(&self, topic: &str, number: i32) {
@@ -728,8 +733,8 @@ impl Publisher {
     /// Marks a partition as unusable, so that it is retried. Logs each reason once.
     fn note_unusable(&mut self, topic: &Topic, number: i32, is_new: bool, error: &AppendError) {
         self.end_role(topic, number);
-        self.replicas.withdraw((topic.id, number));
-        let key = (topic.id, number);
+        self.replicas.withdraw(PartitionId::new(topic.id, number));
+        let key = PartitionId::new(topic.id, number);
         let reason = error.to_string();
         let leads = topic.partition(number).is_some_and(|known| known.leader == self.node_id);
         let fault = if leads { Fault::UnusableLeader } else { Fault::UnusableFollower };

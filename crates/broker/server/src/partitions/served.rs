@@ -9,7 +9,7 @@ use host::HashMap;
 use host::threads::{Mutex, RwLock};
 use metadata::Image;
 use protocol::messages::TierPointer;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, PartitionId, Uuid};
 use replica::Replica;
 use storage::{AbortedTransaction, Log, LogDir, LogSlice, ReadLimit, ReadRequest};
 use tier::Folder;
@@ -59,9 +59,10 @@ pub(crate) struct Tiered {
 
 impl Tiered {
     /// Returns `None` until the first leader of a tiered partition has committed a pointer.
-    pub(crate) fn in_image(image: &Image, cluster_id: &str, (topic_id, number): (Uuid, i32)) -> Option<Tiered> {
-        let pointer = image.tiers.pointer(topic_id, number)?.clone();
-        Some(Tiered { folder: Folder::new(cluster_id, topic_id, image.tiers.generation(topic_id)?, number), pointer })
+    pub(crate) fn in_image(image: &Image, cluster_id: &str, id: PartitionId) -> Option<Tiered> {
+        let pointer = image.tiers.pointer(id.topic_id, id.partition)?.clone();
+        let generation = image.tiers.generation(id.topic_id)?;
+        Some(Tiered { folder: Folder::new(cluster_id, id.topic_id, generation, id.partition), pointer })
     }
 
     pub(crate) fn has_records(&self) -> bool {

@@ -2,9 +2,9 @@
 //! disks. Otherwise the next backup would replace their last copy.
 
 use coordinator::{Reply, Request};
-use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{OffsetCommitRequest, TierGroupOffset, TierGroups};
+use protocol::{ErrorCode, PartitionId};
 use store::StoreError;
 use tier::Folder;
 use tier::backup::Subject;
@@ -83,7 +83,9 @@ async fn limited(node: &Node, lost: &TierGroupOffset) -> Result<Option<OffsetCom
     let Some(topic_id) = current_id.filter(|id| lost.topic_id.is_zero() || lost.topic_id == *id) else {
         return Ok(None);
     };
-    let Some(end) = salvage::stored_end(node, (topic_id, lost.partition)).await? else { return Ok(None) };
+    let Some(end) = salvage::stored_end(node, PartitionId::new(topic_id, lost.partition)).await? else {
+        return Ok(None);
+    };
 
     let partition = OffsetCommitRequestPartition {
         partition_index: lost.partition,

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use diagnostics::{Fault, ReplicaFault};
 use host::threads::Mutex;
+use protocol::PartitionId;
 use replica::MoveReason;
 use storage::Log;
 
-use super::{LocalReplica, PartitionId};
+use super::LocalReplica;
 use crate::log_dirs::directories::Directories;
 
 #[derive(Default)]

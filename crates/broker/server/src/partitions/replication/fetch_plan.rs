@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use config::Replication;
+use protocol::PartitionId;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use replica::FetchPosition;
 
-use super::{PartitionId, by_topic};
+use super::by_topic;
 use crate::partitions::fetch_sessions::{INITIAL_EPOCH, epoch_after};
 
 /// The delay after a first failure. Usually the leader applies the same metadata a moment after the follower.
@@ -114,7 +115,8 @@ impl FetchPlan {
             return None;
         }
         let (sent, forgotten) = self.take_changes();
-        let sent = sent.into_iter().map(|id| (id.0, self.partition(id)));
+        let sent = sent.into_iter().map(|id| (id.topic_id, self.partition(id)));
+        let forgotten = forgotten.into_iter().map(|id| (id.topic_id, id.partition));
         let topic = |topic_id, partitions| FetchTopic { topic_id, partitions, ..Default::default() };
         let forgotten_topic = |topic_id, partitions| ForgottenTopic { topic_id, partitions, ..Default::default() };
         let wait = self.delay(now).unwrap_or(Duration::MAX).min(self.config.fetch_wait_max);
@@ -124,7 +126,7 @@ impl FetchPlan {
             session_id: self.session_id,
             session_epoch: self.session_epoch,
             topics: by_topic(sent, topic),
-            forgotten_topics_data: by_topic(forgotten.into_iter(), forgotten_topic),
+            forgotten_topics_data: by_topic(forgotten, forgotten_topic),
             ..Default::default()
         })
     }
@@ -146,7 +148,7 @@ impl FetchPlan {
     fn partition(&self, id: PartitionId) -> FetchPartition {
         let position = self.positions[&id];
         FetchPartition {
-            partition: id.1,
+            partition: id.partition,
             current_leader_epoch: position.leader_epoch,
             fetch_offset: position.offset,
             last_fetched_epoch: position.last_fetched_epoch.unwrap_or(-1),
@@ -191,7 +193,7 @@ mod tests {
         let (config, _) = BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).unwrap();
         let mut plan = FetchPlan::new(config.replication);
         for number in 0..3 {
-            plan.insert((TOPIC, number), next(0, 0), NOW);
+            plan.insert(PartitionId::new(TOPIC, number), next(0, 0), NOW);
         }
         assert_eq!(numbers(&plan.next_request(NOW).unwrap()), [0, 1, 2]);
         plan.continue_session(session_id);
@@ -205,8 +207,11 @@ mod tests {
     #[test]
     fn a_session_sends_only_new_positions_and_forgets_partitions_without_a_position() {
         let mut plan = plan(7);
-        assert!(plan.take_answered((TOPIC, 1)).is_some() && plan.take_answered((TOPIC, 2)).is_some());
-        plan.insert((TOPIC, 1), next(9, 0), NOW);
+        assert!(
+            plan.take_answered(PartitionId::new(TOPIC, 1)).is_some()
+                && plan.take_answered(PartitionId::new(TOPIC, 2)).is_some()
+        );
+        plan.insert(PartitionId::new(TOPIC, 1), next(9, 0), NOW);
         let request = plan.next_request(NOW).unwrap();
         assert_eq!((request.session_id, request.session_epoch, numbers(&request)), (7, 1, vec![1]));
         assert_eq!(request.forgotten_topics_data[0].partitions, [2]);
@@ -223,7 +228,7 @@ mod tests {
     #[test]
     fn a_failed_partition_returns_after_its_delay_and_limits_the_wait_until_then() {
         let mut plan = plan(7);
-        plan.insert((TOPIC, 0), next(0, 3), NOW);
+        plan.insert(PartitionId::new(TOPIC, 0), next(0, 3), NOW);
         let request = plan.next_request(NOW).unwrap();
         assert_eq!((request.max_wait_ms, numbers(&request)), (16, vec![]));
         let request = plan.next_request(NOW + Duration::from_millis(16)).unwrap();

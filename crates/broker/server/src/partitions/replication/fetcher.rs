@@ -15,7 +15,7 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use protocol::records::BatchHeader;
-use protocol::{ErrorCode, Records, Uuid};
+use protocol::{ErrorCode, PartitionId, Records, Uuid};
 use replica::{Allowance, EpochEnd, FetchAnswer, FetchPosition};
 use storage::Log;
 use thiserror::Error;
@@ -25,7 +25,7 @@ use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers
 use super::lanes::Lane;
 use super::local_replica::DiskWork;
 use super::move_throttle::REPORT_INTERVAL;
-use super::{LocalReplica, PartitionId, Replicas, by_topic, truncations};
+use super::{LocalReplica, Replicas, by_topic, truncations};
 use crate::node::Node;
 use crate::node::inbox::Inbox;
 use crate::node::outgoing::Route;
@@ -54,7 +54,7 @@ pub(super) struct FetcherId {
 
 impl FetcherId {
     pub(super) fn of(
-        (topic_id, partition): PartitionId,
+        PartitionId { topic_id, partition }: PartitionId,
         leader: i32,
         directory: Uuid,
         fetchers: u32,
@@ -245,7 +245,7 @@ impl Fetcher {
         request.replica_state = ReplicaState { replica_id: self.node.id, replica_epoch };
         for topic in &mut request.topics {
             for partition in &mut topic.partitions {
-                let replica = self.replicas.get((topic.topic_id, partition.partition));
+                let replica = self.replicas.get(PartitionId::new(topic.topic_id, partition.partition));
                 if let Some(replica) = replica {
                     add_offsets(partition, &replica.log());
                 }
@@ -298,7 +298,7 @@ impl Fetcher {
         let mut answers = Vec::new();
         for topic in response.responses {
             answers.extend(topic.partitions.into_iter().filter_map(|data| {
-                let id = (topic.topic_id, data.partition_index);
+                let id = PartitionId::new(topic.topic_id, data.partition_index);
                 let position = self.plan.take_answered(id)?;
                 let replica = self.replica(id)?;
                 let answer = answer_in(&data, &replica);
@@ -346,7 +346,7 @@ impl Fetcher {
         let starts = self.list_offsets(&outside, EARLIEST).await;
         let ends = self.list_offsets(&outside, LATEST).await;
         for answered in outside {
-            let key = (answered.replica.log().id().topic.to_string(), answered.replica.id.1);
+            let key = (answered.replica.log().id().topic.to_string(), answered.replica.id.partition);
             if let Some((&log_start, &log_end)) = starts.get(&key).zip(ends.get(&key)) {
                 answered.answer = FetchAnswer::OutOfRange { log_start, log_end };
             }
@@ -356,7 +356,7 @@ impl Fetcher {
     /// Returns the leader's offsets by topic name and partition number.
     async fn list_offsets(&self, answers: &[&mut Answered], timestamp: i64) -> BTreeMap<(String, i32), i64> {
         let partitions = answers.iter().map(|Answered { replica, position, .. }| {
-            let partition_index = replica.id.1;
+            let partition_index = replica.id.partition;
             let current_leader_epoch = position.leader_epoch;
             (
                 replica.log().id().topic.to_string(),

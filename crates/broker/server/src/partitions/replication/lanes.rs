@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use protocol::PartitionId;
 use replica::{FetchAnswer, FetchPosition};
 
+use super::Shared;
 use super::fetch_plan::{NextFetch, Producers};
 use super::fetcher::{FetcherId, FetcherInbox};
-use super::{PartitionId, Shared};
 
 /// The kind of replicas that a fetcher serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

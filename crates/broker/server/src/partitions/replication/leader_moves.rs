@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use protocol::ErrorCode;
 use protocol::messages::AlterPartitionRequest;
 use protocol::messages::alter_partition_request::TopicData;
+use protocol::{ErrorCode, PartitionId};
 use replica::{LeaderMove, MoveReason};
 
 use super::proposals::{PROPOSALS_MAX, answers};
-use super::{LocalReplica, PartitionId, Replicas, by_topic};
+use super::{LocalReplica, Replicas, by_topic};
 use crate::node::Node;
 
 /// A broker that accepts no connection within this time counts as unreachable.
@@ -30,8 +30,7 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
 
 async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMove)]) {
     for moves in moves.chunks(PROPOSALS_MAX) {
-        let partitions =
-            moves.iter().map(|&((topic_id, number), wish)| (topic_id, controller::leader_move(number, wish)));
+        let partitions = moves.iter().map(|&(id, wish)| (id.topic_id, controller::leader_move(id.partition, wish)));
         let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
         let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
         let before = node.quorum.image();
@@ -39,7 +38,7 @@ async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMov
         for (id, wish) in moves {
             match (replicas.get(*id), answers.get(id)) {
                 (Some(replica), Some(Ok(_))) => {
-                    let known = before.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
+                    let known = before.image.topics.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
                     // It is no fault that a broker takes over from the witness.
                     let Some(leader) = known.and_then(|known| known.leading_broker()) else { continue };
                     report(&replica, wish.reason);
@@ -75,7 +74,7 @@ async fn confirm_unreachable(
     mut moves: Vec<(PartitionId, LeaderMove)>,
 ) -> Vec<(PartitionId, LeaderMove)> {
     let committed = node.quorum.image();
-    let partition = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
+    let partition = |id: PartitionId| committed.image.topics.by_id(id.topic_id)?.partition(id.partition);
     let brokers = moves
         .iter()
         .filter_map(|(id, _)| partition(*id))

@@ -10,7 +10,7 @@ use diagnostics::Fault;
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::messages::TierPointer;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, PartitionId, Uuid};
 use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
     PartitionState, Replica, Settings, TierRange,
@@ -19,13 +19,13 @@ use storage::{AppendError, LeadershipError, Log, Lsn, PendingAppend, ReadLimit, 
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::Shared;
 use super::fetch_plan::FAILURES_BEFORE_WARNING;
 use super::fetcher::FetcherId;
 use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
 use super::truncations::{TruncationKind, TruncationRequest};
 use super::witness::Witness;
-use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::internal_topics::is_internal;
 
@@ -44,7 +44,7 @@ pub(crate) struct Role {
 impl Role {
     pub(crate) fn of(
         image: &Image,
-        (topic_id, number): PartitionId,
+        PartitionId { topic_id, partition: number }: PartitionId,
         known: &metadata::Partition,
         topic: &TopicConfig,
         broker: &BrokerConfig,

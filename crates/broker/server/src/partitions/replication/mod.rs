@@ -47,7 +47,7 @@ use futures::future::join4;
 use host::Clock;
 use host::threads::{Mutex, RwLock};
 use metadata::{Image, Index};
-use protocol::Uuid;
+use protocol::{PartitionId, Uuid};
 use replica::{LeaderMove, Quota};
 use storage::{LeadershipError, Log, LogDir};
 
@@ -66,9 +66,6 @@ use crate::node::{LastSuccess, Node, Phase};
 const TICK_MAX: Duration = Duration::from_secs(1);
 /// The shortest interval of periodic work, because the settings allow 0.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
-
-/// A topic id and a partition number.
-pub(crate) type PartitionId = (Uuid, i32);
 
 /// This broker's replicas of the partitions that have several replicas.
 pub(crate) struct Replicas {
@@ -205,7 +202,7 @@ impl Replicas {
     pub(crate) fn brokers_changed(&self, image: &Image, broker_ids: &BTreeSet<i32>) {
         for broker in broker_ids.iter().map(|id| local_replica::broker_in(image, *id)) {
             let partitions = image.topics.indexed(Index::Broker(broker.id));
-            let replicas = partitions.filter_map(|(topic, number, _)| self.get((topic.id, number)));
+            let replicas = partitions.filter_map(|(topic, number, _)| self.get(PartitionId::new(topic.id, number)));
             for replica in replicas {
                 replica.broker_changed(broker);
             }

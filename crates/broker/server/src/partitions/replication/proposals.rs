@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use protocol::{ErrorCode, PartitionId};
 use replica::{AlteredIsr, IsrMember};
 
-use super::{PartitionId, Replicas, by_topic};
+use super::{Replicas, by_topic};
 use crate::node::{Node, Retry};
 
 /// The delay after an error, because a leader repeats its proposal at once.
@@ -57,15 +57,15 @@ async fn propose(node: &Node, replicas: &Replicas, proposals: &[(PartitionId, Pr
 
 fn request(node: &Node, proposals: &[(PartitionId, Proposal)]) -> AlterPartitionRequest {
     let member = |&IsrMember { broker_id, broker_epoch }| BrokerState { broker_id, broker_epoch };
-    let partitions = proposals.iter().map(|((topic_id, number), proposal)| {
+    let partitions = proposals.iter().map(|(id, proposal)| {
         let partition = PartitionData {
-            partition_index: *number,
+            partition_index: id.partition,
             leader_epoch: proposal.leader_epoch,
             partition_epoch: proposal.partition_epoch,
             new_isr_with_epochs: proposal.isr.iter().map(member).collect(),
             ..Default::default()
         };
-        (*topic_id, partition)
+        (id.topic_id, partition)
     });
     let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
     AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics }
@@ -81,7 +81,7 @@ pub(super) fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId,
                 ErrorCode::None => Ok(AlteredIsr { leader_epoch, partition_epoch, isr: partition.isr }),
                 error => Err(error),
             };
-            answers.insert((topic.topic_id, partition.partition_index), answer);
+            answers.insert(PartitionId::new(topic.topic_id, partition.partition_index), answer);
         }
     }
     answers

@@ -6,12 +6,12 @@
 //! A leader that stays after a full disk may have [fenced](storage::Log::fenced_epoch) its epoch.
 //! It then asks for the next one.
 
-use protocol::Uuid;
 use protocol::messages::AlterPartitionRequest;
 use protocol::messages::alter_partition_request::{PartitionData, TopicData};
+use protocol::{PartitionId, Uuid};
 
 use super::proposals::PROPOSALS_MAX;
-use super::{PartitionId, Replicas, Shared, by_topic};
+use super::{Replicas, Shared, by_topic};
 use crate::node::Node;
 
 /// The replicas repeat their wish every second, so a lost or rejected request needs no handling.
@@ -24,11 +24,15 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
             () = fenced_epochs.filled() => {}
         }
         let committed = node.quorum.image();
-        let known = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
+        let known = |id: PartitionId| committed.image.topics.by_id(id.topic_id)?.partition(id.partition);
         let renewals = Vec::from_iter(fenced_epochs.take().into_iter().filter_map(|(id, fenced)| {
-            Some((id.0, controller::epoch_renewal(id.1, known(id).filter(|known| known.leader_epoch == fenced)?)))
+            Some((
+                id.topic_id,
+                controller::epoch_renewal(id.partition, known(id).filter(|known| known.leader_epoch == fenced)?),
+            ))
         }));
-        let withdrawal = |id: PartitionId| Some((id.0, controller::withdrawal(node.id, id.1, known(id)?)?));
+        let withdrawal =
+            |id: PartitionId| Some((id.topic_id, controller::withdrawal(node.id, id.partition, known(id)?)?));
         // A withdrawal ends the epoch too, and would be outdated after a renewal.
         let withdrawals = Vec::from_iter(withdrawals.take().into_keys().filter_map(withdrawal));
         if let partitions @ 1.. = send(node, &withdrawals).await {

@@ -65,7 +65,11 @@ pub(super) fn outage(node: &Node, replicas: &[Arc<LocalReplica>]) -> Option<Stri
         ));
     }
     let absent = replicas.iter().find_map(|replica| {
-        let known = image.topics.by_id(replica.id.0)?.partition(replica.id.1).filter(|it| it.replicas.len() == 2)?;
+        let known = image
+            .topics
+            .by_id(replica.id.topic_id)?
+            .partition(replica.id.partition)
+            .filter(|it| it.replicas.len() == 2)?;
         let absent = known.replicas.iter().find(|id| !known.isr.contains(id))?;
         (replica.check(Replica::check_produce) == Err(ErrorCode::NotEnoughReplicas)).then_some(absent)
     })?;

@@ -19,10 +19,9 @@ use std::time::Duration;
 
 use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubQuery, ScrubReport, offset_list};
 use host::threads::Mutex;
-use protocol::Uuid;
+use protocol::{PartitionId, Uuid};
 use storage::{AcceptedLoss, Log};
 
-use super::replication::PartitionId;
 use super::tier::Tier;
 use super::{Partitions, ServedPartitions};
 use crate::log_dirs::directories::Directories;
@@ -135,7 +134,7 @@ impl Finding {
 }
 
 fn id_of(log: &Log) -> PartitionId {
-    (log.id().topic_id, log.id().partition)
+    PartitionId::new(log.id().topic_id, log.id().partition)
 }
 
 /// Runs the checks of each log directory, and the repairs, until the broker stops.

@@ -11,13 +11,12 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use protocol::records::Batches;
-use protocol::{DecodeError, ErrorCode, Reader};
+use protocol::{DecodeError, ErrorCode, PartitionId, Reader};
 use storage::files::producer_snapshot;
 use storage::{ProducerEntry, RepairResponse};
 
 use crate::node::inspect::Kind;
 use crate::node::{Node, long_work};
-use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, ServedPartitions};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +36,7 @@ pub(crate) enum Wanted {
     FirstCorruptRange,
 }
 
-fn request((topic_id, partition): PartitionId, offset: i64) -> Bytes {
+fn request(PartitionId { topic_id, partition }: PartitionId, offset: i64) -> Bytes {
     [&topic_id.0[..], &partition.to_be_bytes(), &offset.to_be_bytes()].concat().into()
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use diagnostics::{RepairState, offset_list};
+use protocol::PartitionId;
 use storage::{Applied, Repair, RepairResponse};
 use tasks::spawn_blocking;
 use tokio::time::sleep;
@@ -10,7 +11,6 @@ use tokio::time::sleep;
 use super::peer_reads::{self, Wanted};
 use super::{Finding, POLL, REPORT_MS, Scrubber};
 use crate::partitions::Partition;
-use crate::partitions::replication::PartitionId;
 
 /// The shortest pause after an attempt that has not changed the log.
 const RETRY_MS: i64 = 1_000;
@@ -53,7 +53,8 @@ impl Scrubber {
     /// A witness is not among the replicas. It discards its log when the brokers no longer need it.
     fn keeps_log(&self, id: PartitionId, known: &metadata::Partition) -> bool {
         if self.node.is_witness() {
-            return known.has_committed_records(self.node.id) || self.served.in_any_role(id.0, id.1).is_some();
+            return known.has_committed_records(self.node.id)
+                || self.served.in_any_role(id.topic_id, id.partition).is_some();
         }
         known.replicas.contains(&self.node.id)
     }
@@ -61,10 +62,10 @@ impl Scrubber {
     async fn repair_replica(&self, id: PartitionId, mut finding: Finding) {
         let published = self.node.published();
         let clock = &self.node.host.clock;
-        let known = published.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
+        let known = published.image.topics.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
         let known = known.filter(|known| self.keeps_log(id, known) && !finding.report.state.is_whole());
         let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
-        let Some(partition) = self.served.in_any_role(id.0, id.1) else { return };
+        let Some(partition) = self.served.in_any_role(id.topic_id, id.partition) else { return };
         let before = finding.report.clone();
         let begin_ms = clock.uptime_ms();
         let log = Arc::clone(&partition.log);
@@ -142,7 +143,7 @@ impl Attempt<'_> {
             };
             let Err(obstacle) = self.copy.insert(source).clone() else { return Ok(RepairState::Repairing) };
             self.finding.can_mix |= repair.is_filled();
-            let is_backed_up = self.scrubber.node.published().image.tiers.is_backed_up(self.id.0);
+            let is_backed_up = self.scrubber.node.published().image.tiers.is_backed_up(self.id.topic_id);
             let obstacle = obstacle + if is_backed_up { FROM_BACKUP } else { "" };
             return Err(obstacle + if repair.is_filled() { LAST_RESORT } else { "" });
         }

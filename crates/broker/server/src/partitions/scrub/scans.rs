@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join3;
+use protocol::PartitionId;
 use storage::{Log, LogDir, Scan};
 use tasks::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{POLL, Scrubber, id_of};
 use crate::node::{LastSuccess, Retry};
-use crate::partitions::replication::PartitionId;
 
 /// The rate of the checks for which nobody waits.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 4 << 20;
@@ -56,7 +56,7 @@ impl Scrubber {
             sleep(POLL).await;
             let ids = Vec::from_iter(requested.lock().keys().copied());
             for id in ids {
-                match self.served.in_any_role(id.0, id.1) {
+                match self.served.in_any_role(id.topic_id, id.partition) {
                     Some(partition) if !Arc::ptr_eq(&partition.log_dir, dir) => continue,
                     Some(partition) => {
                         let checked =
@@ -104,7 +104,7 @@ impl Scrubber {
 }
 
 /// Returns the hour of the period in which a segment gets its check. So a restart needs no stored position.
-fn hour_of((topic_id, partition): PartitionId, base_offset: i64) -> u64 {
+fn hour_of(PartitionId { topic_id, partition }: PartitionId, base_offset: i64) -> u64 {
     let parts = [u128::from_be_bytes(topic_id.0) as u64, partition.unsigned_abs().into(), base_offset.unsigned_abs()];
     parts.iter().fold(0u64, |hash, part| (hash ^ part).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32))
         % PERIOD_HOURS
@@ -118,7 +118,7 @@ mod tests {
     fn segments_of_the_same_size_spread_over_the_period() {
         let mut counts = [0; PERIOD_HOURS as usize];
         for (partition, number) in (0..100).flat_map(|partition| (0..720).map(move |number| (partition, number))) {
-            counts[hour_of((protocol::Uuid([7; 16]), partition), number * 720_000) as usize] += 1;
+            counts[hour_of(PartitionId::new(protocol::Uuid([7; 16]), partition), number * 720_000) as usize] += 1;
         }
         assert!(counts.iter().all(|count| (50..200).contains(count)), "{counts:?}");
     }

@@ -13,6 +13,7 @@ use ::tier::{CHUNK_BYTES, Folder, chunks_from, objects_from, unseal, verify_chun
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use host::threads::Mutex;
+use protocol::PartitionId;
 use protocol::messages::{TierChunk, TierObject, TierPointer, TierTailBackup};
 use protocol::records::{end_txn_marker, set_base_offset_and_epoch};
 use storage::{AppendError, Log, StorageError};
@@ -26,7 +27,6 @@ use super::{Tier, TierError};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
 use crate::partitions::Tiered;
-use crate::partitions::replication::PartitionId;
 
 /// A load downloads this many chunks at once. As many wait for the disk, and as many are being written.
 const CHUNKS_MAX: usize = 4;
@@ -293,7 +293,14 @@ impl BackupLoader {
     /// Adds the newest records if this replica leads alone. Otherwise another replica has them.
     async fn load_tail_backups(&self, load: &Arc<BackupLoad>, pointer: &TierPointer) -> Result<(), LoadError> {
         let node = &self.node;
-        let known = node.quorum.image().image.topics.by_id(load.id.0).and_then(|it| it.partition(load.id.1)).cloned();
+        let known = node
+            .quorum
+            .image()
+            .image
+            .topics
+            .by_id(load.id.topic_id)
+            .and_then(|it| it.partition(load.id.partition))
+            .cloned();
         let Some(known) = known else { return Ok(()) };
         let is_needed = needs_tail_backups(node.id, known.leader, known.isr.len());
         if !is_needed.ok_or_else(|| TierError::Busy("the partition has no leader".into()))? {

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use host::threads::Mutex;
 use metadata::{Erasure, Erasures, Image};
-use protocol::Uuid;
 use protocol::messages::{ConfirmErasureRequest, ErasurePlace, ErasureRecord};
 use protocol::records::ErasedRecords;
+use protocol::{PartitionId, Uuid};
 use quorum::CommittedImage;
 use store::StoreError;
 use tokio::time::sleep;
@@ -21,7 +21,6 @@ use tokio::time::sleep;
 use super::leader::Leader;
 use super::{Tier, backup, deletion};
 use crate::node::{Node, Rest, Retry};
-use crate::partitions::replication::PartitionId;
 
 /// The partitions that finish within this time share a confirmation.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -62,20 +61,21 @@ impl Write {
     }
 
     fn can_copy(&self, request: &ErasureRecord) -> bool {
-        request.topic_id == self.id.0
+        request.topic_id == self.id.topic_id
             && self.obeyed.get(request.erasure_id).is_none()
-            && request.entries.iter().any(|entry| entry.partition == self.id.1)
+            && request.entries.iter().any(|entry| entry.partition == self.id.partition)
     }
 }
 
 pub(super) fn records_of<'a>(id: PartitionId, requests: impl Iterator<Item = &'a Arc<ErasureRecord>>) -> ErasedRecords {
-    let entries = requests.filter(|request| request.topic_id == id.0).flat_map(|request| &request.entries);
-    ErasedRecords::new(id.0, entries.filter(|entry| entry.partition == id.1)).with_wildcard(columns::key::json_wildcard)
+    let entries = requests.filter(|request| request.topic_id == id.topic_id).flat_map(|request| &request.entries);
+    ErasedRecords::new(id.topic_id, entries.filter(|entry| entry.partition == id.partition))
+        .with_wildcard(columns::key::json_wildcard)
 }
 
 /// Returns the records that a leader has already removed from the folder of a partition.
 pub(super) fn removed_records(id: PartitionId, erasures: &Erasures) -> ErasedRecords {
-    let is_rewritten = |tier: &ErasurePlace| !tier.pending_partitions.contains(&id.1);
+    let is_rewritten = |tier: &ErasurePlace| !tier.pending_partitions.contains(&id.partition);
     let rewritten = erasures.iter().filter(|it| it.places.get(&ErasurePlace::TIER).is_some_and(is_rewritten));
     records_of(id, rewritten.map(|erasure| &erasure.request))
 }
@@ -134,7 +134,9 @@ fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureReques
     let mut blocked = Vec::new();
     for (request, partitions) in due(image) {
         let mut report = report_for(&[request]);
-        for (number, leader) in partitions.iter().filter_map(|it| Some((*it, leaders.get(&(request.topic_id, *it))?))) {
+        for (number, leader) in
+            partitions.iter().filter_map(|it| Some((*it, leaders.get(&PartitionId::new(request.topic_id, *it))?)))
+        {
             let mut progress = leader.lock();
             if progress.erasures.done.contains(&request.erasure_id) {
                 report.tier_partitions.push(number);

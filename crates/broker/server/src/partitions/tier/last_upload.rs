@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use host::threads::Mutex;
+use protocol::PartitionId;
 use tasks::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -14,7 +15,6 @@ use super::leader::terms_of;
 use super::{Tier, TierError, backup};
 use crate::node::Node;
 use crate::partitions::Partition;
-use crate::partitions::replication::PartitionId;
 
 /// A slow or absent store delays a shutdown by at most this time.
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ impl LastUpload {
         if !self.is_closing.load(Ordering::Acquire) {
             return false;
         }
-        let id = (partition.topic_id, partition.log.id().partition);
+        let id = PartitionId::new(partition.topic_id, partition.log.id().partition);
         !expects_successor(partition.in_sync, self.in_sync_before.lock().get(&id).copied())
     }
 }
@@ -95,9 +95,9 @@ pub(crate) async fn run(node: &Node, tier: &Tier, last_point: impl Future<Output
     }
     tracing::info!("uploading the last records to the backup, for at most {TIME_MAX:?}");
     let topics = image.topics.iter().filter(|topic| image.tiers.is_backed_up(topic.id));
-    let in_sync = BTreeMap::from_iter(
-        topics.flat_map(|topic| topic.partitions().map(move |(number, known)| ((topic.id, number), known.isr.len()))),
-    );
+    let in_sync = BTreeMap::from_iter(topics.flat_map(|topic| {
+        topic.partitions().map(move |(number, known)| (PartitionId::new(topic.id, number), known.isr.len()))
+    }));
     let is_replicated = in_sync.values().any(|count| *count > 1);
     *tier.last_upload.in_sync_before.lock() = in_sync;
 

@@ -18,8 +18,8 @@ use config::TopicConfig;
 use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
 use host::threads::Mutex;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::{CommitTierRequest, TierPointer};
+use protocol::{ErrorCode, PartitionId};
 use storage::{ExportError, Log};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
@@ -29,7 +29,6 @@ use super::status::Progress;
 use super::upload::Copier;
 use super::{Quota, Tier, TierError};
 use crate::node::{Node, Phase, topic_settings};
-use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
 /// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in
@@ -69,15 +68,15 @@ pub(super) struct Term {
 
 impl Term {
     pub(super) fn is_current(self, image: &Image) -> bool {
-        let partition = image.topics.by_id(self.id.0).and_then(|topic| topic.partition(self.id.1));
+        let partition = image.topics.by_id(self.id.topic_id).and_then(|topic| topic.partition(self.id.partition));
         partition.is_some_and(|known| known.leader_epoch == self.leader_epoch)
-            && image.tiers.generation(self.id.0) == Some(self.generation)
+            && image.tiers.generation(self.id.topic_id) == Some(self.generation)
     }
 
     /// Commits a pointer, and waits until this broker has applied it.
     /// A pointer without a manifest only raises the start.
     pub(super) async fn commit(self, node: &Node, previous: &str, pointer: &TierPointer) -> Result<(), ErrorCode> {
-        let Term { id: (topic_id, partition), generation, leader_epoch, .. } = self;
+        let Term { id: PartitionId { topic_id, partition }, generation, leader_epoch, .. } = self;
         let request = CommitTierRequest { topic_id, partition, generation, leader_epoch, ..Default::default() };
         node.commit_tier(CommitTierRequest { previous_manifest: previous.into(), pointer: pointer.clone(), ..request })
             .await?;
@@ -144,7 +143,7 @@ pub(super) fn terms_of(broker: i32, image: &Image) -> BTreeMap<PartitionId, Term
         let led = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(broker));
         let is_backup = image.tiers.is_backed_up(topic.id);
         led.map(move |(number, known)| Term {
-            id: (topic.id, number),
+            id: PartitionId::new(topic.id, number),
             generation,
             leader_epoch: known.leader_epoch,
             is_backup,
@@ -162,7 +161,7 @@ fn resize(semaphore: &Semaphore, permits: usize, wanted: usize) -> usize {
 impl Leader {
     /// The task ends when the result is dropped.
     fn spawn(node: &Arc<Node>, tier: &Arc<Tier>, served: &Arc<ServedPartitions>, term: Term) -> oneshot::Sender<()> {
-        let folder = Folder::new(&node.cluster_id, term.id.0, term.generation, term.id.1);
+        let folder = Folder::new(&node.cluster_id, term.id.topic_id, term.generation, term.id.partition);
         let progress = Arc::clone(tier.leaders.progress.lock().entry(term.id).or_default());
         progress.lock().point.since_ms = node.host.clock.uptime_ms();
         let tier = Arc::clone(tier);
@@ -196,7 +195,9 @@ impl Leader {
 
     /// Returns `None` while the log is offline, or must start from the tier.
     pub(super) fn partition(&self) -> Option<Arc<Partition>> {
-        self.served.get(self.term.id.0, self.term.id.1).filter(|led| led.leader_epoch == self.term.leader_epoch)
+        self.served
+            .get(self.term.id.topic_id, self.term.id.partition)
+            .filter(|led| led.leader_epoch == self.term.leader_epoch)
     }
 
     /// Returns the end of the records whose commit this leader may not have seen: see [`Offsets::inherited_end`].
@@ -226,7 +227,11 @@ impl Leader {
     /// Unlike the published pointer, it is never older than the local start.
     pub(super) fn pointer(&self) -> Option<TierPointer> {
         let image = &self.node.quorum.image().image;
-        image.tiers.pointer(self.term.id.0, self.term.id.1).filter(|_| self.term.is_current(image)).cloned()
+        image
+            .tiers
+            .pointer(self.term.id.topic_id, self.term.id.partition)
+            .filter(|_| self.term.is_current(image))
+            .cloned()
     }
 
     pub(super) fn settings(&self, partition: &Partition) -> TopicConfig {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ::tier::point::{self, CopyLimits, CutState};
 use host::threads::Mutex;
 use metadata::Image;
+use protocol::PartitionId;
 use protocol::messages::TierCut;
 use storage::Log;
 use tasks::watch;
@@ -176,7 +177,7 @@ impl LedCut {
     }
 
     fn progress(&self, tier: &Tier) -> Option<Arc<Mutex<Progress>>> {
-        tier.leaders.progress.lock().get(&(self.cut.topic_id, self.cut.partition)).cloned()
+        tier.leaders.progress.lock().get(&PartitionId::new(self.cut.topic_id, self.cut.partition)).cloned()
     }
 }
 
@@ -185,7 +186,7 @@ impl Leader {
     pub(super) fn offsets_in_point(&self) -> Option<Range<i64>> {
         let published = self.node.published();
         let image = &published.image;
-        let (topic_id, number) = self.term.id;
+        let PartitionId { topic_id, partition: number } = self.term.id;
         if !point::are_taken(image) || !point::covers(image, image.topics.by_id(topic_id)?, number) {
             return None;
         }

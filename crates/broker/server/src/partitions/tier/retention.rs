@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use ::tier::retention::{Extent, Limits, Untiered, start_after_deletion};
-use protocol::ErrorCode;
 use protocol::messages::TierPointer;
+use protocol::{ErrorCode, PartitionId};
 use storage::{Log, SegmentPart, StorageError};
 use tokio::time::timeout;
 
@@ -18,16 +18,16 @@ use crate::partitions::Partition;
 /// Deletes the tiered records below an offset, if the topic is tiered.
 pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
     let published = node.published();
-    let id = (partition.topic_id, partition.log.id().partition);
-    let Some(generation) = published.image.tiers.generation(id.0) else { return Ok(()) };
-    if published.image.tiers.is_backed_up(id.0)
-        || published.image.tiers.pointer(id.0, id.1).is_some_and(|pointer| pointer.start >= offset)
+    let id = PartitionId::new(partition.topic_id, partition.log.id().partition);
+    let Some(generation) = published.image.tiers.generation(id.topic_id) else { return Ok(()) };
+    if published.image.tiers.is_backed_up(id.topic_id)
+        || published.image.tiers.pointer(id.topic_id, id.partition).is_some_and(|pointer| pointer.start >= offset)
     {
         return Ok(());
     }
     // Read the log first, because any pointer lets local retention move its start.
     let local_start = partition.log.local_log_start_offset();
-    let committed = node.quorum.image().image.tiers.pointer(id.0, id.1).map(|pointer| pointer.start);
+    let committed = node.quorum.image().image.tiers.pointer(id.topic_id, id.partition).map(|pointer| pointer.start);
     let pointer = starting_at(start_after_deletion(offset, committed, local_start));
     let term = Term { id, generation, leader_epoch: partition.leader_epoch, is_backup: false };
     // Clients repeat the request after this error.

@@ -3,6 +3,7 @@
 use ::tier::tail_backups::{self, TailBackupName};
 use ::tier::{Folder, chunks_from, objects_from, unseal};
 use bytes::Bytes;
+use protocol::PartitionId;
 use protocol::messages::TierTailBackup;
 use protocol::records::Batches;
 use storage::Log;
@@ -12,7 +13,6 @@ use super::backup_load::stored_copy;
 use super::{Tier, TierError, tier_epochs};
 use crate::node::Node;
 use crate::partitions::Tiered;
-use crate::partitions::replication::PartitionId;
 
 /// The store's part of a log, from some offset on.
 pub(crate) struct StoredRun {
@@ -36,7 +36,7 @@ impl StoredRun {
 impl Tier {
     /// Reads the chunk or the tail backup with an offset of a log.
     pub(crate) async fn stored_run(&self, node: &Node, log: &Log, offset: i64) -> Result<StoredRun, TierError> {
-        let copy = stored_copy(node, (log.id().topic_id, log.id().partition));
+        let copy = stored_copy(node, PartitionId::new(log.id().topic_id, log.id().partition));
         let Some(Tiered { folder, pointer }) = copy else { return Ok(StoredRun::empty(i64::MAX)) };
         if offset < pointer.start {
             return Ok(StoredRun::empty(pointer.start));

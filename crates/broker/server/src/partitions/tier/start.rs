@@ -15,6 +15,7 @@ use ::tier::retention::local_deletion_limit;
 use ::tier::start::{BackedUpLog, DiscardedLog, LoadState, Standing, needs_marker};
 use diagnostics::Fault;
 use metadata::LeaderRecovery;
+use protocol::PartitionId;
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
 use storage::{AppendError, AppendInfo, FullTruncation, Log, LogDir, Origin, ProducerEntry, StorageError};
@@ -24,7 +25,7 @@ use super::start_loads::{Answer, Loaded, TierEnd, Transaction, Wanted};
 use super::{Tier, tier_epochs};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::partitions::Tiered;
-use crate::partitions::replication::{PartitionId, complete_truncation, faults};
+use crate::partitions::replication::{complete_truncation, faults};
 
 /// The publisher's results from the store.
 pub(crate) struct Starts {
@@ -117,7 +118,7 @@ impl Starts {
     /// Leaves the partition to the other electable replicas, which may be whole.
     /// Returns whether the log must wait for that without a role. It then gets another check.
     pub(crate) fn report_loss(&self, id: PartitionId, known: &metadata::Partition, node_id: i32) -> bool {
-        let Some(report) = controller::loss_report(node_id, id.1, known) else { return false };
+        let Some(report) = controller::loss_report(node_id, id.partition, known) else { return false };
         self.tier.loads.losses.put(id, report);
         true
     }

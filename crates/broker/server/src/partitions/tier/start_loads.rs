@@ -12,6 +12,7 @@ use diagnostics::ReplicaFault;
 use futures::StreamExt;
 use futures::future::join5;
 use host::threads::Mutex;
+use protocol::PartitionId;
 use protocol::messages::TierEpoch;
 use protocol::messages::alter_partition_request::PartitionData;
 use storage::ProducerEntry;
@@ -23,7 +24,7 @@ use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::inbox::Inbox;
 use crate::node::{Node, Phase, Retry};
-use crate::partitions::replication::{PartitionId, Replicas, withdrawals};
+use crate::partitions::replication::{Replicas, withdrawals};
 use crate::partitions::{Partitions, Tiered};
 
 /// The number of concurrent requests of each kind.
@@ -118,11 +119,12 @@ impl Loader {
     async fn report_losses(&self) {
         loop {
             self.tier.loads.losses.filled().await;
-            let reports = Vec::from_iter(self.tier.loads.losses.take().into_iter().map(|(id, report)| (id.0, report)));
+            let reports =
+                Vec::from_iter(self.tier.loads.losses.take().into_iter().map(|(id, report)| (id.topic_id, report)));
             withdrawals::send(&self.node, &reports).await;
             RETRY.wait().await;
             for (topic_id, report) in reports {
-                self.replicas.below_tier().put((topic_id, report.partition_index), ());
+                self.replicas.below_tier().put(PartitionId::new(topic_id, report.partition_index), ());
             }
         }
     }

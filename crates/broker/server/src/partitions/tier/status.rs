@@ -10,7 +10,7 @@ use ::tier::retention::Extent;
 use ::tier::tail_backups::Coverage;
 use host::threads::Mutex;
 use metadata::Image;
-use protocol::Uuid;
+use protocol::{PartitionId, Uuid};
 use store::StoreError;
 
 use super::leader::Term;
@@ -64,7 +64,7 @@ pub(super) type LastError = Mutex<Option<(String, i64)>>;
 impl Tier {
     /// Returns the state of the tiered partitions that this broker leads. Waits for neither the disk nor the store.
     pub(crate) fn status(&self) -> Vec<TierStatus> {
-        Vec::from_iter(self.leaders.progress.lock().iter().map(|(&(topic_id, partition), progress)| {
+        Vec::from_iter(self.leaders.progress.lock().iter().map(|(&PartitionId { topic_id, partition }, progress)| {
             let Progress { waiting, error, .. } = &*progress.lock();
             TierStatus {
                 topic_id,
@@ -84,7 +84,8 @@ impl Tier {
             return None;
         }
 
-        let progress = Arc::clone(self.leaders.progress.lock().get(&(led.topic_id, led.log.id().partition))?);
+        let progress =
+            Arc::clone(self.leaders.progress.lock().get(&PartitionId::new(led.topic_id, led.log.id().partition))?);
         let (term, coverage) = progress.lock().coverage?;
         // The task of a leader outlives its term for a moment.
         term.is_current(image).then(|| coverage.lag_ms(led.log.high_watermark(), uptime_ms))

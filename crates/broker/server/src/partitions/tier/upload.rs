@@ -297,7 +297,13 @@ impl<'a> Copier<'a> {
     /// Asks each other replica for its records from an offset on.
     async fn ask_replicas(&self, from: i64) -> Vec<Answer> {
         let Leader { node, term, .. } = self.leader;
-        let known = node.published().image.topics.by_id(term.id.0).and_then(|it| it.partition(term.id.1)).cloned();
+        let known = node
+            .published()
+            .image
+            .topics
+            .by_id(term.id.topic_id)
+            .and_then(|it| it.partition(term.id.partition))
+            .cloned();
         // The topic is deleted, so the controller rejects any commit.
         let Some(known) = known else { return Vec::new() };
         let mut answers = Vec::new();
