@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use coordinator::share_state::{Operation, SharePartitionKey};
-use protocol::{ApiKey, ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, PartitionId};
 use tokio::sync::oneshot;
 
 use super::lanes::Lanes;
@@ -27,9 +27,6 @@ struct LaneId {
     api: ApiKey,
     group_id: Arc<str>,
 }
-
-/// A topic id and a partition index.
-type PartitionId = (Uuid, i32);
 
 struct Waiting {
     partition: PartitionId,
@@ -58,7 +55,7 @@ pub(super) async fn send<R: StateRequest>(
 ) -> StateResult {
     let id = LaneId { node_id, api: R::API_KEY, group_id: Arc::clone(&key.group_id) };
     let (reply, result) = oneshot::channel();
-    let waiting = Waiting { partition: (key.topic_id, key.partition), operation, reply };
+    let waiting = Waiting { partition: PartitionId::new(key.topic_id, key.partition), operation, reply };
     if broker.coordinators.share_state_channel.0.push(id.clone(), waiting) {
         tokio::spawn(run_sender::<R>(Arc::clone(broker), id));
     }
@@ -69,19 +66,19 @@ async fn run_sender<R: StateRequest>(broker: Arc<Broker>, id: LaneId) {
     while let Some(batch) = broker.coordinators.share_state_channel.0.take(&id, next_batch) {
         let mut operations = ByTopic::new();
         let mut replies = BTreeMap::new();
-        for Waiting { partition: (topic_id, index), operation, reply } in batch.into_values() {
+        for Waiting { partition: PartitionId { topic_id, partition: index }, operation, reply } in batch.into_values() {
             match operations.last_mut() {
                 Some((last, entries)) if *last == topic_id => entries.push((index, operation)),
                 _ => operations.push((topic_id, vec![(index, operation)])),
             }
-            replies.insert((topic_id, index), reply);
+            replies.insert(PartitionId::new(topic_id, index), reply);
         }
         let request = R::new(id.group_id.to_string(), operations);
         let response = broker.node.ask_broker(id.node_id, &request).await;
         for (topic_id, results) in response.map(R::results).unwrap_or_default() {
             for (index, result) in results {
                 // The caller may have given up.
-                let _ = replies.remove(&(topic_id, index)).map(|reply| reply.send(result));
+                let _ = replies.remove(&PartitionId::new(topic_id, index)).map(|reply| reply.send(result));
             }
         }
     }
