@@ -22,5 +22,5 @@ pub use partition::{
     AcknowledgeError, AcquireMode, Acquired, Acquisition, Cause, DeadRecords, Demand, Key, LogBatch, LogKeys,
     SharePartition, StateBatch, StateWrite,
 };
-pub use sessions::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Sessions, TopicPartition};
+pub use sessions::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Sessions};
 pub use settings::{OffsetReset, Settings};

@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, PartitionId};
 
 /// The epoch of a request that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session.
 pub const FINAL_EPOCH: i32 = -1;
-
-/// A topic id and a partition number.
-pub type TopicPartition = (Uuid, i32);
 
 /// The key of a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,14 +46,14 @@ struct Session {
     connection_id: u64,
     /// True for the partitions that the next response must contain even without records: the new ones, and those that
     /// have failed.
-    partitions: BTreeMap<TopicPartition, bool>,
+    partitions: BTreeMap<PartitionId, bool>,
     /// The last partition that has delivered records. The next fetch starts behind it, so that no partition starves.
-    last_served: Option<TopicPartition>,
+    last_served: Option<PartitionId>,
 }
 
 impl Session {
     /// Returns whether the partition was due even without records.
-    fn note(&mut self, partition: TopicPartition, outcome: Outcome) -> bool {
+    fn note(&mut self, partition: PartitionId, outcome: Outcome) -> bool {
         if outcome == Outcome::Records {
             self.last_served = Some(partition);
         }
@@ -127,9 +124,9 @@ impl Sessions {
     pub fn update(
         &mut self,
         member: &Member,
-        added: &[TopicPartition],
-        forgotten: &[TopicPartition],
-    ) -> Vec<(TopicPartition, bool)> {
+        added: &[PartitionId],
+        forgotten: &[PartitionId],
+    ) -> Vec<(PartitionId, bool)> {
         let Some(session) = self.sessions.get_mut(member) else { return Vec::new() };
 
         let mut new: Vec<_> = added.iter().filter(|added| !session.partitions.contains_key(added)).copied().collect();
@@ -149,7 +146,7 @@ impl Sessions {
     /// the partition.
     ///
     /// It finds the session only once, because a group id can have 32 KiB.
-    pub fn reporter(&mut self, member: &Member) -> impl FnMut(TopicPartition, Outcome) -> bool + use<'_> {
+    pub fn reporter(&mut self, member: &Member) -> impl FnMut(PartitionId, Outcome) -> bool + use<'_> {
         let mut session = self.sessions.get_mut(member);
         move |partition, outcome| {
             let is_due = session.as_mut().is_some_and(|session| session.note(partition, outcome));
@@ -194,7 +191,7 @@ impl Sessions {
     }
 
     /// Returns the number of sessions of a group that contain a partition.
-    pub fn readers(&self, group_id: &Arc<str>, partition: TopicPartition) -> usize {
+    pub fn readers(&self, group_id: &Arc<str>, partition: PartitionId) -> usize {
         let first = |group_id| Member { group_id, member_id: Arc::default() };
         let of_group = self.sessions.range(first(Arc::clone(group_id))..first(format!("{group_id}\0").into()));
         of_group.filter(|(_, session)| session.partitions.contains_key(&partition)).count()
@@ -222,6 +219,8 @@ fn next_epoch(epoch: i32) -> i32 {
 
 #[cfg(test)]
 mod tests {
+    use protocol::Uuid;
+
     use super::*;
 
     fn member(group_id: &str, member_id: &str) -> Member {
@@ -273,7 +272,7 @@ mod tests {
     #[test]
     fn a_fetch_starts_behind_the_last_partition_with_records() {
         let (mut sessions, a) = opened();
-        let [p0, p1, p2, p3] = [0, 1, 2, 3].map(|number| (Uuid::ZERO, number));
+        let [p0, p1, p2, p3] = [0, 1, 2, 3].map(|number| PartitionId::new(Uuid::ZERO, number));
         assert_eq!(sessions.update(&a, &[p2, p0, p1], &[]), [(p0, true), (p1, true), (p2, true)]);
         sessions.reporter(&a)(p0, Outcome::Records);
         assert_eq!(sessions.update(&a, &[p0, p3], &[p2]), [(p1, false), (p3, true), (p0, false)]);
@@ -283,9 +282,9 @@ mod tests {
     fn an_empty_partition_is_reported_only_when_it_is_new_or_has_recovered() {
         use Outcome::*;
         let (mut sessions, a) = opened();
-        sessions.update(&a, &[(Uuid::ZERO, 0)], &[]);
+        sessions.update(&a, &[PartitionId::new(Uuid::ZERO, 0)], &[]);
         let reported = [Empty, Empty, Failed, Empty, Empty, Records]
-            .map(|outcome| sessions.reporter(&a)((Uuid::ZERO, 0), outcome));
+            .map(|outcome| sessions.reporter(&a)(PartitionId::new(Uuid::ZERO, 0), outcome));
         assert_eq!(reported, [true, false, true, true, false, true]);
     }
 }

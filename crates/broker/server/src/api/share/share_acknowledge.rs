@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use authorizer::{Check, checks};
 use protocol::messages::share_acknowledge_response::{PartitionData, ShareAcknowledgeTopicResponse};
 use protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use protocol::{ErrorCode, Uuid};
-use share_partition::{AcknowledgementBatch, Acknowledgements, FINAL_EPOCH, Member, Settings, TopicPartition};
+use protocol::{ErrorCode, PartitionId, Uuid};
+use share_partition::{AcknowledgementBatch, Acknowledgements, FINAL_EPOCH, Member, Settings};
 
 use crate::Broker;
 use crate::api::guards::Guard;
@@ -78,16 +78,16 @@ fn requested(request: ShareAcknowledgeRequest) -> Requested {
                 last_offset: batch.last_offset,
                 types: batch.acknowledge_types,
             });
-            requested.insert((topic.topic_id, partition.partition_index), batches.collect());
+            requested.insert(PartitionId::new(topic.topic_id, partition.partition_index), batches.collect());
         }
     }
     requested
 }
 
-fn response(results: Vec<(TopicPartition, Result<(), Failure>)>, settings: &Settings) -> ShareAcknowledgeResponse {
-    let partitions = results.into_iter().map(|(id @ (_, partition_index), result)| {
+fn response(results: Vec<(PartitionId, Result<(), Failure>)>, settings: &Settings) -> ShareAcknowledgeResponse {
+    let partitions = results.into_iter().map(|(id, result)| {
         let (error_code, error_message) = code_and_message(result);
-        (id, PartitionData { partition_index, error_code, error_message, ..Default::default() })
+        (id, PartitionData { partition_index: id.partition, error_code, error_message, ..Default::default() })
     });
     let topic = |(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions };
     let responses = by_topic(partitions).into_iter().map(topic).collect();
@@ -98,10 +98,10 @@ pub(super) fn code_and_message(result: Result<(), Failure>) -> (i16, Option<Stri
     result.err().map_or((0, None), |failure| (failure.code.code(), failure.message))
 }
 
-pub(super) fn by_topic<T>(partitions: impl IntoIterator<Item = (TopicPartition, T)>) -> BTreeMap<Uuid, Vec<T>> {
+pub(super) fn by_topic<T>(partitions: impl IntoIterator<Item = (PartitionId, T)>) -> BTreeMap<Uuid, Vec<T>> {
     let mut topics = BTreeMap::<Uuid, Vec<T>>::new();
-    for ((topic_id, _), partition) in partitions {
-        topics.entry(topic_id).or_default().push(partition);
+    for (id, partition) in partitions {
+        topics.entry(id.topic_id).or_default().push(partition);
     }
     topics
 }
@@ -119,13 +119,13 @@ pub(super) fn find(
     broker: &Broker,
     access: &Access,
     check: Check,
-    (topic_id, number): TopicPartition,
+    id: PartitionId,
 ) -> Result<Arc<Partition>, ErrorCode> {
-    access.check_topic_id(check, topic_id).and_then(|()| broker.partition_by_id(topic_id, number))
+    access.check_topic_id(check, id.topic_id).and_then(|()| broker.partition_by_id(id.topic_id, id.partition))
 }
 
 /// The acknowledgements of a request. If it repeats a partition, the last entry counts, as in Kafka.
-pub(super) type Requested = BTreeMap<TopicPartition, Vec<AcknowledgementBatch>>;
+pub(super) type Requested = BTreeMap<PartitionId, Vec<AcknowledgementBatch>>;
 
 /// The number of records for each type, and the write that stores their states.
 type Accepted = ([u64; 5], Option<Stored>);
@@ -150,7 +150,7 @@ impl Acknowledger<'_> {
         Applied(results.filter(|(_, result)| has_batches || result.is_err()).collect())
     }
 
-    fn apply_to(&self, id: TopicPartition, batches: Vec<AcknowledgementBatch>) -> Result<Accepted, Failure> {
+    fn apply_to(&self, id: PartitionId, batches: Vec<AcknowledgementBatch>) -> Result<Accepted, Failure> {
         let found = find(self.broker, self.access, self.check, id);
         let (acknowledgements, partition) = match (Acknowledgements::new(batches, self.is_renewal), found) {
             (_, Err(error @ ErrorCode::UnknownTopicId)) => return Err(error.into()),
@@ -175,11 +175,11 @@ impl Acknowledger<'_> {
 
 /// Acknowledgements that wait for their writes.
 #[derive(Default)]
-pub(super) struct Applied(Vec<(TopicPartition, Result<Accepted, Failure>)>);
+pub(super) struct Applied(Vec<(PartitionId, Result<Accepted, Failure>)>);
 
 impl Applied {
     /// Waits for all writes, and returns the result of each partition.
-    pub(super) async fn results(self, broker: &Broker) -> Vec<(TopicPartition, Result<(), Failure>)> {
+    pub(super) async fn results(self, broker: &Broker) -> Vec<(PartitionId, Result<(), Failure>)> {
         let meters = &broker.coordinators.deliveries.meters;
         let mut results = Vec::with_capacity(self.0.len());
         for (id, applied) in self.0 {

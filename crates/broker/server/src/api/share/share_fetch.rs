@@ -10,11 +10,10 @@ use bytes::Bytes;
 use futures::future::{pending, select_all};
 use protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
-use protocol::{ErrorCode, Records};
+use protocol::{ErrorCode, PartitionId, Records};
 use quota::Holder;
 use share_partition::{
     AcknowledgementBatch, AcquireMode, Acquired, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
-    TopicPartition,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -96,7 +95,7 @@ fn take_acknowledgements(request: &mut ShareFetchRequest) -> Requested {
                 last_offset: batch.last_offset,
                 types: batch.acknowledge_types,
             });
-            requested.insert((topic.topic_id, partition.partition_index), batches.collect());
+            requested.insert(PartitionId::new(topic.topic_id, partition.partition_index), batches.collect());
         }
     }
     requested
@@ -108,18 +107,19 @@ fn join_session(
     call: &Call,
     member: &Member,
     request: &ShareFetchRequest,
-    added: &[TopicPartition],
-) -> Result<Vec<(TopicPartition, bool)>, ErrorCode> {
+    added: &[PartitionId],
+) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
     let epoch = request.share_session_epoch;
     let topics = request.forgotten_topics_data.iter().filter(|_| epoch != INITIAL_EPOCH);
-    let forgotten: Vec<_> =
-        topics.flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic_id, *number))).collect();
+    let forgotten: Vec<_> = topics
+        .flat_map(|topic| topic.partitions.iter().map(|number| PartitionId::new(topic.topic_id, *number)))
+        .collect();
     Deliveries::join(broker, member, epoch, call.slot(), |sessions| sessions.update(member, added, &forgotten))
 }
 
 /// A partition of the session, and its part of the response.
 struct Target {
-    id: TopicPartition,
+    id: PartitionId,
     delivery: Result<Arc<Delivery>, Failure>,
     is_new: bool,
     /// Whether the partition was loaded and had free locks. As in Kafka, the response omits the other partitions.
@@ -131,7 +131,7 @@ struct Target {
 }
 
 impl Target {
-    fn new(broker: &Arc<Broker>, access: &Access, member: &Member, (id, is_new): (TopicPartition, bool)) -> Target {
+    fn new(broker: &Arc<Broker>, access: &Access, member: &Member, (id, is_new): (PartitionId, bool)) -> Target {
         let found = find(broker, access, checks::share_fetch::TOPIC, id).map_err(Failure::from);
         let delivery = found.map(|partition| Deliveries::get_or_start(broker, &member.group_id, &partition));
         if is_new && let Ok(delivery) = &delivery {
@@ -224,7 +224,7 @@ impl Target {
     }
 }
 
-fn empty((_, partition_index): TopicPartition) -> PartitionData {
+fn empty(PartitionId { partition: partition_index, .. }: PartitionId) -> PartitionData {
     PartitionData { partition_index, records: Records::Bytes(Bytes::new()), ..Default::default() }
 }
 
@@ -410,7 +410,7 @@ impl ShareFetch {
         }
     }
 
-    fn respond(mut self, acknowledged: Vec<(TopicPartition, Result<(), Failure>)>) -> Done {
+    fn respond(mut self, acknowledged: Vec<(PartitionId, Result<(), Failure>)>) -> Done {
         let subject = self.deliveries().next().map(|delivery| Arc::clone(&delivery.partition().log.id().topic));
         let mut partitions = self.reported();
         for (id, result) in acknowledged {
@@ -437,7 +437,7 @@ impl ShareFetch {
     }
 
     /// Returns the partitions that the session must report.
-    fn reported(&mut self) -> BTreeMap<TopicPartition, PartitionData> {
+    fn reported(&mut self) -> BTreeMap<PartitionId, PartitionData> {
         let targets = std::mem::take(&mut self.targets).into_iter();
         let results: Vec<_> = targets.filter_map(|target| Some((target.id, target.into_data()?))).collect();
         Deliveries::with_sessions(&self.broker, |sessions| {

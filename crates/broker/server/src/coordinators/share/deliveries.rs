@@ -10,9 +10,9 @@ use diagnostics::{Fault, ReplicaFault};
 use host::HashMap;
 use host::threads::Mutex;
 use meter::{Histogram, Scale};
-use protocol::ErrorCode;
+use protocol::{ErrorCode, PartitionId};
 use quota::{Slot, slot_to_free};
-use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, OffsetReset, Sessions, Settings, TopicPartition};
+use share_partition::{Departure, FINAL_EPOCH, INITIAL_EPOCH, Member, OffsetReset, Sessions, Settings};
 use tokio::sync::Semaphore;
 
 use super::delivery::Delivery;
@@ -45,7 +45,7 @@ struct Registry {
     sessions: Sessions,
     /// The client and the memory of each session.
     leases: BTreeMap<Member, (Slot, Lease)>,
-    groups: HashMap<Arc<str>, HashMap<TopicPartition, Arc<Delivery>>>,
+    groups: HashMap<Arc<str>, HashMap<PartitionId, Arc<Delivery>>>,
 }
 
 /// Counters for all share groups.
@@ -133,8 +133,9 @@ impl Deliveries {
     pub(crate) fn get_or_start(broker: &Arc<Broker>, group_id: &Arc<str>, partition: &Arc<Partition>) -> Arc<Delivery> {
         let mut registry = broker.coordinators.deliveries.registry.lock();
         registry.get(group_id, partition).unwrap_or_else(|| {
-            let id @ (topic_id, number) = id_of(partition);
-            let key = SharePartitionKey { group_id: Arc::clone(group_id), topic_id, partition: number };
+            let id = id_of(partition);
+            let key =
+                SharePartitionKey { group_id: Arc::clone(group_id), topic_id: id.topic_id, partition: id.partition };
             let keys_lease = broker.security.client_state.share_sessions.lease();
             let delivery = Arc::new(Delivery::new(key, Arc::clone(partition), keys_lease));
             registry.groups.entry(Arc::clone(group_id)).or_default().insert(id, Arc::clone(&delivery));
@@ -191,8 +192,9 @@ impl Registry {
     fn remove(&mut self, delivery: &Arc<Delivery>) {
         let SharePartitionKey { group_id, topic_id, partition } = &delivery.key;
         let Some(group) = self.groups.get_mut(group_id) else { return };
-        if group.get(&(*topic_id, *partition)).is_some_and(|current| Arc::ptr_eq(current, delivery)) {
-            group.remove(&(*topic_id, *partition));
+        let id = PartitionId::new(*topic_id, *partition);
+        if group.get(&id).is_some_and(|current| Arc::ptr_eq(current, delivery)) {
+            group.remove(&id);
         }
         if group.is_empty() {
             self.groups.remove(group_id);
@@ -200,8 +202,8 @@ impl Registry {
     }
 }
 
-fn id_of(partition: &Partition) -> TopicPartition {
-    (partition.topic_id, partition.log.id().partition)
+fn id_of(partition: &Partition) -> PartitionId {
+    PartitionId::new(partition.topic_id, partition.log.id().partition)
 }
 
 /// The controller has checked the text. A duration that overflows counts as the longest one.

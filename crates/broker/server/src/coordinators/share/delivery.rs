@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::share_state::SharePartitionKey;
 use host::threads::Mutex;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, PartitionId};
 use quota::Holder;
 use share_partition::{Acknowledgements, Acquisition, Demand, Settings, SharePartition};
 use storage::{ReadLimit, Watch};
@@ -281,7 +281,7 @@ impl Delivery {
             Ok(()) | Err(DOWNLOADING) => {}
             Err(error) => return Err(error),
         }
-        let id = (self.key.topic_id, self.key.partition);
+        let id = PartitionId::new(self.key.topic_id, self.key.partition);
         let members = Deliveries::with_sessions(broker, |sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));
         let next = demand.filter(|demand| demand.records_max > 0).zip(self.readable_offset(portion.floor, settings));
