@@ -98,9 +98,6 @@ pub struct ProducerRecord {
     pub timestamp: i64,
 }
 
-/// A topic name and a partition number.
-type TopicPartition = (Arc<str>, i32);
-
 enum Command {
     /// Look up the number of partitions of a topic, until this deadline.
     Find(Arc<str>, Instant, oneshot::Sender<Result<(), ClientError>>),

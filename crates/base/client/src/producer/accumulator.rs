@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch::{Batch, size};
 use super::receipt::Receipt;
-use super::{ProducerOptions, ProducerRecord, TopicPartition, ended};
+use super::{ProducerOptions, ProducerRecord, ended};
 use crate::error::ClientError;
 use crate::partitioner::{Partitioner, Sticky};
 
@@ -161,7 +161,7 @@ impl Accumulator {
         let TopicBatches { name, open, .. } = &mut self.topics[topic];
         let open = &mut open[partition as usize];
         if let Some(full) = open.take_if(|batch| batch.bytes + size > self.options.batch_bytes) {
-            self.sealed.push(((name.clone(), partition), full));
+            self.sealed.push((TopicPartition::new(name.clone(), partition), full));
             self.must_notify = true;
         }
 
@@ -198,7 +198,7 @@ impl Accumulator {
         for topic in &mut self.topics {
             for (partition, open) in (0..).zip(&mut topic.open) {
                 let Some(batch) = open else { continue };
-                let tp = || (topic.name.clone(), partition);
+                let tp = || TopicPartition::new(topic.name.clone(), partition);
                 let is_due = all || (batch.opened + linger <= now && can_send(&tp()));
                 if is_due && let Some(batch) = open.take() {
                     self.sealed.push((tp(), batch));
@@ -213,7 +213,7 @@ impl Accumulator {
     pub(super) fn next_due(&mut self, can_send: impl Fn(&TopicPartition) -> bool) -> Option<Instant> {
         let open = self.topics.iter().flat_map(|topic| {
             let opened = (0..).zip(&topic.open).filter_map(|(partition, open)| Some((partition, open.as_ref()?)));
-            opened.filter(|(partition, _)| can_send(&(topic.name.clone(), *partition)))
+            opened.filter(|(partition, _)| can_send(&TopicPartition::new(topic.name.clone(), *partition)))
         });
         let due = open.map(|(_, batch)| batch.opened + self.options.linger).min();
         self.is_due_time_known = due.is_some();
@@ -278,7 +278,7 @@ mod tests {
 
     /// Returns the partition and the record count of each batch.
     fn record_counts(batches: &[(TopicPartition, Batch)]) -> Vec<(i32, i32)> {
-        batches.iter().map(|((_, partition), batch)| (*partition, batch.count())).collect()
+        batches.iter().map(|(tp, batch)| (tp.partition, batch.count())).collect()
     }
 
     #[test]
@@ -303,7 +303,7 @@ mod tests {
         accumulator.append(&record(1, 1), || now);
         let later = now + Duration::from_secs(1);
         assert_eq!(accumulator.next_due(|_| false), None);
-        assert_eq!(record_counts(&accumulator.take_due(later, false, |tp| tp.1 == 1)), [(1, 1)]);
+        assert_eq!(record_counts(&accumulator.take_due(later, false, |tp| tp.partition == 1)), [(1, 1)]);
         assert_eq!(record_counts(&accumulator.take_due(later, true, |_| false)), [(0, 1)]);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
-use protocol::{ErrorCode, Records};
+use protocol::{ErrorCode, Records, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -15,7 +15,7 @@ use super::batch::{Batch, Identity};
 use super::pipeline::Pipeline;
 use super::queue::Queue;
 use super::transactional::SharedTransaction;
-use super::{Command, ProducerOptions, Shared, TopicPartition};
+use super::{Command, ProducerOptions, Shared};
 use crate::backoff::dice;
 use crate::cluster::{Cluster, Partition, leader_of, millis};
 use crate::connection::Connection;
@@ -201,12 +201,12 @@ impl SenderTask {
 
     /// Returns the leader of a partition, and gets a producer id if necessary.
     /// A single attempt: the whole batch is retried later.
-    async fn prepare(&mut self, (topic, partition): &TopicPartition) -> Result<i32, ClientError> {
-        let partitions = self.partitions(topic, Instant::now()).await?;
+    async fn prepare(&mut self, tp: &TopicPartition) -> Result<i32, ClientError> {
+        let partitions = self.partitions(&tp.topic, Instant::now()).await?;
         if self.options.idempotent {
-            self.identify(&(topic.clone(), *partition)).await?;
+            self.identify(tp).await?;
         }
-        leader_of(&partitions, *partition)
+        leader_of(&partitions, tp.partition)
     }
 
     /// Sets the producer id of a partition's queue. Requests one from the cluster if there is none.
@@ -260,16 +260,16 @@ impl SenderTask {
 
     fn request(&mut self, batches: &mut [(TopicPartition, Batch)]) -> ProduceRequest {
         let mut topics: Vec<TopicProduceData> = Vec::new();
-        for ((topic, partition), batch) in batches {
-            let queue = self.queues.entry((topic.clone(), *partition)).or_default();
+        for (tp, batch) in batches {
+            let queue = self.queues.entry(tp.clone()).or_default();
             // A batch with a producer id is a retry, and keeps the sequence number in its encoding.
             let sequence = if batch.identity.is_some() { 0 } else { queue.take_sequence(batch.count()) };
             let records = batch.encode(queue.identity, sequence);
-            let data = PartitionProduceData { index: *partition, records: Records::Bytes(records) };
-            match topics.last_mut().filter(|last| last.name == **topic) {
+            let data = PartitionProduceData { index: tp.partition, records: Records::Bytes(records) };
+            match topics.last_mut().filter(|last| last.name == *tp.topic) {
                 Some(last) => last.partition_data.push(data),
                 None => topics.push(TopicProduceData {
-                    name: topic.to_string(),
+                    name: tp.topic.to_string(),
                     partition_data: vec![data],
                     ..TopicProduceData::default()
                 }),
@@ -295,7 +295,7 @@ impl SenderTask {
     fn complete_each(&mut self, batches: Vec<(TopicPartition, Batch)>, response: &ProduceResponse) {
         for (tp, batch) in batches {
             let result = match partition_response(response, &tp) {
-                Some(response) => outcome(&tp.0, response),
+                Some(response) => outcome(&tp.topic, response),
                 None if self.options.acks == 0 => Ok(-1),
                 None => Err(ClientError::refused(ErrorCode::UnknownServerError)),
             };
@@ -309,7 +309,7 @@ impl SenderTask {
             Ok(base_offset) => {
                 queue.note_success(&batch);
                 self.shared.release(batch.bytes);
-                batch.succeed(tp.1, base_offset);
+                batch.succeed(tp.partition, base_offset);
             }
             Err(error) => queue.note_failure(batch, error),
         }
@@ -321,7 +321,7 @@ impl SenderTask {
     fn retry_or_fail(&mut self, tp: &TopicPartition) {
         let Some(queue) = self.queues.get_mut(tp) else { return };
         let Some((mut batch, error)) = queue.take_failure() else { return };
-        self.cluster.forget(&tp.0);
+        self.cluster.forget(&tp.topic);
 
         let now = Instant::now();
         let in_time = batch.opened + self.options.delivery_timeout > now && batch.sent <= self.options.retries;
@@ -378,8 +378,8 @@ async fn send(
 }
 
 fn partition_response<'a>(response: &'a ProduceResponse, tp: &TopicPartition) -> Option<&'a PartitionProduceResponse> {
-    let topic = response.responses.iter().find(|topic| *topic.name == *tp.0)?;
-    topic.partition_responses.iter().find(|partition| partition.index == tp.1)
+    let topic = response.responses.iter().find(|topic| *topic.name == *tp.topic)?;
+    topic.partition_responses.iter().find(|partition| partition.index == tp.partition)
 }
 
 /// Returns the base offset. A duplicate without a known offset is a success.

@@ -5,10 +5,9 @@ mod severity;
 
 use std::collections::BTreeSet;
 
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 use thiserror::Error;
 
-use super::TopicPartition;
 use super::batch::Identity;
 use crate::error::ClientError;
 pub(super) use severity::{Severity, of_delivery, of_response};

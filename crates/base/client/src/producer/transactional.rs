@@ -6,12 +6,12 @@ mod requests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use protocol::ErrorCode;
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch::Identity;
 use super::transaction::{Outcome, Severity, Transaction, TransactionError, TransactionRefusal, of_response};
-use super::{Producer, ProducerOptions, ProducerRecord, Receipt, TopicPartition};
+use super::{Producer, ProducerOptions, ProducerRecord, Receipt};
 use crate::cluster::Cluster;
 use crate::consumer;
 use crate::error::ClientError;

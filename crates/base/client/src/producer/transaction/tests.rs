@@ -1,3 +1,5 @@
+use protocol::TopicPartition;
+
 use super::*;
 
 const FIRST: Identity = Identity { id: 7, epoch: 0, is_transactional: true };
@@ -10,7 +12,7 @@ fn begun() -> Transaction {
 }
 
 fn tp(partition: i32) -> TopicPartition {
-    ("flights".into(), partition)
+    TopicPartition::new("flights", partition)
 }
 
 fn refusal(code: ErrorCode) -> TransactionRefusal {

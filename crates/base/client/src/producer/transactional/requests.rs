@@ -2,20 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest,
     InitProducerIdRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use protocol::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::{Identity, Member, TransactionOptions};
 use crate::cluster::{Cluster, CoordinatorType, millis};
 use crate::consumer;
 use crate::error::{ClientError, check};
-use crate::producer::TopicPartition;
 use crate::producer::transaction::{FENCED, Outcome};
 
 /// The feature that selects the transaction protocol (KIP-890).
@@ -72,7 +71,7 @@ pub(super) async fn add_partitions(
     deadline: Instant,
 ) -> Result<(), ClientError> {
     let topic = |(name, partitions): (&str, Vec<i32>)| AddPartitionsToTxnTopic { name: name.to_owned(), partitions };
-    let numbers = partitions.iter().map(|(topic, partition)| (&**topic, *partition));
+    let numbers = partitions.iter().map(|tp| (&*tp.topic, tp.partition));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: member.id.clone(),
         v3_and_below_producer_id: member.identity.id,
