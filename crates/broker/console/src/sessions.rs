@@ -68,8 +68,8 @@ impl<C: Clone> Sessions<C> {
         }
     }
 
-    pub(crate) fn find(&self, id: &str, now_ms: i64) -> Option<Session<C>> {
-        self.0.get(&key(id)).filter(|session| now_ms - session.started_ms < SESSION_MS).cloned()
+    pub(crate) fn find(&self, id: &str, uptime_ms: i64) -> Option<Session<C>> {
+        self.0.get(&key(id)).filter(|session| uptime_ms - session.started_ms < SESSION_MS).cloned()
     }
 
     pub(crate) fn end(&mut self, id: &str) {

@@ -42,9 +42,9 @@ impl SnapshotRules {
     }
 
     /// Counts an applied batch.
-    pub(crate) fn applied(&mut self, bytes: u64, now_ms: u64) {
+    pub(crate) fn applied(&mut self, bytes: u64, uptime_ms: u64) {
         self.bytes += bytes;
-        self.changed_ms.get_or_insert(now_ms);
+        self.changed_ms.get_or_insert(uptime_ms);
     }
 
     /// Makes a snapshot due if a feature has a lower level than before.
@@ -67,8 +67,8 @@ impl SnapshotRules {
     }
 
     /// Reports that this snapshot has failed.
-    pub(crate) fn failed(&mut self, now_ms: u64) {
-        self.changed_ms = Some(now_ms + SINGLE_COPY_MS);
+    pub(crate) fn failed(&mut self, uptime_ms: u64) {
+        self.changed_ms = Some(uptime_ms + SINGLE_COPY_MS);
     }
 
     /// Returns the time of the next snapshot: 0 after enough bytes, and `None` without a change.

@@ -27,7 +27,7 @@ const ELECTIONS_PAUSE_MS: i64 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// Uptime in milliseconds.
-    pub now_ms: i64,
+    pub uptime_ms: i64,
     /// The offset that the first record of the decision gets.
     pub next_offset: i64,
 }
@@ -60,7 +60,7 @@ enum Transition {
 
 impl ActiveController {
     /// Starts the sessions of all unfenced brokers. The image must contain all records of earlier leaders.
-    pub fn new(context: &Context<'_>, cluster_id: &str, now_ms: i64) -> ActiveController {
+    pub fn new(context: &Context<'_>, cluster_id: &str, uptime_ms: i64) -> ActiveController {
         let settings = context.config.values();
         let preferred_ms = if settings.get(AUTO_LEADER_REBALANCE_ENABLE) {
             settings.get(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).saturating_mul(1000)
@@ -70,10 +70,10 @@ impl ActiveController {
 
         ActiveController {
             cluster_id: cluster_id.to_owned(),
-            sessions: Sessions::new(context.image, settings.long(BROKER_SESSION_TIMEOUT_MS), now_ms),
+            sessions: Sessions::new(context.image, settings.long(BROKER_SESSION_TIMEOUT_MS), uptime_ms),
             moves: RecentMoves::default(),
-            preferred: ElectionTimer::new(preferred_ms, now_ms),
-            unclean: ElectionTimer::new(settings.get(UNCLEAN_LEADER_ELECTION_INTERVAL_MS), now_ms),
+            preferred: ElectionTimer::new(preferred_ms, uptime_ms),
+            unclean: ElectionTimer::new(settings.get(UNCLEAN_LEADER_ELECTION_INTERVAL_MS), uptime_ms),
         }
     }
 
@@ -88,7 +88,7 @@ impl ActiveController {
     ) -> Decision<(BrokerRegistrationResponse, Option<Refusal>)> {
         let image = context.image;
         let known = context.image.cluster.broker(request.broker_id);
-        let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.now_ms);
+        let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.uptime_ms);
         let checked = check_registration(image, &self.cluster_id, request, is_alive)
             .and_then(|()| witness::check_voter(context, request, kraft_version))
             .and_then(|()| check_cluster_member(image, request, kraft_version));
@@ -138,7 +138,7 @@ impl ActiveController {
             }
         };
 
-        self.sessions.renew(broker, request.current_metadata_offset, connection, arrival.now_ms);
+        self.sessions.renew(broker, request.current_metadata_offset, connection, arrival.uptime_ms);
         let session = self.sessions.of(broker.broker_id, broker.broker_epoch);
         let is_caught_up = request.current_metadata_offset >= session.registration_offset;
         let transition = self.transition(context.image, broker, request, is_caught_up);
@@ -196,9 +196,9 @@ impl ActiveController {
         &mut self,
         context: &Context<'_>,
         request: &AlterPartitionRequest,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Decision<AlterPartitionResponse> {
-        self.moves.decide(context, request, now_ms)
+        self.moves.decide(context, request, uptime_ms)
     }
 
     /// Notes that the peer closed or reset a connection.
@@ -206,8 +206,8 @@ impl ActiveController {
     ///
     /// A new heartbeat continues the session. If several brokers disconnect within a second, their sessions keep the
     /// full timeout.
-    pub fn connection_closed(&mut self, connection_id: u64, now_ms: i64) {
-        self.sessions.connection_closed(connection_id, now_ms);
+    pub fn connection_closed(&mut self, connection_id: u64, uptime_ms: i64) {
+        self.sessions.connection_closed(connection_id, uptime_ms);
     }
 
     /// Ends the session of a broker whose process is known to be dead or silent. The next tick fences the broker.
@@ -238,15 +238,15 @@ impl ActiveController {
 
     /// Fences one broker whose session has ended, and replies with its id.
     /// Otherwise runs the periodic elections that are due.
-    pub fn tick(&mut self, context: &Context<'_>, now_ms: i64) -> Decision<Option<i32>> {
-        let dead = self.sessions.first_to_end(context.image).filter(|broker| self.sessions.end_ms(broker) <= now_ms);
+    pub fn tick(&mut self, context: &Context<'_>, uptime_ms: i64) -> Decision<Option<i32>> {
+        let dead = self.sessions.first_to_end(context.image).filter(|broker| self.sessions.end_ms(broker) <= uptime_ms);
         let records = match dead {
             Some(broker) => departures::fence(context, broker),
-            None if self.preferred.due_ms <= now_ms => {
-                let elections = preferred_elections(context).filter(|record| !self.moves.pauses(record, now_ms));
-                self.preferred.run(elections, now_ms)
+            None if self.preferred.due_ms <= uptime_ms => {
+                let elections = preferred_elections(context).filter(|record| !self.moves.pauses(record, uptime_ms));
+                self.preferred.run(elections, uptime_ms)
             }
-            None if self.unclean.due_ms <= now_ms => self.unclean.run(unclean_elections(context), now_ms),
+            None if self.unclean.due_ms <= uptime_ms => self.unclean.run(unclean_elections(context), uptime_ms),
             None => Vec::new(),
         };
         Decision { records, reply: dead.map(|broker| broker.broker_id) }
@@ -302,14 +302,14 @@ struct ElectionTimer {
 }
 
 impl ElectionTimer {
-    fn new(interval_ms: i64, now_ms: i64) -> ElectionTimer {
-        ElectionTimer { interval_ms, due_ms: now_ms.saturating_add(interval_ms) }
+    fn new(interval_ms: i64, uptime_ms: i64) -> ElectionTimer {
+        ElectionTimer { interval_ms, due_ms: uptime_ms.saturating_add(interval_ms) }
     }
 
-    fn run(&mut self, elections: impl Iterator<Item = MetadataRecord>, now_ms: i64) -> Vec<MetadataRecord> {
+    fn run(&mut self, elections: impl Iterator<Item = MetadataRecord>, uptime_ms: i64) -> Vec<MetadataRecord> {
         let records: Vec<_> = elections.take(ELECTIONS_MAX).collect();
         let pause_ms = if records.len() == ELECTIONS_MAX { ELECTIONS_PAUSE_MS } else { self.interval_ms };
-        self.due_ms = now_ms.saturating_add(pause_ms);
+        self.due_ms = uptime_ms.saturating_add(pause_ms);
         records
     }
 }

@@ -32,13 +32,13 @@ impl DiskHealth {
     }
 
     /// Notes for how long the oldest write or probe has been waiting. Each relapse doubles the probation.
-    pub fn observe(&mut self, now_ms: i64, stall_ms: i64) {
+    pub fn observe(&mut self, uptime_ms: i64, stall_ms: i64) {
         // During the probation, a quarter of the limit already counts as a fault.
         let stall_ms = if self.hangs { 4 * stall_ms } else { stall_ms };
         if self.is_hanging(stall_ms) {
-            self.probation.restart(now_ms, PROBATION_MIN_MS);
+            self.probation.restart(uptime_ms, PROBATION_MIN_MS);
         }
-        self.hangs = self.probation.lasts(now_ms);
+        self.hangs = self.probation.lasts(uptime_ms);
     }
 }
 

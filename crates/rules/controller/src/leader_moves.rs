@@ -56,32 +56,32 @@ impl RecentMoves {
         &mut self,
         context: &Context<'_>,
         request: &AlterPartitionRequest,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Decision<AlterPartitionResponse> {
-        self.0.retain(|_, at_ms| now_ms - *at_ms < PREFERRED_PAUSE_MS);
+        self.0.retain(|_, at_ms| uptime_ms - *at_ms < PREFERRED_PAUSE_MS);
         decide_each(context, request, |rules, old, proposal| {
             let reason = MoveReason::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
             let names_successor = !proposal.new_isr_with_epochs.is_empty();
             let key = (rules.topic.id, proposal.partition_index, names_successor);
 
             let is_limited = reason != MoveReason::LacksRecords;
-            if is_limited && self.0.get(&key).is_some_and(|at_ms| now_ms - at_ms < MOVE_INTERVAL_MS) {
+            if is_limited && self.0.get(&key).is_some_and(|at_ms| uptime_ms - at_ms < MOVE_INTERVAL_MS) {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
 
             let decision = move_leader(rules, old, request.broker_id, reason, proposal)?;
             if is_limited {
-                self.0.insert(key, now_ms);
+                self.0.insert(key, uptime_ms);
             }
             Ok(decision)
         })
     }
 
     /// Whether the periodic election must omit a change, because the partition could return to the same bad leader.
-    pub(crate) fn pauses(&self, election: &MetadataRecord, now_ms: i64) -> bool {
+    pub(crate) fn pauses(&self, election: &MetadataRecord, uptime_ms: i64) -> bool {
         let MetadataRecord::PartitionChange(change) = election else { return false };
         let key = |names_successor| (change.topic_id, change.partition_id, names_successor);
-        self.0.range(key(false)..=key(true)).any(|(_, at_ms)| now_ms - at_ms < PREFERRED_PAUSE_MS)
+        self.0.range(key(false)..=key(true)).any(|(_, at_ms)| uptime_ms - at_ms < PREFERRED_PAUSE_MS)
     }
 }
 

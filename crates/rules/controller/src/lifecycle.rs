@@ -63,7 +63,7 @@ pub struct Lifecycle {
 
 impl Lifecycle {
     /// Starts a process. Its registration needs a new incarnation id.
-    pub fn new(config: &BrokerConfig, registration: BrokerRegistrationRequest, now_ms: i64) -> Lifecycle {
+    pub fn new(config: &BrokerConfig, registration: BrokerRegistrationRequest, uptime_ms: i64) -> Lifecycle {
         let settings = config.values();
         Lifecycle {
             state: BrokerState::Starting,
@@ -78,8 +78,8 @@ impl Lifecycle {
             is_in_flight: false,
             has_news: false,
             has_failed_request: false,
-            due_ms: now_ms,
-            register_by_ms: now_ms + settings.long(INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+            due_ms: uptime_ms,
+            register_by_ms: uptime_ms + settings.long(INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
             interval_ms: settings.long(BROKER_HEARTBEAT_INTERVAL_MS),
             uses_controlled_shutdown: settings.get(CONTROLLED_SHUTDOWN_ENABLE),
         }
@@ -106,8 +106,8 @@ impl Lifecycle {
 
     /// Returns the request that is due. `metadata_offset` is the offset of the last record in the broker's image,
     /// inclusive. The records of an open metadata transaction do not count.
-    pub fn next_request(&mut self, metadata_offset: i64, now_ms: i64) -> Option<LifecycleRequest> {
-        if self.next_request_ms()? > now_ms {
+    pub fn next_request(&mut self, metadata_offset: i64, uptime_ms: i64) -> Option<LifecycleRequest> {
+        if self.next_request_ms()? > uptime_ms {
             return None;
         }
 
@@ -135,21 +135,21 @@ impl Lifecycle {
 
     /// Handles the response to a registration. The broker repeats a rejected registration for
     /// `initial.broker.registration.timeout.ms`.
-    pub fn registration_answered(&mut self, response: &BrokerRegistrationResponse, now_ms: i64) {
+    pub fn registration_answered(&mut self, response: &BrokerRegistrationResponse, uptime_ms: i64) {
         match ErrorCode::from(response.error_code) {
             ErrorCode::None => {
                 self.broker_epoch = Some(response.broker_epoch);
-                self.succeed(now_ms);
+                self.succeed(uptime_ms);
             }
-            error => self.retry(error, now_ms),
+            error => self.retry(error, uptime_ms),
         }
     }
 
     /// Handles the response to a heartbeat. Like Apache Kafka, the broker retries after each error, because the
     /// controller may be stale.
-    pub fn heartbeat_answered(&mut self, response: &BrokerHeartbeatResponse, now_ms: i64) {
+    pub fn heartbeat_answered(&mut self, response: &BrokerHeartbeatResponse, uptime_ms: i64) {
         if response.error_code != ErrorCode::None.code() {
-            return self.retry(ErrorCode::from(response.error_code), now_ms);
+            return self.retry(ErrorCode::from(response.error_code), uptime_ms);
         }
 
         self.state = match self.state {
@@ -160,14 +160,14 @@ impl Lifecycle {
         };
         let waits = matches!(self.state, BrokerState::Starting | BrokerState::PendingControlledShutdown);
         let pause_ms = if waits { RETRY_MS.min(self.interval_ms) } else { self.interval_ms };
-        self.succeed(now_ms + pause_ms);
+        self.succeed(uptime_ms + pause_ms);
     }
 
     /// The connection closed or could not be opened, a request timed out, or another controller is active.
     ///
     /// The shell must discard the response to a request in flight. The first new attempt is due at once.
-    pub fn disconnected(&mut self, now_ms: i64) {
-        self.retry(ErrorCode::NetworkException, now_ms);
+    pub fn disconnected(&mut self, uptime_ms: i64) {
+        self.retry(ErrorCode::NetworkException, uptime_ms);
     }
 
     /// The logs are open, so the controller may unfence the broker.
@@ -230,11 +230,11 @@ impl Lifecycle {
         self.due_ms = due_ms;
     }
 
-    fn retry(&mut self, error: ErrorCode, now_ms: i64) {
-        self.due_ms = if self.has_failed_request { now_ms + RETRY_MS } else { now_ms };
+    fn retry(&mut self, error: ErrorCode, uptime_ms: i64) {
+        self.due_ms = if self.has_failed_request { uptime_ms + RETRY_MS } else { uptime_ms };
         self.is_in_flight = false;
         self.has_failed_request = true;
-        if self.state == BrokerState::Starting && self.broker_epoch.is_none() && now_ms >= self.register_by_ms {
+        if self.state == BrokerState::Starting && self.broker_epoch.is_none() && uptime_ms >= self.register_by_ms {
             self.state = BrokerState::Failed(error);
         }
     }

@@ -66,10 +66,10 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     /// Gives each unfenced broker a full session to find this controller.
-    pub(crate) fn new(image: &Image, timeout_ms: i64, now_ms: i64) -> Sessions {
+    pub(crate) fn new(image: &Image, timeout_ms: i64, uptime_ms: i64) -> Sessions {
         let mut sessions = Sessions { by_broker: BTreeMap::new(), timeout_ms };
         for broker in image.cluster.brokers_and_witness().filter(|broker| !broker.fenced) {
-            sessions.of(broker.broker_id, broker.broker_epoch).expires_ms = now_ms + timeout_ms;
+            sessions.of(broker.broker_id, broker.broker_epoch).expires_ms = uptime_ms + timeout_ms;
         }
         sessions
     }
@@ -88,9 +88,9 @@ impl Sessions {
         broker: &RegisterBrokerRecord,
         metadata_offset: i64,
         connection: HeartbeatConnection,
-        now_ms: i64,
+        uptime_ms: i64,
     ) {
-        let expires_ms = now_ms + self.timeout_ms;
+        let expires_ms = uptime_ms + self.timeout_ms;
         let session = self.of(broker.broker_id, broker.broker_epoch);
         // A slow controller can read the last heartbeat of an abandoned connection after the first heartbeat of its
         // successor.
@@ -110,18 +110,18 @@ impl Sessions {
         self.by_broker.retain(|id, _| image.cluster.broker(*id).is_some());
     }
 
-    pub(crate) fn connection_closed(&mut self, connection_id: u64, now_ms: i64) {
+    pub(crate) fn connection_closed(&mut self, connection_id: u64, uptime_ms: i64) {
         let uses_it = |session: &Session| session.connection.is_some_and(|connection| connection.id == connection_id);
-        let is_recent = |session: &Session| session.disconnected_ms.is_some_and(|ms| now_ms - ms <= COMMON_CAUSE_MS);
+        let is_recent = |session: &Session| session.disconnected_ms.is_some_and(|ms| uptime_ms - ms <= COMMON_CAUSE_MS);
         let Some(session) = self.by_broker.values_mut().find(|session| uses_it(session)) else { return };
 
         let reconnects = session.connection.take().is_some_and(|connection| connection.is_yeoul);
-        session.disconnected_ms = Some(now_ms);
-        session.reconnect_by_ms = reconnects.then_some(now_ms + RECONNECT_MS);
+        session.disconnected_ms = Some(uptime_ms);
+        session.reconnect_by_ms = reconnects.then_some(uptime_ms + RECONNECT_MS);
 
         // Several disconnections point to the network, so all running sessions get their full timeout again.
         if self.by_broker.values().filter(|session| is_recent(session)).count() > 1 {
-            let running = self.by_broker.values_mut().filter(|session| session.end_ms() > now_ms);
+            let running = self.by_broker.values_mut().filter(|session| session.end_ms() > uptime_ms);
             for session in running {
                 session.reconnect_by_ms = None;
             }

@@ -27,8 +27,8 @@ impl<T: Ord + Clone> Deadlines<T> {
     }
 
     /// Removes and returns the earliest timer that is due.
-    pub(crate) fn pop_due(&mut self, now_ms: i64) -> Option<T> {
-        if self.earliest()? > now_ms {
+    pub(crate) fn pop_due(&mut self, uptime_ms: i64) -> Option<T> {
+        if self.earliest()? > uptime_ms {
             return None;
         }
         let (_, timer) = self.by_time.pop_first()?;

@@ -164,9 +164,9 @@ fn checked_sender(request: &Request) -> Option<(&Caller, Option<&str>)> {
 
 impl LoggedDenials {
     /// Returns the client if the log should name it. Rejected clients try again and again.
-    fn admit(&mut self, group_id: &str, caller: &Caller, now_ms: i64) -> Option<Box<Side>> {
-        if now_ms - self.since_ms >= MINUTE_MS {
-            *self = LoggedDenials { since_ms: now_ms, fingerprints: Vec::new() };
+    fn admit(&mut self, group_id: &str, caller: &Caller, uptime_ms: i64) -> Option<Box<Side>> {
+        if uptime_ms - self.since_ms >= MINUTE_MS {
+            *self = LoggedDenials { since_ms: uptime_ms, fingerprints: Vec::new() };
         }
 
         let fingerprint = fingerprint((group_id, &caller.client_id, &caller.client_host, &caller.principal));

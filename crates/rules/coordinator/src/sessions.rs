@@ -34,10 +34,10 @@ pub(crate) struct Presence {
 }
 
 impl Session {
-    fn expired(&self, now_ms: i64) -> Option<Cause> {
+    fn expired(&self, uptime_ms: i64) -> Option<Cause> {
         let deadlines =
             [(self.heartbeat_by_ms, Cause::SessionTimeout), (self.rebalance_by_ms, Cause::RebalanceTimeout)];
-        deadlines.into_iter().find_map(|(by_ms, cause)| (by_ms? <= now_ms).then_some(cause))
+        deadlines.into_iter().find_map(|(by_ms, cause)| (by_ms? <= uptime_ms).then_some(cause))
     }
 }
 

@@ -47,28 +47,28 @@ impl Connections {
     }
 
     /// Forgets the requests that have timed out, so that the machine ignores their responses.
-    pub(crate) fn forget_expired(&mut self, now_ms: u64) {
-        self.busy.retain(|_, connection| connection.until_ms() > now_ms);
+    pub(crate) fn forget_expired(&mut self, uptime_ms: u64) {
+        self.busy.retain(|_, connection| connection.until_ms() > uptime_ms);
     }
 
-    pub(crate) fn is_ready(&self, to: Destination, now_ms: u64) -> bool {
-        self.busy.get(&to).is_none_or(|connection| connection.until_ms() <= now_ms)
+    pub(crate) fn is_ready(&self, to: Destination, uptime_ms: u64) -> bool {
+        self.busy.get(&to).is_none_or(|connection| connection.until_ms() <= uptime_ms)
     }
 
     /// Whether the last request failed. Reports a request without a response only once, so that the next request can
     /// follow.
-    pub(crate) fn take_failure(&mut self, to: Destination, now_ms: u64) -> bool {
+    pub(crate) fn take_failure(&mut self, to: Destination, uptime_ms: u64) -> bool {
         match self.busy.get(&to) {
-            Some(Connection::Waiting { until_ms, .. }) if *until_ms <= now_ms => self.busy.remove(&to).is_some(),
-            Some(Connection::BackingOff { until_ms }) => *until_ms > now_ms,
+            Some(Connection::Waiting { until_ms, .. }) if *until_ms <= uptime_ms => self.busy.remove(&to).is_some(),
+            Some(Connection::BackingOff { until_ms }) => *until_ms > uptime_ms,
             _ => false,
         }
     }
 
-    pub(crate) fn is_any_waiting(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_any_waiting(&self, uptime_ms: u64) -> bool {
         self.busy
             .values()
-            .any(|connection| matches!(connection, Connection::Waiting { until_ms, .. } if *until_ms > now_ms))
+            .any(|connection| matches!(connection, Connection::Waiting { until_ms, .. } if *until_ms > uptime_ms))
     }
 
     /// Whether the response to a request would be used.
@@ -83,9 +83,9 @@ impl Connections {
         self.busy.keys()
     }
 
-    /// The next time at which a connection becomes ready.
-    pub(crate) fn next_ready_ms(&self, now_ms: u64) -> Option<u64> {
-        self.busy.values().map(Connection::until_ms).filter(|until_ms| *until_ms > now_ms).min()
+    /// The next uptime at which a connection becomes ready.
+    pub(crate) fn next_ready_ms(&self, uptime_ms: u64) -> Option<u64> {
+        self.busy.values().map(Connection::until_ms).filter(|until_ms| *until_ms > uptime_ms).min()
     }
 }
 

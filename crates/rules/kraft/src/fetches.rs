@@ -35,7 +35,7 @@ impl Machine {
             self.record_fetch(replica, end.offset);
         }
 
-        let fetch = WaitingFetch { token, request, until_ms: self.now_ms.saturating_add(max_wait_ms) };
+        let fetch = WaitingFetch { token, request, until_ms: self.uptime_ms.saturating_add(max_wait_ms) };
         if self.is_answerable(&fetch) {
             self.answer_fetch(&fetch);
         } else {
@@ -72,7 +72,7 @@ impl Machine {
         let FetchRequest { end, high_watermark, .. } = fetch.request;
         let has_committed = self.epoch_high_watermark().is_some_and(|known| known > high_watermark);
         let has_news = self.log.end() > end.offset || has_committed || self.position_of(end) != Position::Valid;
-        has_news || self.now_ms >= fetch.until_ms
+        has_news || self.uptime_ms >= fetch.until_ms
     }
 
     pub(crate) fn answer_waiting_fetches(&mut self) {

@@ -39,9 +39,9 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn next_deadline_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn next_deadline_ms(&self, uptime_ms: u64) -> u64 {
         // An update that is due waits for a response, but the fetch timeout does not.
-        if self.update_voter_ms > now_ms { self.fetch_ms.min(self.update_voter_ms) } else { self.fetch_ms }
+        if self.update_voter_ms > uptime_ms { self.fetch_ms.min(self.update_voter_ms) } else { self.fetch_ms }
     }
 
     pub(crate) fn has_working_leader(&self) -> bool {
@@ -56,7 +56,7 @@ impl Machine {
         }
         self.election.follow(leader_id);
 
-        let fetch_ms = self.now_ms + self.settings.fetch_timeout_ms;
+        let fetch_ms = self.uptime_ms + self.settings.fetch_timeout_ms;
         self.enter(Role::Follower(Follower {
             fetch_ms,
             has_fetched: false,
@@ -73,7 +73,7 @@ impl Machine {
     pub(crate) fn advance_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
 
-        if self.now_ms >= follower.fetch_ms {
+        if self.uptime_ms >= follower.fetch_ms {
             if self.is_electable() {
                 self.become_prospective();
             } else {
@@ -81,7 +81,7 @@ impl Machine {
             }
         } else if let Some(confirmed_by) = follower.confirmed_by.clone() {
             self.request_confirmations(&confirmed_by);
-        } else if self.now_ms >= follower.update_voter_ms && self.update_own_voter() {
+        } else if self.uptime_ms >= follower.update_voter_ms && self.update_own_voter() {
             // The next fetch follows the response.
         } else if self.log.is_flushed() || self.has(Fault::FetchesBeforeFlushing) {
             // A fetch confirms all records before its offset. Before the flush, the leader could commit records
@@ -94,9 +94,10 @@ impl Machine {
     fn fetch_from_leader(&mut self) {
         let Some(leader) = self.election.leader_id.map(Destination::Node) else { return };
 
-        if self.connections.take_failure(leader, self.now_ms) && self.settings.bootstrap_servers > 0 {
+        if self.connections.take_failure(leader, self.uptime_ms) && self.settings.bootstrap_servers > 0 {
             self.fetch_from_any_server();
-        } else if !self.connections.is_any_waiting(self.now_ms) && self.connections.is_ready(leader, self.now_ms) {
+        } else if !self.connections.is_any_waiting(self.uptime_ms) && self.connections.is_ready(leader, self.uptime_ms)
+        {
             match &self.role {
                 Role::Follower(Follower { snapshot: Some(snapshot), .. }) => {
                     let request = self.snapshot_request(*snapshot);
@@ -158,7 +159,7 @@ impl Machine {
         if let Role::Follower(follower) = &mut self.role
             && !follower.has_leader_resigned
         {
-            follower.fetch_ms = self.now_ms + self.settings.fetch_timeout_ms;
+            follower.fetch_ms = self.uptime_ms + self.settings.fetch_timeout_ms;
             follower.has_fetched = true;
             follower.failures = 0;
             self.blocks_election = false;
@@ -182,7 +183,7 @@ impl Machine {
     pub(crate) fn turn_after_ms(&self, leader_id: Option<i32>) -> Option<u64> {
         let ids = self.voters.latest().iter().map(|voter| voter.key.id);
         let place = ids.filter(|id| Some(*id) != leader_id).position(|id| id == self.key().id)?;
-        Some(self.now_ms + SUSPICION_MS + SUCCESSION_MS * place as u64)
+        Some(self.uptime_ms + SUSPICION_MS + SUCCESSION_MS * place as u64)
     }
 
     /// Appends the batches that continue the log. Returns false if the first one does not.

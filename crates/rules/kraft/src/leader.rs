@@ -30,14 +30,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    fn record(&mut self, end_offset: i64, leader_end_offset: i64, now_ms: u64) {
+    fn record(&mut self, end_offset: i64, leader_end_offset: i64, uptime_ms: u64) {
         if end_offset >= leader_end_offset {
-            self.last_caught_up_ms = Some(now_ms);
+            self.last_caught_up_ms = Some(uptime_ms);
         } else if end_offset >= self.leader_end_offset && self.leader_end_offset > 0 {
             // The replica now has all records that the leader had at its previous fetch.
             self.last_caught_up_ms = self.last_caught_up_ms.max(Some(self.last_fetch_ms));
         }
-        *self = Progress { end_offset, leader_end_offset, last_fetch_ms: now_ms, ..*self };
+        *self = Progress { end_offset, leader_end_offset, last_fetch_ms: uptime_ms, ..*self };
     }
 }
 
@@ -71,8 +71,9 @@ impl Leader {
     }
 
     /// Forgets observers that no longer fetch. Above the limit, it also forgets the observer with the oldest fetch.
-    fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
-        self.replicas.retain(|key, known| now_ms - known.last_fetch_ms < OBSERVER_SESSION_MS || voters.contains(key));
+    fn forget_observers(&mut self, voters: &VoterSet, uptime_ms: u64) {
+        self.replicas
+            .retain(|key, known| uptime_ms - known.last_fetch_ms < OBSERVER_SESSION_MS || voters.contains(key));
 
         if self.replicas.len() > REPLICAS_MAX {
             let observers = self.replicas.iter().filter(|(key, _)| !voters.contains(key));
@@ -105,8 +106,8 @@ impl Machine {
             high_watermark: None,
             replicas: BTreeMap::new(),
             fetched_voters: BTreeSet::new(),
-            check_quorum_ms: self.now_ms + self.check_quorum_timeout_ms(),
-            begin_epoch_ms: self.now_ms,
+            check_quorum_ms: self.uptime_ms + self.check_quorum_timeout_ms(),
+            begin_epoch_ms: self.uptime_ms,
             waiting: Vec::new(),
             change: None,
             described_voters: BTreeMap::from([(self.key().id, self.settings.node.clone())]),
@@ -146,7 +147,7 @@ impl Machine {
         let is_only_voter = self.is_only_voter();
         let Role::Leader(leader) = &self.role else { return };
 
-        let is_deserted = !is_only_voter && self.now_ms >= leader.check_quorum_ms;
+        let is_deserted = !is_only_voter && self.uptime_ms >= leader.check_quorum_ms;
         if leader.is_resigning || is_deserted {
             let successors = self.successors();
             self.become_resigned(successors);
@@ -169,15 +170,15 @@ impl Machine {
     /// Announces the epoch to voters that do not fetch.
     fn announce_epoch(&mut self) {
         let interval_ms = self.settings.fetch_timeout_ms / 2;
-        let now_ms = self.now_ms;
+        let uptime_ms = self.uptime_ms;
         let Role::Leader(leader) = &mut self.role else { return };
-        if now_ms < leader.begin_epoch_ms {
+        if uptime_ms < leader.begin_epoch_ms {
             return;
         }
 
-        leader.begin_epoch_ms = now_ms + interval_ms;
+        leader.begin_epoch_ms = uptime_ms + interval_ms;
         let is_silent = |key: &ReplicaKey| {
-            leader.replicas.get(key).is_none_or(|replica| now_ms - replica.last_fetch_ms >= interval_ms)
+            leader.replicas.get(key).is_none_or(|replica| uptime_ms - replica.last_fetch_ms >= interval_ms)
         };
         let silent: Vec<_> = self.voters.latest().iter().map(|voter| voter.key).filter(is_silent).collect();
 
@@ -188,7 +189,7 @@ impl Machine {
 
     fn announce_epoch_to(&mut self, voter: ReplicaKey) {
         let to = Destination::Node(voter.id);
-        if voter.id != self.key().id && self.connections.is_ready(to, self.now_ms) {
+        if voter.id != self.key().id && self.connections.is_ready(to, self.uptime_ms) {
             let epoch = self.election.epoch;
             let leader_id = self.key().id;
             self.send(to, Request::BeginQuorumEpoch(BeginQuorumEpochRequest { epoch, leader_id, voter: Some(voter) }));
@@ -198,12 +199,12 @@ impl Machine {
     /// Records that a replica has all records below an offset on its disk.
     pub(crate) fn record_fetch(&mut self, replica: ReplicaKey, end_offset: i64) {
         let replica = self.voter_key(replica);
-        let now_ms = self.now_ms;
+        let uptime_ms = self.uptime_ms;
         let leader_end_offset = self.log.end();
         let Role::Leader(leader) = &mut self.role else { return };
 
-        leader.replicas.entry(replica).or_default().record(end_offset, leader_end_offset, now_ms);
-        leader.forget_observers(self.voters.latest(), now_ms);
+        leader.replicas.entry(replica).or_default().record(end_offset, leader_end_offset, uptime_ms);
+        leader.forget_observers(self.voters.latest(), uptime_ms);
 
         self.record_voter(replica);
         self.commit();
@@ -230,7 +231,7 @@ impl Machine {
     }
 
     fn restart_quorum_check(&mut self) {
-        let check_quorum_ms = self.now_ms + self.check_quorum_timeout_ms();
+        let check_quorum_ms = self.uptime_ms + self.check_quorum_timeout_ms();
         if let Role::Leader(leader) = &mut self.role {
             leader.fetched_voters.clear();
             leader.check_quorum_ms = check_quorum_ms;

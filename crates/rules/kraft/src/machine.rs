@@ -57,7 +57,7 @@ pub(crate) enum Role {
 pub struct Machine {
     pub(crate) settings: Settings,
     pub(crate) started_ms: u64,
-    pub(crate) now_ms: u64,
+    pub(crate) uptime_ms: u64,
     pub(crate) random: Random,
     pub(crate) election: ElectionState,
     /// The election state that the shell has written or will write.
@@ -84,14 +84,14 @@ pub struct Machine {
 impl Machine {
     /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start
     /// elections at the same time.
-    pub fn new(settings: Settings, loaded: StoredState, now_ms: u64, seed: u64) -> Machine {
+    pub fn new(settings: Settings, loaded: StoredState, uptime_ms: u64, seed: u64) -> Machine {
         let log = Log::new(loaded.start_offset, loaded.end_offset, loaded.epochs, loaded.snapshots);
         let is_recovering = settings.is_controller && log.is_empty();
         let recorded = loaded.election.unwrap_or(ElectionState { is_recovering, ..ElectionState::default() });
 
         let mut machine = Machine {
-            started_ms: now_ms,
-            now_ms,
+            started_ms: uptime_ms,
+            uptime_ms,
             random: Random::new(seed),
             election: recorded,
             recorded,
@@ -145,8 +145,8 @@ impl Machine {
     }
 
     /// Processes an input. Then the shell must execute the effects from [`Machine::next_effect`].
-    pub fn handle(&mut self, now_ms: u64, input: Input) {
-        self.now_ms = self.now_ms.max(now_ms);
+    pub fn handle(&mut self, uptime_ms: u64, input: Input) {
+        self.uptime_ms = self.uptime_ms.max(uptime_ms);
         match input {
             Input::Tick => {}
             Input::Received(token, request) => self.receive(token, request),
@@ -166,8 +166,8 @@ impl Machine {
 
     /// Appends a batch of the controller. Returns the offset of its first record and its epoch, or `None` if this node
     /// does not lead. The shell keeps the batch until the effect [`Append`](Effect::Append) with [`Content::Records`].
-    pub fn append(&mut self, now_ms: u64, records: u32) -> Option<OffsetAndEpoch> {
-        self.now_ms = self.now_ms.max(now_ms);
+    pub fn append(&mut self, uptime_ms: u64, records: u32) -> Option<OffsetAndEpoch> {
+        self.uptime_ms = self.uptime_ms.max(uptime_ms);
         let leads = matches!(&self.role, Role::Leader(leader) if !leader.is_resigning);
         if !leads || records == 0 {
             return None;
@@ -193,17 +193,17 @@ impl Machine {
             return None;
         }
 
-        let retry_ms = || self.connections.next_ready_ms(self.now_ms);
+        let retry_ms = || self.connections.next_ready_ms(self.uptime_ms);
         let deadlines = match &self.role {
             Role::Unattached(unattached) => [Some(unattached.election_ms), retry_ms()],
             Role::Prospective(ballot) | Role::Candidate(ballot) => [Some(ballot.election_ms), retry_ms()],
             Role::Leader(leader) => [leader.next_deadline_ms(self.is_only_voter()), None],
-            Role::Follower(follower) => [Some(follower.next_deadline_ms(self.now_ms)), retry_ms()],
+            Role::Follower(follower) => [Some(follower.next_deadline_ms(self.uptime_ms)), retry_ms()],
             Role::Resigned(resigned) => [Some(resigned.election_ms), retry_ms()],
         };
 
         // A deadline in the past waits for a response.
-        deadlines.into_iter().flatten().filter(|at_ms| (self.now_ms + 1..u64::MAX).contains(at_ms)).min()
+        deadlines.into_iter().flatten().filter(|at_ms| (self.uptime_ms + 1..u64::MAX).contains(at_ms)).min()
     }
 
     /// The epoch, its leader, and the vote of this node.
@@ -298,7 +298,7 @@ impl Machine {
 
     pub(crate) fn election_timeout_ms(&mut self) -> u64 {
         let timeout_ms = self.settings.election_timeout_ms.max(1);
-        self.now_ms + timeout_ms + self.random.below(timeout_ms)
+        self.uptime_ms + timeout_ms + self.random.below(timeout_ms)
     }
 
     /// Writes `quorum-state` if the election state has changed.
@@ -319,8 +319,8 @@ impl Machine {
 
     pub(crate) fn send(&mut self, to: Destination, request: Request) {
         // A late response to an earlier fetch could truncate the records that this request confirms.
-        self.connections.forget_expired(self.now_ms);
-        let id = self.connections.sent(to, self.now_ms + self.settings.request_timeout_ms);
+        self.connections.forget_expired(self.uptime_ms);
+        let id = self.connections.sent(to, self.uptime_ms + self.settings.request_timeout_ms);
         self.effect(Effect::Send(id, to, request));
     }
 

@@ -122,8 +122,8 @@ impl Machine {
 
     pub(crate) fn advance_nominee(&mut self) {
         match &self.role {
-            Role::Prospective(ballot) if self.now_ms >= ballot.election_ms => self.stop_prospecting(),
-            Role::Candidate(ballot) if self.now_ms >= ballot.election_ms => self.become_prospective(),
+            Role::Prospective(ballot) if self.uptime_ms >= ballot.election_ms => self.stop_prospecting(),
+            Role::Candidate(ballot) if self.uptime_ms >= ballot.election_ms => self.become_prospective(),
             // A candidate that has lost waits for its election timeout, or for a new leader.
             Role::Prospective(ballot) | Role::Candidate(ballot) if !ballot.is_lost() => {
                 let undecided: Vec<i32> = ballot.voters_with(None).collect();
@@ -149,7 +149,7 @@ impl Machine {
     fn request_vote(&mut self, voter: i32) {
         let to = Destination::Node(voter);
         // A voter repeats a vote without comparing logs. So a crash must not shorten the log that won the vote.
-        if !self.log.is_flushed() || !self.connections.is_ready(to, self.now_ms) {
+        if !self.log.is_flushed() || !self.connections.is_ready(to, self.uptime_ms) {
             return;
         }
 

@@ -42,7 +42,7 @@ impl Machine {
     pub(crate) fn seeks_log_end(&self) -> bool {
         let can_hide_candidate = self.is_voter() && self.voters.latest().len() > VOTERS_WITHOUT_WAIT_MAX;
         let ballot_ms_max = 2 * self.settings.election_timeout_ms;
-        let has_waited = !can_hide_candidate || self.now_ms >= self.started_ms + ballot_ms_max;
+        let has_waited = !can_hide_candidate || self.uptime_ms >= self.started_ms + ballot_ms_max;
         self.is_recovering() && has_waited && !self.voters.latest().is_empty()
     }
 
@@ -62,7 +62,7 @@ impl Machine {
     pub(crate) fn request_confirmations(&mut self, confirmed_by: &BTreeSet<i32>) {
         let ids = self.voters.latest().iter().map(|voter| voter.key.id);
         let missing = ids.filter(|id| *id != self.key().id && !confirmed_by.contains(id)).map(Destination::Node);
-        let ready: Vec<_> = missing.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
+        let ready: Vec<_> = missing.filter(|voter| self.connections.is_ready(*voter, self.uptime_ms)).collect();
         for voter in ready {
             self.send_fetch(voter);
         }

@@ -118,7 +118,7 @@ impl Machine {
 
         let has_succeeded = response.is_some_and(|response| self.use_response(from, response));
         if !has_succeeded {
-            self.connections.back_off(from, self.now_ms + self.settings.retry_backoff_ms);
+            self.connections.back_off(from, self.uptime_ms + self.settings.retry_backoff_ms);
         }
     }
 

@@ -29,7 +29,7 @@ impl Machine {
 
     pub(crate) fn advance_resigned(&mut self) {
         let Role::Resigned(resigned) = &self.role else { return };
-        if self.now_ms >= resigned.election_ms {
+        if self.uptime_ms >= resigned.election_ms {
             // A new epoch, because in this one the others believe that this node leads.
             self.become_unattached(self.election.epoch + 1);
             return;
@@ -41,7 +41,7 @@ impl Machine {
             preferred_successors: resigned.preferred_successors.clone(),
         };
         let uninformed = resigned.uninformed.iter().map(|voter| Destination::Node(*voter));
-        let ready: Vec<_> = uninformed.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
+        let ready: Vec<_> = uninformed.filter(|voter| self.connections.is_ready(*voter, self.uptime_ms)).collect();
         for voter in ready {
             self.send(voter, Request::EndQuorumEpoch(request.clone()));
         }
@@ -63,7 +63,7 @@ impl Machine {
         let checked = self.check_voters_request(request.leader_id, request.epoch);
         if checked.is_ok() {
             self.learn(request.epoch, Some(request.leader_id));
-            let election_ms = self.now_ms + self.succession_delay_ms(&request.preferred_successors);
+            let election_ms = self.uptime_ms + self.succession_delay_ms(&request.preferred_successors);
             if let Role::Follower(follower) = &mut self.role
                 && self.election.leader_id == Some(request.leader_id)
             {

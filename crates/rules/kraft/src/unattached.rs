@@ -40,7 +40,7 @@ impl Machine {
         let election_ms = self.remaining_election_timeout();
         self.role = Role::Unattached(Unattached { election_ms });
 
-        if self.now_ms >= election_ms {
+        if self.uptime_ms >= election_ms {
             self.become_prospective();
         } else if self.log.is_flushed() {
             self.fetch_from_any_server();
@@ -49,14 +49,14 @@ impl Machine {
 
     /// Asks a random server, because any of them may know the leader.
     pub(crate) fn fetch_from_any_server(&mut self) {
-        if self.connections.is_any_waiting(self.now_ms) {
+        if self.connections.is_any_waiting(self.uptime_ms) {
             return;
         }
 
         let mut servers: Vec<_> = self.servers().collect();
         let first = self.random.below(servers.len() as u64) as usize;
         servers.rotate_left(first);
-        if let Some(server) = servers.into_iter().find(|server| self.connections.is_ready(*server, self.now_ms)) {
+        if let Some(server) = servers.into_iter().find(|server| self.connections.is_ready(*server, self.uptime_ms)) {
             self.send_fetch(server);
         }
     }

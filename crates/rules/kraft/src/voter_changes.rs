@@ -50,7 +50,7 @@ impl Machine {
         if let Err(refusal) = self.check_new_voter(&key) {
             return self.respond(token, refusal.code(), ResponseBody::AddVoter);
         }
-        if !self.connections.is_ready(to, self.now_ms) {
+        if !self.connections.is_ready(to, self.uptime_ms) {
             return self.respond(token, VoterRefusal::Busy.code(), ResponseBody::AddVoter);
         }
 
@@ -59,7 +59,7 @@ impl Machine {
     }
 
     fn begin_voter_change(&mut self, token: Token, response: ResponseBody, stage: Stage) {
-        let until_ms = self.now_ms + self.settings.request_timeout_ms;
+        let until_ms = self.uptime_ms + self.settings.request_timeout_ms;
         if let Role::Leader(leader) = &mut self.role {
             leader.change = Some(VoterChange { token, until_ms, response, stage });
         }
@@ -162,8 +162,8 @@ impl Machine {
     /// - INVALID_REQUEST if the log has the voters already.
     /// - REQUEST_TIMED_OUT until the leader knows its high watermark and the versions of all voters. Retry then.
     /// - UNSUPPORTED_VERSION if a voter does not support the level.
-    pub fn log_voters(&mut self, now_ms: u64) -> Result<i64, ErrorCode> {
-        self.now_ms = self.now_ms.max(now_ms);
+    pub fn log_voters(&mut self, uptime_ms: u64) -> Result<i64, ErrorCode> {
+        self.uptime_ms = self.uptime_ms.max(uptime_ms);
         let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
 
         if self.voters.latest_offset().is_some() {
@@ -201,8 +201,8 @@ impl Machine {
     }
 
     pub(crate) fn expire_voter_change(&mut self) {
-        let now_ms = self.now_ms;
-        if let Some(change) = self.take_voter_change(|change| change.until_ms <= now_ms) {
+        let uptime_ms = self.uptime_ms;
+        if let Some(change) = self.take_voter_change(|change| change.until_ms <= uptime_ms) {
             self.respond(change.token, ErrorCode::RequestTimedOut, change.response);
         }
     }
@@ -224,12 +224,12 @@ impl Machine {
     /// voters. Returns whether a request was sent.
     pub(crate) fn update_own_voter(&mut self) -> bool {
         let Some(leader) = self.election.leader_id.map(Destination::Node) else { return false };
-        if self.connections.is_any_waiting(self.now_ms) || !self.connections.is_ready(leader, self.now_ms) {
+        if self.connections.is_any_waiting(self.uptime_ms) || !self.connections.is_ready(leader, self.uptime_ms) {
             return false;
         }
 
         let request = self.own_voter_request();
-        let update_voter_ms = self.now_ms + self.settings.fetch_timeout_ms;
+        let update_voter_ms = self.uptime_ms + self.settings.fetch_timeout_ms;
         if let Role::Follower(follower) = &mut self.role {
             follower.update_voter_ms = update_voter_ms;
         }

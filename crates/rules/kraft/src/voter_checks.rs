@@ -114,13 +114,13 @@ impl Machine {
     pub(crate) fn has_caught_up(&self, key: &ReplicaKey) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         leader.replicas.get(key).is_some_and(|replica| {
-            replica.last_caught_up_ms.is_some() && self.now_ms - replica.last_fetch_ms < CAUGHT_UP_MS
+            replica.last_caught_up_ms.is_some() && self.uptime_ms - replica.last_fetch_ms < CAUGHT_UP_MS
         })
     }
 
     fn is_running(&self, key: &ReplicaKey) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let silence_ms = leader.replicas.get(key).map_or(u64::MAX, |replica| self.now_ms - replica.last_fetch_ms);
+        let silence_ms = leader.replicas.get(key).map_or(u64::MAX, |replica| self.uptime_ms - replica.last_fetch_ms);
         *key == self.key() || silence_ms < self.settings.fetch_timeout_ms
     }
 }

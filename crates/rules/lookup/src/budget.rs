@@ -15,17 +15,17 @@ pub struct Budget {
     /// The size and the owner.
     used: BTreeMap<Uuid, (usize, String)>,
     total: usize,
-    /// The size and the time at which a topic has lost its index.
+    /// The size and the uptime at which a topic has lost its index.
     evicted: BTreeMap<Uuid, (usize, i64)>,
 }
 
 impl Budget {
     /// Notes the size of a topic's index, and evicts topics until the others fit.
     /// Returns whether this topic may have an index.
-    pub fn admit(&mut self, topic_id: Uuid, owner: String, bytes: usize, bytes_max: usize, now_ms: i64) -> bool {
+    pub fn admit(&mut self, topic_id: Uuid, owner: String, bytes: usize, bytes_max: usize, uptime_ms: i64) -> bool {
         if let Some((needed, since_ms)) = self.evicted.get(&topic_id)
             && *needed > self.room(topic_id, bytes_max)
-            && now_ms - since_ms < EVICTION_MS
+            && uptime_ms - since_ms < EVICTION_MS
         {
             return false;
         }
@@ -36,7 +36,7 @@ impl Budget {
             && let Some((largest, needed)) = self.next_to_evict()
         {
             self.remove(largest);
-            self.evicted.insert(largest, (needed, now_ms));
+            self.evicted.insert(largest, (needed, uptime_ms));
         }
         self.used.contains_key(&topic_id)
     }
@@ -78,8 +78,8 @@ impl Budget {
     }
 }
 
-/// Whether a start still waits for the indexes, if their loads began and last advanced at these times.
+/// Whether a start still waits for the indexes, if their loads began and last advanced at these uptimes.
 /// Stored keys can make a load endless, and must not keep the broker from its other clients.
-pub fn start_awaits_loads(began_ms: i64, advanced_ms: i64, now_ms: i64) -> bool {
-    now_ms - began_ms < LOAD_MS_MAX && now_ms - advanced_ms < STANDSTILL_MS_MAX
+pub fn start_awaits_loads(began_ms: i64, advanced_ms: i64, uptime_ms: i64) -> bool {
+    uptime_ms - began_ms < LOAD_MS_MAX && uptime_ms - advanced_ms < STANDSTILL_MS_MAX
 }

@@ -111,13 +111,13 @@ pub struct Index {
     stable_end: i64,
     end: i64,
     may_have_dead_keys: bool,
-    /// The time and the size at which the index first lacked nothing.
+    /// The uptime and the size at which the index first lacked nothing.
     loaded: Option<(i64, usize)>,
 }
 
 impl Index {
     /// Returns the next records to read, or `None` if the index has reached `ends`.
-    pub fn next_span(&mut self, ends: Ends, now_ms: i64) -> Option<Span> {
+    pub fn next_span(&mut self, ends: Ends, uptime_ms: i64) -> Option<Span> {
         self.may_have_dead_keys |= ends.start > self.start && self.end > 0;
         self.start = ends.start;
         self.stable_end = self.stable_end.max(ends.start);
@@ -126,7 +126,7 @@ impl Index {
         let unstable = Span { offsets: self.end..ends.high_watermark, is_stable: false };
         let next = [stable, unstable].into_iter().find(|span| !span.offsets.is_empty());
         if next.is_none() && self.loaded.is_none() {
-            self.loaded = Some((now_ms, self.bytes()));
+            self.loaded = Some((uptime_ms, self.bytes()));
         }
         next
     }
@@ -171,10 +171,10 @@ impl Index {
     }
 
     /// Whether a new index is due, to drop the keys that have left the log: daily, and when the size has doubled.
-    pub fn wants_rebuild(&self, now_ms: i64) -> bool {
+    pub fn wants_rebuild(&self, uptime_ms: i64) -> bool {
         let Some((loaded_ms, loaded_bytes)) = self.loaded else { return false };
         let has_doubled = self.committed.bytes() >= REBUILD_BYTES_MIN.max(2 * loaded_bytes);
-        self.may_have_dead_keys && (has_doubled || now_ms - loaded_ms >= REBUILD_AGE_MS)
+        self.may_have_dead_keys && (has_doubled || uptime_ms - loaded_ms >= REBUILD_AGE_MS)
     }
 
     /// Returns the memory of the index.

@@ -136,12 +136,12 @@ fn only_an_index_that_can_have_dead_keys_is_rebuilt_daily() {
 #[test]
 fn the_largest_topic_loses_its_index_until_it_has_room_or_time_has_passed() {
     let [large, small] = [1, 2].map(|byte| Uuid([byte; 16]));
-    for (bytes_max, now_ms, returns) in [(100, 1000, false), (110, 1000, true), (100, DAY_MS, true)] {
+    for (bytes_max, uptime_ms, returns) in [(100, 1000, false), (110, 1000, true), (100, DAY_MS, true)] {
         let mut budget = Budget::default();
         assert!(budget.admit(large, String::new(), 70, 100, 0));
         assert!(budget.admit(small, String::new(), 40, 100, 0));
         assert!(!budget.admit(large, String::new(), 70, 100, 0));
-        assert_eq!(budget.admit(large, String::new(), 0, bytes_max, now_ms), returns);
+        assert_eq!(budget.admit(large, String::new(), 0, bytes_max, uptime_ms), returns);
         assert_eq!(budget.evicted().is_empty(), returns);
     }
 }

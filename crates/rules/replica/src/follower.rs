@@ -47,7 +47,7 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// A replica that `is_electable` has missed no unclean election.
-    pub(crate) fn new(leader: i32, leader_epoch: i32, is_electable: bool, now_ms: i64) -> Follower {
+    pub(crate) fn new(leader: i32, leader_epoch: i32, is_electable: bool, uptime_ms: i64) -> Follower {
         Follower {
             leader,
             leader_epoch,
@@ -55,7 +55,7 @@ impl Follower {
             knows_start: is_electable,
             leader_high_watermark: -1,
             leader_log_start: -1,
-            answered_ms: now_ms,
+            answered_ms: uptime_ms,
             keeps_since_ms: None,
             can_move_leader: true,
             probes_since_ms: None,
@@ -85,9 +85,9 @@ impl Follower {
     }
 
     /// Whether the follower keeps the committed records that its leader lacks. The first call starts the time limit.
-    pub(crate) fn keeps_records(&mut self, now_ms: i64, is_electable: bool, has_elr: bool) -> bool {
-        let since_ms = *self.keeps_since_ms.get_or_insert(now_ms);
-        let has_time = now_ms - since_ms < KEEP_MAX_MS;
+    pub(crate) fn keeps_records(&mut self, uptime_ms: i64, is_electable: bool, has_elr: bool) -> bool {
+        let since_ms = *self.keeps_since_ms.get_or_insert(uptime_ms);
+        let has_time = uptime_ms - since_ms < KEEP_MAX_MS;
         (is_electable && self.can_move_leader) || ((is_electable || has_elr) && has_time)
     }
 

@@ -19,16 +19,16 @@ pub(crate) struct Handover {
 
 impl Handover {
     /// Whether the leader asks the controller now.
-    pub(crate) fn is_due(&self, now_ms: i64, high_watermark: i64) -> bool {
-        high_watermark >= self.end_offset && now_ms - self.started_ms < ATTEMPT_MS
+    pub(crate) fn is_due(&self, uptime_ms: i64, high_watermark: i64) -> bool {
+        high_watermark >= self.end_offset && uptime_ms - self.started_ms < ATTEMPT_MS
     }
 
     /// Whether a request can still move the leadership. Until then, `acks=1` waits for the followers too.
-    pub(crate) fn can_succeed(&self, now_ms: i64) -> bool {
-        now_ms - self.started_ms < ATTEMPT_MS + REQUEST_LIFETIME_MS
+    pub(crate) fn can_succeed(&self, uptime_ms: i64) -> bool {
+        uptime_ms - self.started_ms < ATTEMPT_MS + REQUEST_LIFETIME_MS
     }
 
-    pub(crate) fn can_repeat(&self, now_ms: i64) -> bool {
-        now_ms - self.started_ms >= PAUSE_MS
+    pub(crate) fn can_repeat(&self, uptime_ms: i64) -> bool {
+        uptime_ms - self.started_ms >= PAUSE_MS
     }
 }

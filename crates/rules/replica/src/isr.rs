@@ -120,7 +120,7 @@ impl Isr {
     }
 
     /// Returns to the committed ISR. If an earlier request got no answer, its members still count for a while.
-    pub(crate) fn withdraw(&mut self, now_ms: i64) {
+    pub(crate) fn withdraw(&mut self, uptime_ms: i64) {
         self.rejected = true;
         let Some(proposal) = self.proposal.take() else { return };
         if !proposal.lost_request {
@@ -131,13 +131,13 @@ impl Isr {
         let mut members = self.lost_request.take().map_or_else(Vec::new, |lost| lost.members);
         members.retain(|id| proposal.members.iter().all(|member| member.broker_id != *id));
         members.extend(proposal.members.iter().map(|member| member.broker_id));
-        self.lost_request = Some(LostRequest { members, until_ms: now_ms + REQUEST_LIFETIME_MS });
+        self.lost_request = Some(LostRequest { members, until_ms: uptime_ms + REQUEST_LIFETIME_MS });
     }
 
     /// Allows new proposals after a rejection, and forgets lost requests that can no longer arrive.
-    pub(crate) fn tick(&mut self, now_ms: i64) {
+    pub(crate) fn tick(&mut self, uptime_ms: i64) {
         self.rejected = false;
-        self.lost_request.take_if(|lost| lost.until_ms <= now_ms);
+        self.lost_request.take_if(|lost| lost.until_ms <= uptime_ms);
     }
 
     /// Allows a new proposal, because a broker changed.

@@ -137,7 +137,7 @@ impl Leader {
 
     /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which
     /// a producer waits.
-    pub(crate) fn note_overdue(&mut self, now_ms: i64, offset: i64, settings: &Settings) {
+    pub(crate) fn note_overdue(&mut self, uptime_ms: i64, offset: i64, settings: &Settings) {
         let confirmed = self.in_sync_brokers().filter(|follower| follower.end_offset() >= Some(offset)).count();
         if confirmed + 1 < self.size_without_slow(settings) {
             return;
@@ -145,9 +145,9 @@ impl Leader {
 
         for follower in &mut self.followers {
             // A follower that only catches up delays nobody.
-            let is_judged = self.isr.may_contain(follower.broker.id) || follower.latency.is_slow(now_ms);
+            let is_judged = self.isr.may_contain(follower.broker.id) || follower.latency.is_slow(uptime_ms);
             if is_judged && follower.end_offset().is_some_and(|end| end < offset) {
-                follower.latency.fell_behind(offset, now_ms);
+                follower.latency.fell_behind(offset, uptime_ms);
             }
         }
     }
@@ -176,9 +176,11 @@ impl Leader {
     }
 
     /// Returns the followers that stay out of the ISR because they are slow.
-    pub(crate) fn slow_followers(&self, now_ms: i64) -> impl Iterator<Item = i32> {
-        let slow =
-            self.followers.iter().filter(move |follower| follower.latency.is_slow(now_ms) && !follower.broker.fenced);
+    pub(crate) fn slow_followers(&self, uptime_ms: i64) -> impl Iterator<Item = i32> {
+        let slow = self
+            .followers
+            .iter()
+            .filter(move |follower| follower.latency.is_slow(uptime_ms) && !follower.broker.fenced);
         slow.map(|follower| follower.broker.id).filter(|id| !self.isr.committed().contains(id))
     }
 

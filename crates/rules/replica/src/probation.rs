@@ -12,17 +12,17 @@ pub struct Probation {
 
 impl Probation {
     /// Starts the probation after a fault, or starts a running one again.
-    pub fn restart(&mut self, now_ms: i64, length_min_ms: i64) {
-        if !self.lasts(now_ms) {
-            let is_relapse = now_ms - self.end_ms < LENGTH_MAX_MS;
+    pub fn restart(&mut self, uptime_ms: i64, length_min_ms: i64) {
+        if !self.lasts(uptime_ms) {
+            let is_relapse = uptime_ms - self.end_ms < LENGTH_MAX_MS;
             let doubled_ms = if is_relapse { self.length_ms.saturating_mul(2) } else { 0 };
             self.length_ms = doubled_ms.min(LENGTH_MAX_MS).max(length_min_ms);
         }
-        self.end_ms = now_ms.saturating_add(self.length_ms);
+        self.end_ms = uptime_ms.saturating_add(self.length_ms);
     }
 
     /// Whether the last fault is too recent for a return.
-    pub fn lasts(&self, now_ms: i64) -> bool {
-        now_ms < self.end_ms
+    pub fn lasts(&self, uptime_ms: i64) -> bool {
+        uptime_ms < self.end_ms
     }
 }

@@ -97,9 +97,9 @@ impl RemoteReplica {
 
     /// The log grew beyond `previous_end`. A follower that had reached it starts to lag only now.
     /// It had no reason to fetch before.
-    pub(crate) fn log_grew(&mut self, previous_end: i64, now_ms: i64) {
+    pub(crate) fn log_grew(&mut self, previous_end: i64, uptime_ms: i64) {
         if self.end_offset().is_some_and(|end| end >= previous_end) {
-            self.caught_up_ms = Some(now_ms);
+            self.caught_up_ms = Some(uptime_ms);
         }
     }
 

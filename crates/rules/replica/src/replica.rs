@@ -230,11 +230,11 @@ impl Replica {
 
     /// Notes that a request waits for the commit of the records below `end_offset`.
     /// Only such records can show that a follower is slow.
-    pub fn commit_awaited(&mut self, now_ms: i64, end_offset: i64) {
+    pub fn commit_awaited(&mut self, uptime_ms: i64, end_offset: i64) {
         self.awaited_end = self.awaited_end.max(end_offset);
         if let Role::Leader(leader) = &mut self.role {
             // A request waits for the leader's flush first. The quick followers may have confirmed by then.
-            leader.note_overdue(now_ms, end_offset, &self.settings);
+            leader.note_overdue(uptime_ms, end_offset, &self.settings);
         }
     }
 

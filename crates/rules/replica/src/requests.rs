@@ -94,9 +94,9 @@ impl Replica {
     ///
     /// # Errors
     /// Those of [`Replica::is_committed`]. Without a handover, only `NOT_LEADER_OR_FOLLOWER`.
-    pub fn is_acknowledged(&self, now_ms: i64, leader_epoch: i32, end_offset: i64) -> Result<bool, ErrorCode> {
+    pub fn is_acknowledged(&self, uptime_ms: i64, leader_epoch: i32, end_offset: i64) -> Result<bool, ErrorCode> {
         let leader = self.leader()?;
-        let stays = leader.handover.is_none_or(|handover| !handover.can_succeed(now_ms));
+        let stays = leader.handover.is_none_or(|handover| !handover.can_succeed(uptime_ms));
         if stays && leader_epoch >= leader.first_epoch { Ok(true) } else { self.is_committed(leader_epoch, end_offset) }
     }
 
@@ -110,9 +110,9 @@ impl Replica {
         matches!(self.role, Role::Follower(follower) if follower.keeps_since_ms.is_some())
     }
 
-    /// Returns the running brokers that this leader keeps out of the ISR because they are slow. `now_ms` is an uptime.
-    pub fn slow_followers(&self, now_ms: i64) -> impl Iterator<Item = i32> {
-        self.leader().into_iter().flat_map(move |leader| leader.slow_followers(now_ms))
+    /// Returns the running brokers that this leader keeps out of the ISR because they are slow.
+    pub fn slow_followers(&self, uptime_ms: i64) -> impl Iterator<Item = i32> {
+        self.leader().into_iter().flat_map(move |leader| leader.slow_followers(uptime_ms))
     }
 
     /// Returns how many other followers must answer this one before it replaces an unreachable leader.

@@ -17,17 +17,17 @@ pub(crate) struct Lateness {
 
 impl Lateness {
     /// Adds a sample. Returns whether it is late, like most samples for `replica.lag.time.max.ms`.
-    pub(crate) fn add(&mut self, now_ms: i64, delay_ms: i64, settings: &Settings) -> bool {
+    pub(crate) fn add(&mut self, uptime_ms: i64, delay_ms: i64, settings: &Settings) -> bool {
         if settings.slow_ms == 0 || delay_ms < settings.slow_ms {
             self.lead = self.lead.saturating_sub(1);
             return false;
         }
 
         if self.lead == 0 {
-            self.since_ms = now_ms;
+            self.since_ms = uptime_ms;
         }
         self.lead = LEAD_MAX.min(self.lead + 1);
-        self.lead >= LEAD_MIN && now_ms - self.since_ms >= settings.replica_lag_time_max_ms
+        self.lead >= LEAD_MIN && uptime_ms - self.since_ms >= settings.replica_lag_time_max_ms
     }
 }
 
@@ -43,23 +43,23 @@ pub(crate) struct FollowerLatency {
 
 impl FollowerLatency {
     /// Notes that a producer waits only for this follower, unless it is already overdue.
-    pub(crate) fn fell_behind(&mut self, offset: i64, now_ms: i64) {
-        self.overdue.get_or_insert((offset, now_ms));
+    pub(crate) fn fell_behind(&mut self, offset: i64, uptime_ms: i64) {
+        self.overdue.get_or_insert((offset, uptime_ms));
     }
 
     /// Notes that the follower has confirmed more records, up to `offset`.
-    pub(crate) fn confirmed(&mut self, offset: i64, now_ms: i64, settings: &Settings) {
+    pub(crate) fn confirmed(&mut self, offset: i64, uptime_ms: i64, settings: &Settings) {
         if self.overdue.is_some_and(|(overdue, _)| offset < overdue) {
             return;
         }
 
-        let delay_ms = self.overdue.take().map_or(0, |(_, since_ms)| now_ms - since_ms);
-        if self.lateness.add(now_ms, delay_ms, settings) {
-            self.probation.restart(now_ms, settings.replica_lag_time_max_ms);
+        let delay_ms = self.overdue.take().map_or(0, |(_, since_ms)| uptime_ms - since_ms);
+        if self.lateness.add(uptime_ms, delay_ms, settings) {
+            self.probation.restart(uptime_ms, settings.replica_lag_time_max_ms);
         }
     }
 
-    pub(crate) fn is_slow(&self, now_ms: i64) -> bool {
-        self.probation.lasts(now_ms)
+    pub(crate) fn is_slow(&self, uptime_ms: i64) -> bool {
+        self.probation.lasts(uptime_ms)
     }
 }

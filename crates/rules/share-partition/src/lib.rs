@@ -8,7 +8,7 @@
 //! | the acknowledgements in a request | [`Acknowledgements`] |
 //! | the settings of a group | [`Settings`] |
 //!
-//! All times are milliseconds of a clock that never decreases.
+//! All times are uptimes in milliseconds.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -46,19 +46,19 @@ struct Entry<V> {
 }
 
 impl<V> Entry<V> {
-    fn yields_to(&self, need: Need, now_ms: i64) -> bool {
-        let idle_ms = now_ms - self.used_ms;
+    fn yields_to(&self, need: Need, uptime_ms: i64) -> bool {
+        let idle_ms = uptime_ms - self.used_ms;
         match (self.stage, need) {
             (Stage::Loading, _) => false,
             (Stage::Finished, _) => true,
             (_, Need::Optional) => idle_ms >= ABANDONED_MS,
             (Stage::Unread, _) => idle_ms >= PROTECTED_MS_MAX,
-            (Stage::ReadSince(since_ms), _) => idle_ms >= BETWEEN_USES_MS || now_ms - since_ms >= PROTECTED_MS_MAX,
+            (Stage::ReadSince(since_ms), _) => idle_ms >= BETWEEN_USES_MS || uptime_ms - since_ms >= PROTECTED_MS_MAX,
         }
     }
 }
 
-/// Running and completed downloads. All times are milliseconds of a monotonic clock.
+/// Running and completed downloads. All times are uptimes in milliseconds.
 pub struct Cache<K, V> {
     entries: BTreeMap<K, Entry<V>>,
     bytes: usize,
@@ -82,10 +82,10 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     }
 
     /// Evicts entries, and returns whether `bytes` fit now. An awaited entry above the limit fits into an empty cache.
-    pub fn make_room(&mut self, bytes: usize, bytes_max: usize, need: Need, now_ms: i64) -> bool {
+    pub fn make_room(&mut self, bytes: usize, bytes_max: usize, need: Need, uptime_ms: i64) -> bool {
         let bytes_max = if need == Need::Optional { bytes_max / 4 * 3 } else { bytes_max };
         while self.bytes.saturating_add(bytes) > bytes_max {
-            let yielding = self.entries.iter().filter(|(_, entry)| entry.yields_to(need, now_ms));
+            let yielding = self.entries.iter().filter(|(_, entry)| entry.yields_to(need, uptime_ms));
             match yielding.min_by_key(|(_, entry)| (entry.stage != Stage::Finished, entry.used_ms)) {
                 Some((key, _)) => self.remove(&key.clone()),
                 None => return self.entries.is_empty() && need == Need::Awaited,
@@ -103,29 +103,33 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     }
 
     /// Notes the end of a download.
-    pub fn note_loaded(&mut self, key: &K, now_ms: i64) {
-        self.advance(key, now_ms, |_| Stage::Unread);
+    pub fn note_loaded(&mut self, key: &K, uptime_ms: i64) {
+        self.advance(key, uptime_ms, |_| Stage::Unread);
     }
 
     /// Notes that a reader has taken a part of a loaded entry.
-    pub fn note_read(&mut self, key: &K, now_ms: i64) {
-        self.advance(key, now_ms, |old| if let Stage::ReadSince(_) = old { old } else { Stage::ReadSince(now_ms) });
+    pub fn note_read(&mut self, key: &K, uptime_ms: i64) {
+        self.advance(
+            key,
+            uptime_ms,
+            |old| if let Stage::ReadSince(_) = old { old } else { Stage::ReadSince(uptime_ms) },
+        );
     }
 
     /// Ends the protection of a loaded entry. Returns the number of chunks to read ahead: they must not expire before a
     /// slow reader comes.
-    pub fn note_finished(&mut self, key: &K, now_ms: i64) -> usize {
-        match self.advance(key, now_ms, |_| Stage::Finished) {
-            Some(Stage::ReadSince(since_ms)) if now_ms - since_ms > FAST_READER_MS => 1,
+    pub fn note_finished(&mut self, key: &K, uptime_ms: i64) -> usize {
+        match self.advance(key, uptime_ms, |_| Stage::Finished) {
+            Some(Stage::ReadSince(since_ms)) if uptime_ms - since_ms > FAST_READER_MS => 1,
             _ => AHEAD_CHUNKS_MAX,
         }
     }
 
-    fn advance(&mut self, key: &K, now_ms: i64, next: impl FnOnce(Stage) -> Stage) -> Option<Stage> {
+    fn advance(&mut self, key: &K, uptime_ms: i64, next: impl FnOnce(Stage) -> Stage) -> Option<Stage> {
         let entry = self.entries.get_mut(key)?;
         let before = entry.stage;
         entry.stage = next(before);
-        entry.used_ms = now_ms;
+        entry.used_ms = uptime_ms;
         Some(before)
     }
 
@@ -135,8 +139,8 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     }
 
     /// Removes the entries that nobody has used for two minutes. Returns whether others remain.
-    pub fn expire(&mut self, now_ms: i64) -> bool {
-        self.entries.retain(|_, entry| entry.stage == Stage::Loading || now_ms - entry.used_ms < EXPIRY_MS);
+    pub fn expire(&mut self, uptime_ms: i64) -> bool {
+        self.entries.retain(|_, entry| entry.stage == Stage::Loading || uptime_ms - entry.used_ms < EXPIRY_MS);
         self.bytes = self.entries.values().map(|entry| entry.bytes).sum();
         self.bytes > 0
     }

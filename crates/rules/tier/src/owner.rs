@@ -116,15 +116,15 @@ impl Watch {
     }
 
     /// Takes the default for a missing or damaged heartbeat. `registered` has the incarnation ids of all brokers.
-    pub fn note_read(&mut self, found: &TierHeartbeat, registered: &[Uuid], now_ms: i64) -> Action {
+    pub fn note_read(&mut self, found: &TierHeartbeat, registered: &[Uuid], uptime_ms: i64) -> Action {
         let has_changed = self.seen.take_if(|(old, _)| old != found).is_some();
-        let (_, since_ms) = *self.seen.get_or_insert_with(|| (found.clone(), now_ms));
+        let (_, since_ms) = *self.seen.get_or_insert_with(|| (found.clone(), uptime_ms));
         self.reads = if has_changed { 1 } else { self.reads + 1 };
         if found.incarnation_ids.contains(&self.settings.incarnation_id) {
             self.stranger = None;
-            return if self.is_due(found, registered, now_ms - since_ms) { Action::Beat } else { Action::Wait };
+            return if self.is_due(found, registered, uptime_ms - since_ms) { Action::Beat } else { Action::Wait };
         }
-        if has_changed { self.note_stranger(found.series, now_ms) } else { self.after_silence(found) }
+        if has_changed { self.note_stranger(found.series, uptime_ms) } else { self.after_silence(found) }
     }
 
     fn is_due(&self, own: &TierHeartbeat, registered: &[Uuid], age_ms: i64) -> bool {
@@ -138,10 +138,10 @@ impl Watch {
     }
 
     /// One change can be the late write of a former process. The next write of its series began after that change.
-    fn note_stranger(&mut self, series: i64, now_ms: i64) -> Action {
+    fn note_stranger(&mut self, series: i64, uptime_ms: i64) -> Action {
         self.stranger.take_if(|(known, _)| *known != series);
-        let (_, first_ms) = *self.stranger.get_or_insert((series, now_ms));
-        if now_ms - first_ms > self.settings.stale_ms_max { Action::Bar } else { Action::Wait }
+        let (_, first_ms) = *self.stranger.get_or_insert((series, uptime_ms));
+        if uptime_ms - first_ms > self.settings.stale_ms_max { Action::Bar } else { Action::Wait }
     }
 
     fn after_silence(&self, found: &TierHeartbeat) -> Action {
@@ -164,8 +164,8 @@ impl Watch {
     }
 
     /// Notes a write that the store has acknowledged.
-    pub fn note_write(&mut self, written: TierHeartbeat, now_ms: i64) {
-        self.seen = Some((written, now_ms));
+    pub fn note_write(&mut self, written: TierHeartbeat, uptime_ms: i64) {
+        self.seen = Some((written, uptime_ms));
         self.reads = 1;
         self.writes += 1;
     }

@@ -15,20 +15,20 @@ pub struct Schedule {
 
 impl Schedule {
     /// Returns whether to list the folder before anything else.
-    pub fn is_sweep_due(&self, now_ms: i64) -> bool {
-        self.swept.is_none_or(|(last_ms, pause_ms)| now_ms - last_ms >= pause_ms)
+    pub fn is_sweep_due(&self, uptime_ms: i64) -> bool {
+        self.swept.is_none_or(|(last_ms, pause_ms)| uptime_ms - last_ms >= pause_ms)
     }
 
     /// Doubles the pause up to a day. A write can complete at any time after its timeout or its leadership, but most do
     /// so soon.
-    pub fn note_sweep(&mut self, first_pause_ms: i64, now_ms: i64) {
+    pub fn note_sweep(&mut self, first_pause_ms: i64, uptime_ms: i64) {
         let pause_ms = self.swept.map_or(first_pause_ms, |(_, pause_ms)| 2 * pause_ms);
-        self.swept = Some((now_ms, pause_ms.min(SWEEP_PAUSE_MS_MAX)));
+        self.swept = Some((uptime_ms, pause_ms.min(SWEEP_PAUSE_MS_MAX)));
     }
 
     /// Returns to the first pause, because a late write can now bring erased records back.
-    pub fn note_erasure(&mut self, first_pause_ms: i64, now_ms: i64) {
-        self.swept = self.swept.map(|_| (now_ms, first_pause_ms));
+    pub fn note_erasure(&mut self, first_pause_ms: i64, uptime_ms: i64) {
+        self.swept = self.swept.map(|_| (uptime_ms, first_pause_ms));
     }
 
     /// Notes that an operation may have left files.
@@ -38,9 +38,9 @@ impl Schedule {
 
     /// Returns the offset below which objects may go now. The delay lets running reads finish.
     /// A rising start does not extend it.
-    pub fn due_trim(&mut self, start: i64, delay_ms: i64, now_ms: i64) -> Option<i64> {
-        self.raised = self.raised.or((start > self.trimmed).then_some((start, now_ms)));
-        self.raised.filter(|(_, seen_ms)| now_ms - seen_ms >= delay_ms).map(|(start, _)| start)
+    pub fn due_trim(&mut self, start: i64, delay_ms: i64, uptime_ms: i64) -> Option<i64> {
+        self.raised = self.raised.or((start > self.trimmed).then_some((start, uptime_ms)));
+        self.raised.filter(|(_, seen_ms)| uptime_ms - seen_ms >= delay_ms).map(|(start, _)| start)
     }
 
     /// Notes that the result of [`due_trim`](Schedule::due_trim) is committed.

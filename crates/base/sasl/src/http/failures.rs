@@ -26,25 +26,26 @@ const NAME_LIMIT: Limit = Limit { burst: 10, pause_ms: 10_000 };
 /// The limit for all names from one address.
 const ADDRESS_LIMIT: Limit = Limit { burst: 100, pause_ms: 1000 };
 
-/// For each limit in use, the time at which all its failures are forgotten.
+/// For each limit in use, the uptime at which all its failures are forgotten.
 #[derive(Default)]
 pub struct Failures(BTreeMap<Key, i64>);
 
 impl Failures {
     /// Returns the time until the next login may be tried, or `None` if it may be tried now.
-    pub fn wait_ms(&self, address: IpAddr, name: &str, now_ms: i64) -> Option<i64> {
-        let wait = |(key, limit): (Key, Limit)| Some(self.0.get(&key)? - now_ms - (limit.burst - 1) * limit.pause_ms);
+    pub fn wait_ms(&self, address: IpAddr, name: &str, uptime_ms: i64) -> Option<i64> {
+        let wait =
+            |(key, limit): (Key, Limit)| Some(self.0.get(&key)? - uptime_ms - (limit.burst - 1) * limit.pause_ms);
         limits(address, name).into_iter().filter_map(wait).filter(|ms| *ms > 0).max()
     }
 
     /// Counts a wrong name or password.
-    pub fn add(&mut self, address: IpAddr, name: &str, now_ms: i64) {
+    pub fn add(&mut self, address: IpAddr, name: &str, uptime_ms: i64) {
         for (key, limit) in limits(address, name) {
             if self.0.len() >= FAILURE_KEYS_MAX {
                 self.forget_half();
             }
-            let forgotten_ms = self.0.entry(key).or_insert(now_ms);
-            *forgotten_ms = now_ms.max(*forgotten_ms) + limit.pause_ms;
+            let forgotten_ms = self.0.entry(key).or_insert(uptime_ms);
+            *forgotten_ms = uptime_ms.max(*forgotten_ms) + limit.pause_ms;
         }
     }
 
@@ -77,7 +78,7 @@ mod tests {
             assert_eq!(failures.wait_ms(address, "mina", 0), None);
             failures.add(address, "mina", 0);
         }
-        assert_eq!([0, 10_000].map(|now_ms| failures.wait_ms(address, "mina", now_ms)), [Some(10_000), None]);
+        assert_eq!([0, 10_000].map(|uptime_ms| failures.wait_ms(address, "mina", uptime_ms)), [Some(10_000), None]);
         assert_eq!(failures.wait_ms(address, "jun", 0).or(failures.wait_ms([10, 0, 0, 2].into(), "mina", 0)), None);
     }
 

@@ -85,10 +85,10 @@ impl Driver {
     /// Lets the machine append decided changes. If it refuses, this node resigns, because all later changes depend on
     /// them.
     fn append(&mut self, NextBatch { base_offset, content }: NextBatch) {
-        let now_ms = self.uptime_ms();
+        let uptime_ms = self.uptime_ms();
         let appended = match content {
             NextContent::Records(batch, records) => {
-                let appended = self.machine.append(now_ms, records);
+                let appended = self.machine.append(uptime_ms, records);
                 if appended.is_some() {
                     self.batches.push_back(batch);
                 }
@@ -97,14 +97,14 @@ impl Driver {
             NextContent::Voters(voter) => {
                 // The leader learns its own listeners in the same way as those of the other voters.
                 let request = Request::UpdateVoter(UpdateVoterRequest { epoch: self.machine.election().epoch, voter });
-                self.machine.handle(now_ms, Input::Received(OWN_REQUEST, request));
-                self.machine.log_voters(now_ms).ok()
+                self.machine.handle(uptime_ms, Input::Received(OWN_REQUEST, request));
+                self.machine.log_voters(uptime_ms).ok()
             }
         };
 
         match appended {
             Some(offset) => assert_eq!(offset, base_offset, "changes were decided for other offsets"),
-            None => self.machine.handle(now_ms, Input::Resign),
+            None => self.machine.handle(uptime_ms, Input::Resign),
         }
     }
 

@@ -36,8 +36,8 @@ impl Evidence {
         self.expiries_ms.insert(high_watermark, at_ms + LEASE_MS);
     }
 
-    fn covers(&self, offset: i64, now_ms: u64) -> bool {
-        self.is_only_voter || self.expiries_ms.range(..=offset).rev().any(|(_, expiry_ms)| now_ms < *expiry_ms)
+    fn covers(&self, offset: i64, uptime_ms: u64) -> bool {
+        self.is_only_voter || self.expiries_ms.range(..=offset).rev().any(|(_, expiry_ms)| uptime_ms < *expiry_ms)
     }
 }
 
@@ -78,7 +78,7 @@ mod tests {
         assert!(!evidence.covers(10, 0));
         evidence.renew(10, 1_000);
         evidence.renew(20, 2_000);
-        let covered = |now_ms| [9, 10, 20].map(|offset| evidence.covers(offset, now_ms));
+        let covered = |uptime_ms| [9, 10, 20].map(|offset| evidence.covers(offset, uptime_ms));
         assert_eq!(covered(5_999), [false, true, true]);
         assert_eq!(covered(6_000), [false, false, true]);
         assert_eq!(covered(7_000), [false, false, false]);

@@ -148,18 +148,18 @@ impl Indexes {
         self.replicas.retain(|number, _| is_assigned(*number));
         self.rebuild.take_if(|(number, _)| !is_assigned(*number) || served.in_any_role(known.id, *number).is_none());
         self.obey_budget(broker);
-        let now_ms = broker.node.host.clock.uptime_ms();
+        let uptime_ms = broker.node.host.clock.uptime_ms();
         let mut due = served.of_topic(known.id);
-        due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, now_ms));
+        due.retain(|it| self.eviction.is_none() && is_assigned(it.log.id().partition) && self.plan(it, uptime_ms));
         due
     }
 
     /// Returns whether a partition has work.
-    fn plan(&mut self, partition: &Partition, now_ms: i64) -> bool {
+    fn plan(&mut self, partition: &Partition, uptime_ms: i64) -> bool {
         let number = partition.log.id().partition;
         let replica = self.replicas.entry(number).or_default();
-        let is_behind = replica.observe(&partition.log, now_ms).is_some();
-        let is_outdated = replica.precedes_erasure || replica.index.wants_rebuild(now_ms);
+        let is_behind = replica.observe(&partition.log, uptime_ms).is_some();
+        let is_outdated = replica.precedes_erasure || replica.index.wants_rebuild(uptime_ms);
         if is_outdated && replica.index.is_loaded() && self.rebuild.is_none() {
             // A new table with the same keys can be a quarter larger.
             if replica.bytes() * 5 / 4 <= self.spare_bytes {
@@ -197,14 +197,14 @@ impl Indexes {
         self.spare_bytes = room.saturating_sub(bytes);
         self.rebuild.take_if(|(_, next)| next.bytes() > self.spare_bytes);
         bytes += self.rebuild.as_ref().map_or(0, |(_, next)| next.bytes());
-        let now_ms = broker.node.host.clock.uptime_ms();
+        let uptime_ms = broker.node.host.clock.uptime_ms();
         let owner = owner(&broker.node, &self.keys.topic);
         let mut budget = broker.lookups.budget.lock();
         // A round can outlast the job, which has then removed the topic from the budget.
         if !needs_index(&broker.node, self.topic_id) {
             return;
         }
-        if budget.admit(self.topic_id, owner, bytes, bytes_max, now_ms) {
+        if budget.admit(self.topic_id, owner, bytes, bytes_max, uptime_ms) {
             self.eviction = None;
             return;
         }

@@ -147,11 +147,11 @@ pub(crate) fn faults(broker: &Broker) -> Vec<ReplicaFault> {
 }
 
 fn stuck_partitions(broker: &Broker) -> Vec<(Uuid, i32)> {
-    let now_ms = broker.node.host.clock.uptime_ms();
+    let uptime_ms = broker.node.host.clock.uptime_ms();
     let mut stuck = Vec::new();
     for topic in broker.lookups.topics.lock().values() {
         let failing = topic.failing_since_ms.lock();
-        let lasting = failing.iter().filter(|(_, since_ms)| now_ms - **since_ms >= STUCK_MS);
+        let lasting = failing.iter().filter(|(_, since_ms)| uptime_ms - **since_ms >= STUCK_MS);
         stuck.extend(lasting.map(|(number, _)| (topic.id, *number)));
     }
     stuck

@@ -147,7 +147,7 @@ impl ReplicaIndex {
     }
 
     /// Looks at the log again, and returns the records that the index lacks. Never waits for the disk.
-    pub(super) fn observe(&mut self, log: &Log, now_ms: i64) -> Option<Span> {
+    pub(super) fn observe(&mut self, log: &Log, uptime_ms: i64) -> Option<Span> {
         let start = log.local_log_start_offset();
         let ends = Ends { start, stable: log.last_stable_offset(), high_watermark: log.high_watermark() };
         let last_epoch = log.listed_epoch(ends.high_watermark - 1);
@@ -160,20 +160,20 @@ impl ReplicaIndex {
         let has_same_erasures = erased.as_ref().map(Arc::as_ptr) == self.erased.as_ref().map(Arc::as_ptr);
         self.precedes_erasure |= !has_same_erasures && self.index.bytes() > 0;
         self.erased = erased;
-        self.index.next_span(ends, now_ms)
+        self.index.next_span(ends, uptime_ms)
     }
 
     /// Reads a limited part of the log. Returns whether the index has all records that were committed before the call.
     pub(super) fn catch_up(&mut self, source: &mut Source<'_>) -> Outcome<bool> {
-        let now_ms = source.broker.node.host.clock.uptime_ms();
-        let mut next = self.observe(&source.partition.log, now_ms);
+        let uptime_ms = source.broker.node.host.clock.uptime_ms();
+        let mut next = self.observe(&source.partition.log, uptime_ms);
         for _ in 0..READS_MAX {
             let Some(span) = &next else { break };
             let has_gap = self.read(span, source);
             self.failure = has_gap.as_ref().err().map(ToString::to_string);
             next = match has_gap? {
-                true => self.observe(&source.partition.log, now_ms),
-                false => self.index.next_span(self.ends, now_ms),
+                true => self.observe(&source.partition.log, uptime_ms),
+                false => self.index.next_span(self.ends, uptime_ms),
             };
         }
         Ok(next.is_none())

@@ -50,17 +50,17 @@ async fn commit<R: Send>(
 ) -> Result<R, QuorumError> {
     let committed = node.commit(|context, next_offset| {
         let epoch = node.quorum.leader_epoch();
-        let now_ms = node.host.clock.uptime_ms();
+        let uptime_ms = node.host.clock.uptime_ms();
         let mut active = membership.controller.active.lock();
         active.take_if(|(known, _)| *known != epoch);
-        let (_, controller) = active.get_or_insert_with(|| (epoch, activate(node, membership, context, now_ms)));
-        decide(controller, context, Arrival { now_ms, next_offset })
+        let (_, controller) = active.get_or_insert_with(|| (epoch, activate(node, membership, context, uptime_ms)));
+        decide(controller, context, Arrival { uptime_ms, next_offset })
     });
     Ok(committed.await?.reply)
 }
 
-fn activate(node: &Node, membership: &Membership, context: &Context<'_>, now_ms: i64) -> ActiveController {
-    let mut controller = ActiveController::new(context, &node.cluster_id, now_ms);
+fn activate(node: &Node, membership: &Membership, context: &Context<'_>, uptime_ms: i64) -> ActiveController {
+    let mut controller = ActiveController::new(context, &node.cluster_id, uptime_ms);
     // The previous process of this node has ended, because this process holds the lock of the metadata log.
     if context.config.node.roles.broker && membership.incarnation.registration(context.image).is_none() {
         controller.broker_died(node.id);
@@ -117,7 +117,7 @@ pub(crate) async fn move_leaders(
     request: &AlterPartitionRequest,
 ) -> AlterPartitionResponse {
     let committed = commit(node, membership, |controller, context, arrival| {
-        controller.move_leaders(context, request, arrival.now_ms)
+        controller.move_leaders(context, request, arrival.uptime_ms)
     });
     committed
         .await
@@ -191,8 +191,8 @@ async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result
         for id in dead.into_iter().chain(silent) {
             controller.broker_died(id);
         }
-        let Decision { records, reply } = controller.tick(context, arrival.now_ms);
-        Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }
+        let Decision { records, reply } = controller.tick(context, arrival.uptime_ms);
+        Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.uptime_ms)) }
     });
     let (fenced, due_ms) = committed.await?;
     if let Some(id) = fenced {

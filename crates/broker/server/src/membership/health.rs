@@ -62,8 +62,8 @@ async fn watch_disks(
     loop {
         health.pause.tick(node.host.clock.uptime_ms(), INTERVAL);
         sleep(INTERVAL).await;
-        let now_ms = node.host.clock.uptime_ms();
-        let mut longest_ms = if disks.hangs() { probe.pending_ms(now_ms, directories, membership) } else { 0 };
+        let uptime_ms = node.host.clock.uptime_ms();
+        let mut longest_ms = if disks.hangs() { probe.pending_ms(uptime_ms, directories, membership) } else { 0 };
         for opened in directories.opened() {
             // A failed directory is offline, and its partitions have moved.
             let stall = opened.dir.failure().map_or_else(|| opened.dir.watch_writes(), |_| Duration::ZERO);
@@ -73,7 +73,7 @@ async fn watch_disks(
                 health.has_hanging_metadata.set(disks.is_hanging(stall_ms));
             }
         }
-        disks.observe(now_ms, longest_ms);
+        disks.observe(uptime_ms, longest_ms);
         if health.has_hanging_metadata.get() {
             node.quorum.resign();
         }
@@ -105,7 +105,7 @@ struct Probe {
 
 impl Probe {
     /// Returns for how long the last probe has been waiting. Starts the next one if it has ended.
-    fn pending_ms(&mut self, now_ms: i64, directories: &Arc<Directories>, membership: &Membership) -> i64 {
+    fn pending_ms(&mut self, uptime_ms: i64, directories: &Arc<Directories>, membership: &Membership) -> i64 {
         if self.running.as_mut().is_none_or(|write| write.now_or_never().is_some()) {
             let directories = Arc::clone(directories);
             let id = membership.incarnation.id;
@@ -116,9 +116,9 @@ impl Probe {
                 }
             };
             self.running = Some(tasks::spawn_blocking(write));
-            self.started_ms = now_ms;
+            self.started_ms = uptime_ms;
         }
-        now_ms - self.started_ms
+        uptime_ms - self.started_ms
     }
 }
 

@@ -111,7 +111,7 @@ impl LifecycleShell {
             }
             self.read_metadata(published);
             self.read_directories();
-            match self.lifecycle.next_request(self.known.offset - 1, self.now_ms()) {
+            match self.lifecycle.next_request(self.known.offset - 1, self.uptime_ms()) {
                 Some(request) => self.send(request).await,
                 None => self.wait().await,
             }
@@ -119,7 +119,7 @@ impl LifecycleShell {
         self.finish().await;
     }
 
-    fn now_ms(&self) -> i64 {
+    fn uptime_ms(&self) -> i64 {
         self.node.host.clock.uptime_ms()
     }
 
@@ -163,7 +163,7 @@ impl LifecycleShell {
         tokio::select! {
             biased;
             () = self.shutdown.notified() => self.lifecycle.shut_down(),
-            () = self.channel.disconnected() => self.lifecycle.disconnected(self.now_ms()),
+            () = self.channel.disconnected() => self.lifecycle.disconnected(self.uptime_ms()),
             () = self.membership.directories_changed.notified() => {}
             Ok(()) = self.published.changed() => {}
             () = sleep_until(&self.node, self.lifecycle.next_request_ms().unwrap_or(0)) => {}
@@ -174,26 +174,26 @@ impl LifecycleShell {
         match self.channel.send(request).await {
             Ok(LifecycleResponse::Registration(response)) => self.registration_answered(&response),
             Ok(LifecycleResponse::Heartbeat(response)) => {
-                self.lifecycle.heartbeat_answered(&response, self.now_ms());
+                self.lifecycle.heartbeat_answered(&response, self.uptime_ms());
                 self.note_result(response.error_code.into());
                 if response.error_code == ErrorCode::None.code() {
                     // The controller in this process says nothing about the network.
                     if !(health::is_replaced_early(&self.node) && self.node.is_active_controller()) {
-                        self.node.health.note_contact(self.now_ms());
+                        self.node.health.note_contact(self.uptime_ms());
                     }
-                    self.node.health.heartbeat.set(self.now_ms());
+                    self.node.health.heartbeat.set(self.uptime_ms());
                     self.node.health.is_fenced.set(response.is_fenced);
                 }
             }
             Err(reason) => {
-                self.lifecycle.disconnected(self.now_ms());
+                self.lifecycle.disconnected(self.uptime_ms());
                 self.note_failure(&reason);
             }
         }
     }
 
     fn registration_answered(&mut self, response: &BrokerRegistrationResponse) {
-        self.lifecycle.registration_answered(response, self.now_ms());
+        self.lifecycle.registration_answered(response, self.uptime_ms());
         self.note_result(response.error_code.into());
         if let Some(epoch) = self.lifecycle.broker_epoch().filter(|_| response.error_code == ErrorCode::None.code()) {
             self.node.epoch.store(epoch, Ordering::Release);
@@ -210,8 +210,8 @@ impl LifecycleShell {
     }
 
     fn note_failure(&mut self, reason: &str) {
-        let now_ms = self.now_ms();
-        let is_lasting = now_ms - *self.failing_since_ms.get_or_insert(now_ms) >= QUIET_FAILURE_MS;
+        let uptime_ms = self.uptime_ms();
+        let is_lasting = uptime_ms - *self.failing_since_ms.get_or_insert(uptime_ms) >= QUIET_FAILURE_MS;
         if is_lasting && self.warnings.admit(self.node.host.clock.monotonic()).is_some() {
             let request = if self.lifecycle.broker_epoch().is_some() { "heartbeat" } else { "registration" };
             tracing::warn!(reason, "the {request} of this broker fails; retrying");

@@ -122,14 +122,14 @@ struct Majority {
 
 impl Majority {
     /// Notes a round of probes, and the time of the last successful heartbeat.
-    fn is_lost_after(&mut self, probes: &[Probe], failures_max: usize, heartbeat_ms: i64, now_ms: i64) -> bool {
+    fn is_lost_after(&mut self, probes: &[Probe], failures_max: usize, heartbeat_ms: i64, uptime_ms: i64) -> bool {
         if probes.iter().filter(|probe| **probe != Probe::Reached).count() <= failures_max {
-            self.reached_ms = now_ms;
+            self.reached_ms = uptime_ms;
         }
         // Slow DNS or TLS fails each probe, although the open connections work.
         self.reached_ms = self.reached_ms.max(heartbeat_ms);
         let ended = probes.iter().filter(|probe| **probe == Probe::Ended).count();
-        ended > failures_max || now_ms - self.reached_ms >= UNREACHABLE_MS_MAX
+        ended > failures_max || uptime_ms - self.reached_ms >= UNREACHABLE_MS_MAX
     }
 }
 

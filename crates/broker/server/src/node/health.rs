@@ -44,8 +44,8 @@ impl Health {
     }
 
     /// Returns the uptime at which the last isolation or long pause ended, unless the node has caught up since.
-    pub(crate) fn absent_until_ms(&self, now_ms: i64) -> Option<i64> {
-        let until_ms = self.cut_off.get().max(self.pause.long_until_ms(now_ms));
+    pub(crate) fn absent_until_ms(&self, uptime_ms: i64) -> Option<i64> {
+        let until_ms = self.cut_off.get().max(self.pause.long_until_ms(uptime_ms));
         (until_ms > self.caught_up.get()).then_some(until_ms)
     }
 }
@@ -91,30 +91,30 @@ pub(crate) struct LastPause {
 
 impl LastPause {
     /// Records that the process runs. The next call is due after `interval`.
-    pub(crate) fn tick(&self, now_ms: i64, interval: Duration) {
-        let (from_ms, to_ms) = self.period_ms(now_ms);
-        self.long_until.set(self.long_until_ms(now_ms));
+    pub(crate) fn tick(&self, uptime_ms: i64, interval: Duration) {
+        let (from_ms, to_ms) = self.period_ms(uptime_ms);
+        self.long_until.set(self.long_until_ms(uptime_ms));
         self.from_ms.store(from_ms, Ordering::Relaxed);
         self.to_ms.store(to_ms, Ordering::Relaxed);
-        self.due_ms.store(now_ms + interval.as_millis() as i64, Ordering::Release);
+        self.due_ms.store(uptime_ms + interval.as_millis() as i64, Ordering::Release);
     }
 
     /// Returns the part of the pause that lies within `span` before now. It can be too short by one interval.
-    pub(crate) fn within(&self, span: Duration, now_ms: i64) -> Duration {
-        let (from_ms, to_ms) = self.period_ms(now_ms);
-        let overlap_ms = to_ms - from_ms.max(now_ms - span.as_millis() as i64);
+    pub(crate) fn within(&self, span: Duration, uptime_ms: i64) -> Duration {
+        let (from_ms, to_ms) = self.period_ms(uptime_ms);
+        let overlap_ms = to_ms - from_ms.max(uptime_ms - span.as_millis() as i64);
         Duration::from_millis(overlap_ms.try_into().unwrap_or(0))
     }
 
-    fn long_until_ms(&self, now_ms: i64) -> i64 {
-        let (from_ms, to_ms) = self.period_ms(now_ms);
+    fn long_until_ms(&self, uptime_ms: i64) -> i64 {
+        let (from_ms, to_ms) = self.period_ms(uptime_ms);
         if to_ms - from_ms >= LONG_PAUSE_MS { to_ms } else { self.long_until.get() }
     }
 
-    fn period_ms(&self, now_ms: i64) -> (i64, i64) {
+    fn period_ms(&self, uptime_ms: i64) -> (i64, i64) {
         match self.due_ms.load(Ordering::Acquire) {
             // After a pause, a request can finish before the timer runs.
-            due_ms @ 1.. if now_ms - due_ms >= PAUSE_MIN_MS => (due_ms, now_ms),
+            due_ms @ 1.. if uptime_ms - due_ms >= PAUSE_MIN_MS => (due_ms, uptime_ms),
             _ => (self.from_ms.load(Ordering::Relaxed), self.to_ms.load(Ordering::Relaxed)),
         }
     }
@@ -128,7 +128,7 @@ mod tests {
     fn a_late_timer_shows_a_pause_before_and_after_it_runs() {
         let pause = LastPause::default();
         let interval = Duration::from_millis(500);
-        let within = |span_ms, now_ms| pause.within(Duration::from_millis(span_ms), now_ms).as_millis();
+        let within = |span_ms, uptime_ms| pause.within(Duration::from_millis(span_ms), uptime_ms).as_millis();
         pause.tick(900, interval);
         pause.tick(1_500, interval);
         assert_eq!([within(2_100, 2_100), within(9_000, 9_000)], [0, 7_000]);

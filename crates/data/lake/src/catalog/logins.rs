@@ -105,8 +105,8 @@ impl Logins {
 
     async fn authenticate(&self, proof: Proof, address: IpAddr) -> Result<Caller, Refusal> {
         let name = if let Proof::Password(name, _) = &proof { name.clone() } else { proof.token() };
-        let now_ms = self.started.elapsed().as_millis() as i64;
-        if let Some(wait_ms) = self.failures.lock().wait_ms(address, &name, now_ms) {
+        let uptime_ms = self.started.elapsed().as_millis() as i64;
+        if let Some(wait_ms) = self.failures.lock().wait_ms(address, &name, uptime_ms) {
             let message = format!("Too many wrong logins. Try again in {} s", wait_ms / 1000 + 1);
             return Err(Refusal(StatusCode::TOO_MANY_REQUESTS, "NotAuthorizedException", message));
         }
@@ -114,7 +114,7 @@ impl Logins {
         match self.connect(proof).await {
             Ok(cluster) => Ok(Caller(Some(cluster))),
             Err(ClientError::Security(SecurityError::Login { mechanism, why, .. })) => {
-                self.failures.lock().add(address, &name, now_ms);
+                self.failures.lock().add(address, &name, uptime_ms);
                 Err(super::unauthorized(&format!("The broker rejects the {mechanism} login: {why}")))
             }
             Err(error) => Err(unavailable(error)),

@@ -26,9 +26,9 @@ pub(super) struct OutsideCommits {
 
 impl OutsideCommits {
     /// Adds a commit to a series, or starts a series.
-    pub fn after(before: Option<OutsideCommits>, now_ms: i64) -> OutsideCommits {
-        let (first_ms, count) = before.map_or((now_ms, 0), |before| (before.first_ms, before.count));
-        OutsideCommits { first_ms, last_ms: now_ms, count: count.saturating_add(1) }
+    pub fn after(before: Option<OutsideCommits>, uptime_ms: i64) -> OutsideCommits {
+        let (first_ms, count) = before.map_or((uptime_ms, 0), |before| (before.first_ms, before.count));
+        OutsideCommits { first_ms, last_ms: uptime_ms, count: count.saturating_add(1) }
     }
 
     pub fn has_lasted(self, duration_ms: i64) -> bool {
@@ -58,24 +58,24 @@ pub(super) enum Handover {
 }
 
 impl Turns {
-    pub fn note(&mut self, connection: u64, request: &OffsetCommitRequest, now_ms: i64) -> Option<Handover> {
+    pub fn note(&mut self, connection: u64, request: &OffsetCommitRequest, uptime_ms: i64) -> Option<Handover> {
         let partitions = (request.topics.iter())
             .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index)));
-        partitions.filter_map(|partition| self.take_turn(partition, connection, now_ms)).max()
+        partitions.filter_map(|partition| self.take_turn(partition, connection, uptime_ms)).max()
     }
 
-    fn take_turn(&mut self, partition: Partition, connection: u64, now_ms: i64) -> Option<Handover> {
+    fn take_turn(&mut self, partition: Partition, connection: u64, uptime_ms: i64) -> Option<Handover> {
         if self.0.len() >= PARTITIONS_MAX && !self.0.contains_key(&partition) {
             return None;
         }
 
-        let turn = self.0.entry(partition).or_insert(Turn { connection, since_ms: now_ms, returns: 0 });
+        let turn = self.0.entry(partition).or_insert(Turn { connection, since_ms: uptime_ms, returns: 0 });
         if connection == turn.connection {
             return None;
         }
 
         let is_older = connection < turn.connection;
-        *turn = Turn { connection, since_ms: now_ms, returns: turn.returns.saturating_add(is_older.into()) };
+        *turn = Turn { connection, since_ms: uptime_ms, returns: turn.returns.saturating_add(is_older.into()) };
         if is_older {
             Some(Handover::ToOlder)
         } else if turn.returns >= RETURNS_MIN {
@@ -85,8 +85,8 @@ impl Turns {
         }
     }
 
-    pub fn expire(&mut self, now_ms: i64) {
-        self.0.retain(|_, turn| now_ms - turn.since_ms <= PAUSE_MS_MAX);
+    pub fn expire(&mut self, uptime_ms: i64) {
+        self.0.retain(|_, turn| uptime_ms - turn.since_ms <= PAUSE_MS_MAX);
     }
 
     pub fn is_empty(&self) -> bool {

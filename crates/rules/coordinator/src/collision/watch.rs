@@ -144,15 +144,15 @@ impl Watch {
     }
 
     /// Continues the history of each profile, and orders the profiles by it.
-    fn with_ages(&mut self, profiles: Vec<Profile>, now_ms: i64) -> Vec<(Profile, Age)> {
+    fn with_ages(&mut self, profiles: Vec<Profile>, uptime_ms: i64) -> Vec<(Profile, Age)> {
         let with_age = |profile: Profile| {
             let fingerprint = profile.fingerprint;
             let joined_ms = profile.joined_ms;
             let sizes = [profile.members, profile.relatives];
-            let new = Age { fingerprint, joined_ms, appeared_ms: now_ms, steady_since_ms: now_ms, sizes };
+            let new = Age { fingerprint, joined_ms, appeared_ms: uptime_ms, steady_since_ms: uptime_ms, sizes };
             let known = self.ages.iter().find(|age| age.fingerprint == fingerprint).unwrap_or(&new);
             let has_shrunk = sizes[0] < known.sizes[0] || sizes[1] < known.sizes[1];
-            let steady_since_ms = if has_shrunk { now_ms } else { known.steady_since_ms };
+            let steady_since_ms = if has_shrunk { uptime_ms } else { known.steady_since_ms };
             (profile, Age { steady_since_ms, sizes, ..*known })
         };
 
@@ -162,22 +162,22 @@ impl Watch {
         aged
     }
 
-    fn expire(&mut self, profiles: &[(Profile, Age)], grace_ms: i64, now_ms: i64) {
+    fn expire(&mut self, profiles: &[(Profile, Age)], grace_ms: i64, uptime_ms: i64) {
         let retention_ms = grace_ms.clamp(MINUTE_MS, PAUSE_MS_MAX);
         if let Some(incident) = &self.incident {
             // If all members are younger, the rejected client may have replaced them.
             let has_older_member = profiles.iter().any(|(profile, _)| profile.joined_ms <= Some(incident.at.wall_ms));
             let needs_older_member = incident.kind != CollisionKind::AlternatingCommits;
-            if now_ms - incident.at.uptime_ms > retention_ms || (needs_older_member && !has_older_member) {
+            if uptime_ms - incident.at.uptime_ms > retention_ms || (needs_older_member && !has_older_member) {
                 self.incident = None;
             }
         }
 
-        if self.outside_commits.is_some_and(|series| profiles.is_empty() || now_ms - series.last_ms > MINUTE_MS) {
+        if self.outside_commits.is_some_and(|series| profiles.is_empty() || uptime_ms - series.last_ms > MINUTE_MS) {
             self.outside_commits = None;
         }
 
-        self.turns.expire(now_ms);
+        self.turns.expire(uptime_ms);
     }
 
     fn replace_finding(&mut self, finding: Option<GroupIdCollision>, wall_ms: i64) {
@@ -190,24 +190,25 @@ impl Watch {
 
     /// Returns the change since the last line in the log.
     /// A finding that ends and returns within a minute causes no line.
-    pub fn take_news(&mut self, is_allowed: bool, now_ms: i64) -> Option<News> {
+    pub fn take_news(&mut self, is_allowed: bool, uptime_ms: i64) -> Option<News> {
         let finding = if is_allowed { None } else { self.finding.as_deref() };
         // A note does not replace a warning in the log.
         let has_logged_warning = self.logged.is_some_and(|logged| logged.is_warning);
         let Some(finding) = finding.filter(|finding| finding.is_warning || !has_logged_warning) else {
-            let ended = self.logged.take_if(|logged| now_ms - logged.seen_ms >= MINUTE_MS)?;
+            let ended = self.logged.take_if(|logged| uptime_ms - logged.seen_ms >= MINUTE_MS)?;
             return ended.is_warning.then_some(News::End);
         };
 
         let fingerprint = fingerprint((&finding.rule, &finding.first.name, &finding.second.name));
         if let Some(logged) = self.logged.as_mut().filter(|logged| logged.is_warning == finding.is_warning)
-            && (logged.fingerprint == fingerprint || now_ms - logged.at_ms < MINUTE_MS)
+            && (logged.fingerprint == fingerprint || uptime_ms - logged.at_ms < MINUTE_MS)
         {
-            logged.seen_ms = now_ms;
+            logged.seen_ms = uptime_ms;
             return None;
         }
 
-        self.logged = Some(Logged { fingerprint, is_warning: finding.is_warning, at_ms: now_ms, seen_ms: now_ms });
+        self.logged =
+            Some(Logged { fingerprint, is_warning: finding.is_warning, at_ms: uptime_ms, seen_ms: uptime_ms });
         Some(News::Finding(Box::new(finding.clone())))
     }
 
@@ -239,15 +240,15 @@ fn time_left(
     (older, old): &(Profile, Age),
     (newer, new): &(Profile, Age),
     grace_ms: i64,
-    now_ms: i64,
+    uptime_ms: i64,
 ) -> i64 {
     let left_ms = match difference {
-        Difference::Clear(_) => CLEAR_MS - (now_ms - old.appeared_ms.max(new.appeared_ms)),
+        Difference::Clear(_) => CLEAR_MS - (uptime_ms - old.appeared_ms.max(new.appeared_ms)),
         // After a failover, either profile can be the one that a rollout replaces.
         Difference::Lasting(_) if old.joined_ms == new.joined_ms => {
-            grace_ms - (now_ms - old.steady_since_ms.max(new.steady_since_ms))
+            grace_ms - (uptime_ms - old.steady_since_ms.max(new.steady_since_ms))
         }
-        Difference::Lasting(_) => grace_ms - (now_ms - old.steady_since_ms.max(new.appeared_ms)),
+        Difference::Lasting(_) => grace_ms - (uptime_ms - old.steady_since_ms.max(new.appeared_ms)),
     };
     if older.has_outlived_join_of(newer) { left_ms } else { left_ms.max(SOON_MS) }
 }

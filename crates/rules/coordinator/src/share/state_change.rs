@@ -88,9 +88,9 @@ impl Attempts {
     }
 
     /// Returns the actions that may still change a topic.
-    fn actions(&self, topic_id: Uuid, now_ms: i64) -> impl Iterator<Item = StateAction> {
+    fn actions(&self, topic_id: Uuid, uptime_ms: i64) -> impl Iterator<Item = StateAction> {
         let running =
-            self.0.values().filter(move |attempt| attempt.until_ms > now_ms && attempt.topics.contains(&topic_id));
+            self.0.values().filter(move |attempt| attempt.until_ms > uptime_ms && attempt.topics.contains(&topic_id));
         running.map(|attempt| attempt.action)
     }
 
@@ -132,7 +132,7 @@ impl ShareGroup {
         }
 
         let state = self.saved.state_partitions();
-        let now_ms = context.now.uptime_ms;
+        let uptime_ms = context.now.uptime_ms;
         let initialized_count = |id| state.initialized.get(id).map_or(0, |(_, numbers)| numbers.len());
         let subscribed = self.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name));
         let mut incomplete =
@@ -142,7 +142,7 @@ impl ShareGroup {
             return;
         }
 
-        let idle = incomplete.filter(|topic| self.attempts.actions(topic.id, now_ms).next().is_none());
+        let idle = incomplete.filter(|topic| self.attempts.actions(topic.id, uptime_ms).next().is_none());
         let topics: BTreeMap<_, _> = idle.map(|topic| (topic.id, missing_partitions(topic, state))).collect();
         if topics.is_empty() {
             return;

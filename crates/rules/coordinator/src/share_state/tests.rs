@@ -26,7 +26,7 @@ struct Leader {
     /// The batches by their end offsets.
     log: BTreeMap<i64, Bytes>,
     log_end_offset: i64,
-    now_ms: i64,
+    time_ms: i64,
 }
 
 impl Leader {
@@ -40,13 +40,13 @@ impl Leader {
         empty.image = Arc::new(image());
         empty.batch_bytes_max = 2_000;
         let runtime = Runtime::new(empty.clone());
-        let mut leader = Leader { empty, runtime, log: BTreeMap::new(), log_end_offset: 0, now_ms: 0 };
+        let mut leader = Leader { empty, runtime, log: BTreeMap::new(), log_end_offset: 0, time_ms: 0 };
         leader.reload();
         leader
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: self.now_ms, uptime_ms: self.now_ms }
+        Now { wall_ms: self.time_ms, uptime_ms: self.time_ms }
     }
 
     fn replayed(&self) -> Runtime<ShareCoordinatorState> {
@@ -83,7 +83,7 @@ impl Leader {
     }
 
     fn append(&mut self, record: &Record) {
-        let batches = self.empty.encode(std::slice::from_ref(record), self.now_ms).expect("the record is valid");
+        let batches = self.empty.encode(std::slice::from_ref(record), self.time_ms).expect("the record is valid");
         assert!(batches[0].len() <= self.empty.batch_bytes_max);
         let mut batch = BytesMut::from(&batches[0][..]);
         batch[..8].copy_from_slice(&self.log_end_offset.to_be_bytes());
@@ -105,7 +105,7 @@ impl Leader {
 
     fn wait(&mut self, intervals: usize) {
         for _ in 0..intervals {
-            self.now_ms += INTERVAL_MS;
+            self.time_ms += INTERVAL_MS;
             self.runtime.timer(self.now());
             self.settle();
         }

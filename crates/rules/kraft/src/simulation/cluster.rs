@@ -63,7 +63,8 @@ enum Event {
 }
 
 pub struct Cluster {
-    pub now_ms: u64,
+    /// The time since the start of the simulation. Each node derives its uptime from it.
+    pub elapsed_ms: u64,
     pub random: Random,
     pub nodes: Vec<Node>,
     pub is_up: Vec<bool>,
@@ -83,14 +84,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// `create` gets the number of a node, its time and its seed.
+    /// `create` gets the number of a node, its uptime and its seed.
     pub fn new(size: usize, mut random: Random, has_trace: bool, create: impl Fn(usize, u64, u64) -> Node) -> Cluster {
         let clock = |random: &mut Random| Clock { start_ms: random.below(100_000), speed: 14 + random.below(5) };
         let clocks: Vec<Clock> = (0..size).map(|_| clock(&mut random)).collect();
         let seed = |random: &mut Random| random.below(u64::MAX) + 1;
         let nodes = (0..size).map(|index| create(index, clocks[index].local_ms(0), seed(&mut random))).collect();
         let mut cluster = Cluster {
-            now_ms: 0,
+            elapsed_ms: 0,
             random,
             nodes,
             is_up: vec![true; size],
@@ -113,12 +114,12 @@ impl Cluster {
 
     fn trace(&self, text: impl FnOnce() -> String) {
         if self.has_trace {
-            eprintln!("{:6} ms  {}", self.now_ms, text());
+            eprintln!("{:6} ms  {}", self.elapsed_ms, text());
         }
     }
 
     pub fn local_ms(&self, node: usize) -> u64 {
-        self.clocks[node].local_ms(self.now_ms)
+        self.clocks[node].local_ms(self.elapsed_ms)
     }
 
     /// Whether an event happens that has a probability in percent.
@@ -127,7 +128,7 @@ impl Cluster {
     }
 
     fn schedule(&mut self, delay_ms: u64, event: Event) {
-        self.times.push(Reverse((self.now_ms + delay_ms, self.events.len())));
+        self.times.push(Reverse((self.elapsed_ms + delay_ms, self.events.len())));
         self.events.push(Some(event));
     }
 
@@ -135,13 +136,13 @@ impl Cluster {
     pub fn run_until(&mut self, end_ms: u64) {
         while let Some(Reverse((at_ms, number))) = self.times.peek().copied().filter(|next| next.0.0 <= end_ms) {
             self.times.pop();
-            self.now_ms = at_ms;
+            self.elapsed_ms = at_ms;
             let event = self.events[number].take();
             if let Some(event) = event {
                 self.process(event);
             }
         }
-        self.now_ms = end_ms;
+        self.elapsed_ms = end_ms;
     }
 
     fn process(&mut self, event: Event) {
@@ -159,7 +160,7 @@ impl Cluster {
                 self.nodes[node].handle_answer(local_ms, id, answer);
                 self.settle(node);
             }
-            Event::Tick(node) if self.is_up[node] && self.ticks[node] == Some(self.now_ms) => {
+            Event::Tick(node) if self.is_up[node] && self.ticks[node] == Some(self.elapsed_ms) => {
                 self.input(node, Input::Tick)
             }
             Event::Persisted(node, incarnation) if self.is_running(node, incarnation) => {
@@ -239,7 +240,7 @@ impl Cluster {
         if self.ticks[node] != tick_ms {
             self.ticks[node] = tick_ms;
             if let Some(tick_ms) = tick_ms {
-                self.schedule(tick_ms - self.now_ms, Event::Tick(node));
+                self.schedule(tick_ms - self.elapsed_ms, Event::Tick(node));
             }
         }
     }

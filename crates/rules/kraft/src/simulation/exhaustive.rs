@@ -25,7 +25,7 @@ use crate::messages::{Request, Response, ResponseBody};
 use crate::random::Random;
 use crate::{Destination, Input, RequestId, Settings, Token};
 
-const NOW_MS: u64 = 1;
+const UPTIME_MS: u64 = 1;
 
 #[derive(Clone, Copy, Debug)]
 struct Limits {
@@ -94,7 +94,7 @@ fn expire(machine: &mut Machine) {
         Role::Resigned(resigned) => resigned.election_ms = 0,
         Role::Leader(_) => {}
     }
-    machine.handle(NOW_MS, Input::Tick);
+    machine.handle(UPTIME_MS, Input::Tick);
 }
 
 impl State {
@@ -107,7 +107,7 @@ impl State {
             let settings = Settings::new(voter(index), voters.clone(), 0);
             let settings = Settings { fetch_max_wait_ms: 0, retry_backoff_ms: 0, ..settings };
             let settings = Settings { is_controller: recovering, allows_missing_voters: !recovering, ..settings };
-            let mut node = Node::new(settings, Disk::new(None), NOW_MS, 0);
+            let mut node = Node::new(settings, Disk::new(None), UPTIME_MS, 0);
             node.machine.fault = fault;
             Rc::new(node)
         };
@@ -159,19 +159,19 @@ impl State {
                 state.hold_pre_election(node, other);
             }
             Step::Write(node) => state.with(node, |node| {
-                node.machine.append(NOW_MS, 1).expect("the node leads");
+                node.machine.append(UPTIME_MS, 1).expect("the node leads");
             }),
             Step::Crash(node) => {
                 state.crashes += 1;
                 state.requests.retain(|envelope| envelope.sender != node);
-                state.with(node, |node| node.restart(NOW_MS, &mut Random::new(0)));
+                state.with(node, |node| node.restart(UPTIME_MS, &mut Random::new(0)));
             }
             Step::Wipe(node) => {
                 state.wipes += 1;
                 state.requests.retain(|envelope| envelope.sender != node);
                 state.with(node, |node| {
                     node.disk.wipe();
-                    node.restart(NOW_MS, &mut Random::new(0));
+                    node.restart(UPTIME_MS, &mut Random::new(0));
                 });
             }
         }
@@ -182,9 +182,9 @@ impl State {
 
     fn deliver(&mut self, envelope: &Envelope, is_answered: bool) {
         let Envelope { sender, id, receiver, request } = envelope;
-        self.with(*receiver, |node| node.machine.handle(NOW_MS, Input::Received(Token(0), request.clone())));
+        self.with(*receiver, |node| node.machine.handle(UPTIME_MS, Input::Received(Token(0), request.clone())));
         let answer = self.answer.take().filter(|_| is_answered);
-        self.with(*sender, |node| node.handle_answer(NOW_MS, *id, answer));
+        self.with(*sender, |node| node.handle_answer(UPTIME_MS, *id, answer));
     }
 
     /// Changes a node, and executes its effects.
@@ -210,11 +210,11 @@ impl State {
         match action {
             Action::PersistState => {
                 node.disk.finish_state();
-                node.machine.handle(NOW_MS, Input::StatePersisted);
+                node.machine.handle(UPTIME_MS, Input::StatePersisted);
             }
             Action::Flush => {
                 node.disk.flush(node.disk.changes());
-                node.machine.handle(NOW_MS, Input::Flushed(node.disk.log.last()));
+                node.machine.handle(UPTIME_MS, Input::Flushed(node.disk.log.last()));
             }
             Action::Send(id, Destination::Node(receiver), request) => {
                 let receiver = receiver as usize;
@@ -243,7 +243,7 @@ impl State {
         let response = Response { error, epoch, leader_id: None, body };
         for envelope in rejected {
             let answer = Answer { response: response.clone(), batches: Vec::new(), snapshot: None };
-            self.with(node, |node| node.handle_answer(NOW_MS, envelope.id, Some(answer)));
+            self.with(node, |node| node.handle_answer(UPTIME_MS, envelope.id, Some(answer)));
         }
     }
 

@@ -11,9 +11,9 @@ use crate::random::Random;
 use crate::{Input, Settings};
 
 fn cluster(voters: usize, seed: u64) -> Cluster {
-    let create = |index, now_ms, seed| {
+    let create = |index, uptime_ms, seed| {
         let settings = Settings::new(voter(index as i32), configured_voters(0..voters as i32), voters);
-        Node::new(settings, Disk::new(None), now_ms, seed)
+        Node::new(settings, Disk::new(None), uptime_ms, seed)
     };
     Cluster::new(voters, Random::new(seed), false, create)
 }
@@ -25,13 +25,13 @@ fn running<const VOTERS: usize>(fault: Option<Fault>) -> (Cluster, [usize; VOTER
         node.machine.fault = fault;
     }
     let (leader, _) = commit(&mut cluster);
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     (cluster, std::array::from_fn(|place| (leader + place) % VOTERS))
 }
 
 fn assert_no_leader(cluster: &mut Cluster) {
     for _ in 0..300 {
-        cluster.run_until(cluster.now_ms + 100);
+        cluster.run_until(cluster.elapsed_ms + 100);
         assert_eq!(cluster.any_leader(), None);
     }
 }
@@ -57,7 +57,7 @@ fn a_first_start_completes_although_any_node_crashes_at_any_step() {
         cluster.weather = Weather { latency_ms: [5, 300][seed as usize % 2], flush_ms: 5, ..Weather::default() };
         until(&mut cluster, |cluster| cluster.nodes.iter().any(|node| node.machine.election().epoch > 0));
         let step_ms = cluster.random.below(4 * cluster.weather.latency_ms + 20);
-        cluster.run_until(cluster.now_ms + step_ms);
+        cluster.run_until(cluster.elapsed_ms + step_ms);
         for node in (0..3).filter(|node| (seed / 2 % 7 + 1) >> node & 1 == 1) {
             cluster.crash(node, 100);
         }
@@ -98,7 +98,7 @@ fn a_candidate_of_the_first_election_does_not_resume_it_after_a_restart() {
     cluster.crash(candidate, FOR_EVER_MS);
     cluster.wipe((candidate + 1) % 3, 100);
     cluster.crash((candidate + 2) % 3, FOR_EVER_MS);
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     cluster.restart(candidate);
     assert_no_leader(&mut cluster);
     assert!(cluster.nodes[(candidate + 1) % 3].machine.is_recovering());
@@ -109,17 +109,17 @@ fn a_candidate_of_the_first_election_does_not_resume_it_after_a_restart() {
 fn return_to_deposed_leader(fault: Option<Fault>) {
     let (mut cluster, [deposed, first, second]) = running(fault);
     cluster.nodes[deposed].machine.settings.fetch_timeout_ms = 60_000;
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     let apart = |one, other| [(one, other), (other, one)];
     cluster.blocked = [apart(deposed, first), apart(deposed, second)].concat();
     until(&mut cluster, |cluster| [first, second].iter().any(|node| cluster.nodes[*node].machine.is_leader()));
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     let (leader, wiped) = if cluster.nodes[first].machine.is_leader() { (first, second) } else { (second, first) };
     cluster.blocked = [apart(leader, deposed), apart(leader, wiped)].concat();
     cluster.wipe(wiped, 100);
     for _ in 0..100 {
         cluster.write();
-        cluster.run_until(cluster.now_ms + 200);
+        cluster.run_until(cluster.elapsed_ms + 200);
     }
     assert!(cluster.nodes[wiped].disk.log.end() > 0, "the empty voter follows the deposed leader");
 }
@@ -138,7 +138,7 @@ fn two_of_five_voters_can_lose_their_disks_at_once() {
     for node in [first, second] {
         cluster.wipe(node, 100);
     }
-    cluster.run_until(cluster.now_ms + 200);
+    cluster.run_until(cluster.elapsed_ms + 200);
     until(&mut cluster, |cluster| cluster.nodes.iter().all(|node| !node.machine.is_recovering()));
     cluster.crash(leader, FOR_EVER_MS);
     commit(&mut cluster);
@@ -162,5 +162,5 @@ fn a_restarted_node_reports_a_leader_that_lacks_its_committed_records() {
     cluster.input(leader, Input::Resign);
     commit(&mut cluster);
     cluster.restart(survivor);
-    cluster.run_until(cluster.now_ms + 10_000);
+    cluster.run_until(cluster.elapsed_ms + 10_000);
 }

@@ -58,8 +58,8 @@ pub fn configured_voters(ids: impl Iterator<Item = i32>) -> VoterSet {
 }
 
 impl Node {
-    pub fn new(settings: Settings, disk: Disk, now_ms: u64, seed: u64) -> Node {
-        let machine = Machine::new(settings.clone(), disk.load(), now_ms, seed);
+    pub fn new(settings: Settings, disk: Disk, uptime_ms: u64, seed: u64) -> Node {
+        let machine = Machine::new(settings.clone(), disk.load(), uptime_ms, seed);
         Node { settings, disk, machine, batches_max: 3, incarnation: 0, batches: Vec::new(), snapshot: None }
     }
 
@@ -70,10 +70,10 @@ impl Node {
     }
 
     /// Kills the process and starts it again.
-    pub fn restart(&mut self, now_ms: u64, random: &mut Random) {
+    pub fn restart(&mut self, uptime_ms: u64, random: &mut Random) {
         self.disk.crash(random);
         let fault = self.machine.fault;
-        self.machine = Machine::new(self.settings.clone(), self.disk.load(), now_ms, random.below(u64::MAX));
+        self.machine = Machine::new(self.settings.clone(), self.disk.load(), uptime_ms, random.below(u64::MAX));
         self.machine.fault = fault;
         self.incarnation += 1;
     }
@@ -87,13 +87,13 @@ impl Node {
         self.settings.node.key.id
     }
 
-    pub fn handle_answer(&mut self, now_ms: u64, id: RequestId, answer: Option<Answer>) {
+    pub fn handle_answer(&mut self, uptime_ms: u64, id: RequestId, answer: Option<Answer>) {
         let response = answer.map(|answer| {
             self.batches = answer.batches;
             self.snapshot = answer.snapshot;
             answer.response
         });
-        self.machine.handle(now_ms, Input::Answered(id, response));
+        self.machine.handle(uptime_ms, Input::Answered(id, response));
     }
 
     /// Executes the next effects until one of them concerns others.
@@ -177,24 +177,24 @@ impl Node {
     }
 
     /// Writes a snapshot of all committed records.
-    pub fn create_snapshot(&mut self, now_ms: u64) {
+    pub fn create_snapshot(&mut self, uptime_ms: u64) {
         let end_offset = self.machine.high_watermark();
         let (id, voters) = self.machine.snapshot_at(end_offset);
         let is_new = self.disk.log.snapshots.last().is_none_or(|last| last.id < id);
         if end_offset > self.disk.log.start && is_new && !self.machine.is_installing {
             let snapshot = Snapshot { id, voters: voters.cloned(), digest: self.disk.log.digest_at(end_offset) };
             self.disk.add_snapshot(snapshot);
-            self.machine.handle(now_ms, Input::SnapshotCreated(id));
+            self.machine.handle(uptime_ms, Input::SnapshotCreated(id));
         }
     }
 
     /// Deletes all records before the newest snapshot.
-    pub fn clean_log(&mut self, now_ms: u64) {
+    pub fn clean_log(&mut self, uptime_ms: u64) {
         let latest = self.disk.log.snapshots.last().map(|snapshot| snapshot.id);
         let deletable = latest.filter(|id| id.offset > self.disk.log.start && !self.machine.is_installing);
         if let Some(id) = deletable {
             self.disk.raise_start(id);
-            self.machine.handle(now_ms, Input::LogStartRaised(id));
+            self.machine.handle(uptime_ms, Input::LogStartRaised(id));
         }
     }
 }

@@ -15,23 +15,23 @@ fn cluster() -> Cluster {
 
 fn cluster_with_observers(observers: usize) -> Cluster {
     let voters: VoterSet = (0..3).map(voter).collect();
-    let create = |index, now_ms, seed| {
+    let create = |index, uptime_ms, seed| {
         let settings = Settings::new(voter(index as i32), VoterSet::default(), 3);
-        Node::new(settings, Disk::new(Some(voters.clone())), now_ms, seed)
+        Node::new(settings, Disk::new(Some(voters.clone())), uptime_ms, seed)
     };
     Cluster::new(3 + observers, Random::new(5), false, create)
 }
 
 /// Waits until a record is committed. Returns the leader and the waiting time in milliseconds.
 pub fn commit(cluster: &mut Cluster) -> (usize, u64) {
-    let begin_ms = cluster.now_ms;
+    let begin_ms = cluster.elapsed_ms;
     let end = cluster.invariants.end();
     while cluster.invariants.end() == end {
-        assert!(cluster.now_ms < begin_ms + 60_000, "no record is committed");
+        assert!(cluster.elapsed_ms < begin_ms + 60_000, "no record is committed");
         cluster.write();
-        cluster.run_until(cluster.now_ms + 10);
+        cluster.run_until(cluster.elapsed_ms + 10);
     }
-    (cluster.any_leader().expect("a leader committed a record"), cluster.now_ms - begin_ms)
+    (cluster.any_leader().expect("a leader committed a record"), cluster.elapsed_ms - begin_ms)
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_voter_that_loses_its_leader_does_not_depose_it() {
     let epoch = cluster.nodes[leader].machine.election().epoch;
     let lonely = (leader + 1) % 3;
     cluster.blocked = vec![(leader, lonely), (lonely, leader)];
-    cluster.run_until(cluster.now_ms + 60_000);
+    cluster.run_until(cluster.elapsed_ms + 60_000);
     assert_eq!(commit(&mut cluster).0, leader);
     assert_eq!(cluster.nodes[leader].machine.election().epoch, epoch);
 }
@@ -62,12 +62,12 @@ fn voters_replace_a_silent_leader_soon_after_both_have_noticed_it() {
     for delay_ms in (0..250).step_by(5) {
         let mut cluster = cluster();
         let (leader, _) = commit(&mut cluster);
-        cluster.run_until(cluster.now_ms + 100);
+        cluster.run_until(cluster.elapsed_ms + 100);
         cluster.blocked = (0..3).flat_map(|other| [(leader, other), (other, leader)]).collect();
         let others = Vec::from_iter((0..3).filter(|node| *node != leader));
         for (node, wait_ms) in [(others[1], delay_ms), (others[0], 400)] {
             cluster.input(node, Input::SilentLeader(Some(leader as i32)));
-            cluster.run_until(cluster.now_ms + wait_ms);
+            cluster.run_until(cluster.elapsed_ms + wait_ms);
         }
         assert!(others.iter().any(|node| cluster.nodes[*node].machine.is_leader()), "{delay_ms} ms");
     }
@@ -77,10 +77,10 @@ fn voters_replace_a_silent_leader_soon_after_both_have_noticed_it() {
 fn one_voter_with_a_wrong_report_of_silence_deposes_no_leader() {
     let mut cluster = cluster();
     let (leader, _) = commit(&mut cluster);
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     let election = cluster.nodes[leader].machine.election();
     cluster.input((leader + 1) % 3, Input::SilentLeader(Some(leader as i32)));
-    cluster.run_until(cluster.now_ms + 10_000);
+    cluster.run_until(cluster.elapsed_ms + 10_000);
     assert_eq!(cluster.nodes[leader].machine.election(), election);
 }
 
@@ -88,7 +88,7 @@ fn one_voter_with_a_wrong_report_of_silence_deposes_no_leader() {
 fn a_leader_that_resigns_has_a_successor_at_once() {
     let mut cluster = cluster();
     let (leader, _) = commit(&mut cluster);
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
     cluster.input(leader, Input::Resign);
     let (successor, waiting_ms) = commit(&mut cluster);
     assert_ne!(successor, leader);
@@ -96,10 +96,10 @@ fn a_leader_that_resigns_has_a_successor_at_once() {
 }
 
 pub fn until(cluster: &mut Cluster, is_reached: impl Fn(&mut Cluster) -> bool) {
-    let deadline_ms = cluster.now_ms + 60_000;
+    let deadline_ms = cluster.elapsed_ms + 60_000;
     while !is_reached(cluster) {
-        assert!(cluster.now_ms < deadline_ms, "the cluster does not reach the next step");
-        cluster.run_until(cluster.now_ms + 1);
+        assert!(cluster.elapsed_ms < deadline_ms, "the cluster does not reach the next step");
+        cluster.run_until(cluster.elapsed_ms + 1);
     }
 }
 
@@ -108,14 +108,14 @@ fn an_observer_with_the_newest_log_ends_the_deadlock_after_its_uncommitted_addit
     const OBSERVER: usize = 3;
     let mut cluster = cluster_with_observers(1);
     let (first, _) = commit(&mut cluster);
-    cluster.run_until(cluster.now_ms + 1_000);
+    cluster.run_until(cluster.elapsed_ms + 1_000);
 
     // Only the first leader has the record that adds the observer.
     cluster
         .request(first, Request::AddVoter(AddVoterRequest { voter: voter(OBSERVER as i32), ack_when_committed: true }));
     cluster.blocked = (0..=OBSERVER).map(|to| (first, to)).collect();
     until(&mut cluster, |cluster| cluster.nodes[first].machine.voters().len() == 4);
-    cluster.run_until(cluster.now_ms + 100);
+    cluster.run_until(cluster.elapsed_ms + 100);
     cluster.crash(first, FOR_EVER_MS);
     cluster.blocked.clear();
 
@@ -142,11 +142,11 @@ fn a_removed_controller_joins_again_only_after_its_restart() {
         node.machine.settings.auto_join = true;
     }
     for distance_from_leader in [0, 1] {
-        cluster.run_until(cluster.now_ms + 10_000);
+        cluster.run_until(cluster.elapsed_ms + 10_000);
         let (leader, _) = commit(&mut cluster);
         let removed = (leader + distance_from_leader) % 3;
         cluster.request(leader, Request::RemoveVoter(voter(removed as i32).key));
-        cluster.run_until(cluster.now_ms + 30_000);
+        cluster.run_until(cluster.elapsed_ms + 30_000);
         assert!(!cluster.nodes[removed].machine.is_voter());
         cluster.crash(removed, 100);
         until(&mut cluster, |cluster| cluster.nodes[removed].machine.is_voter());

@@ -77,7 +77,7 @@ impl Plan {
         }
     }
 
-    fn node(&self, index: usize, now_ms: u64, seed: u64) -> Node {
+    fn node(&self, index: usize, uptime_ms: u64, seed: u64) -> Node {
         let ids = || 0..self.voters as i32;
         let (configured, formatted) = match self.changes {
             Changes::Logged => (configured_voters(ids()), None),
@@ -92,7 +92,7 @@ impl Plan {
             allows_missing_voters: !self.wipes && !self.joins(),
             ..Settings::new(voter(index as i32), configured, self.nodes)
         };
-        Node::new(settings, disk, now_ms, seed)
+        Node::new(settings, disk, uptime_ms, seed)
     }
 }
 
@@ -114,8 +114,8 @@ impl Schedule {
     fn new(seed: u64, fault: Option<Fault>, has_trace: bool) -> Schedule {
         let mut random = Random::new(seed + 1);
         let plan = Plan::new(&mut random);
-        let create = |index, now_ms, seed| {
-            let mut node = plan.node(index, now_ms, seed);
+        let create = |index, uptime_ms, seed| {
+            let mut node = plan.node(index, uptime_ms, seed);
             node.machine.fault = fault;
             node.batches_max = plan.batches_max;
             node
@@ -140,9 +140,9 @@ impl Schedule {
             // Time for the first election.
             self.cluster.run_until(2_000);
         }
-        while self.cluster.now_ms < STORM_MS {
+        while self.cluster.elapsed_ms < STORM_MS {
             let pause_ms = self.below(2 * self.plan.pause_ms as usize) as u64;
-            self.cluster.run_until(self.cluster.now_ms + pause_ms);
+            self.cluster.run_until(self.cluster.elapsed_ms + pause_ms);
             self.disturb();
         }
         self.end_storm();
@@ -176,7 +176,7 @@ impl Schedule {
 
     /// The first election needs the disks from formatting.
     fn is_replacement_due(&self) -> bool {
-        self.cluster.now_ms >= self.replace_ms && self.cluster.invariants.end() > 0
+        self.cluster.elapsed_ms >= self.replace_ms && self.cluster.invariants.end() > 0
     }
 
     /// Whether a majority keeps its disks.
@@ -260,12 +260,12 @@ impl Schedule {
 
     /// Writes until a record is committed on all nodes.
     fn recover(&mut self) {
-        let deadline_ms = self.cluster.now_ms + PATIENCE_MS;
+        let deadline_ms = self.cluster.elapsed_ms + PATIENCE_MS;
         let committed = self.cluster.invariants.end();
         while !self.has_recovered(committed) {
-            assert!(self.cluster.now_ms < deadline_ms, "no leader commits a record: {:#?}", self.states());
+            assert!(self.cluster.elapsed_ms < deadline_ms, "no leader commits a record: {:#?}", self.states());
             self.cluster.write();
-            self.cluster.run_until(self.cluster.now_ms + 200);
+            self.cluster.run_until(self.cluster.elapsed_ms + 200);
         }
     }
 

@@ -119,8 +119,8 @@ fn no_late_message_stops_a_node_with_a_slow_disk() {
                 }
                 _ => Input::Tick,
             };
-            node.now_ms += liar.below(100);
-            node.machine.handle(node.now_ms, input);
+            node.uptime_ms += liar.below(100);
+            node.machine.handle(node.uptime_ms, input);
             execute_slowly(&mut node.machine, &mut disk, &mut sent, &mut liar);
             assert!(node.machine.high_watermark() <= node.machine.log_end().offset, "seed {seed}");
         }

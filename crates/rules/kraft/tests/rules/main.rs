@@ -13,7 +13,7 @@ const DIRECTORY: Uuid = Uuid([7; 16]);
 /// A node whose disk is fast.
 struct Node {
     machine: Machine,
-    now_ms: u64,
+    uptime_ms: u64,
     /// The effects since the last call of `take`.
     effects: Vec<Effect>,
 }
@@ -51,7 +51,7 @@ impl Node {
         // The simulations test recovering voters and the first election.
         let settings = Settings { is_controller: false, allows_missing_voters: true, ..settings };
         let machine = Machine::new(settings, loaded, 1_000, 1);
-        let mut node = Node { machine, now_ms: 1_000, effects: Vec::new() };
+        let mut node = Node { machine, uptime_ms: 1_000, effects: Vec::new() };
         node.execute();
         node
     }
@@ -66,28 +66,28 @@ impl Node {
             };
             self.effects.push(effect);
             if let Some(input) = input {
-                self.machine.handle(self.now_ms, input);
+                self.machine.handle(self.uptime_ms, input);
             }
         }
     }
 
     fn handle(&mut self, input: Input) {
-        self.machine.handle(self.now_ms, input);
+        self.machine.handle(self.uptime_ms, input);
         self.execute();
     }
 
     fn tick(&mut self) {
-        self.now_ms = self.machine.next_tick_ms().expect("the node has a deadline");
+        self.uptime_ms = self.machine.next_tick_ms().expect("the node has a deadline");
         self.handle(Input::Tick);
     }
 
     /// Runs all ticks of the next milliseconds.
     fn wait(&mut self, duration_ms: u64) {
-        let end_ms = self.now_ms + duration_ms;
+        let end_ms = self.uptime_ms + duration_ms;
         while self.machine.next_tick_ms().is_some_and(|at_ms| at_ms <= end_ms) {
             self.tick();
         }
-        self.now_ms = end_ms;
+        self.uptime_ms = end_ms;
     }
 
     fn asks_for_votes(&mut self) -> bool {
@@ -389,11 +389,11 @@ fn a_follower_rejects_pre_votes_once_its_leader_has_answered() {
 fn a_leader_resigns_if_too_few_voters_fetch() {
     let mut node = Node::formatted(0, &[0, 1, 2]);
     node.win_election();
-    let elected_ms = node.now_ms;
+    let elected_ms = node.uptime_ms;
     while node.machine.is_leader() {
         node.tick();
     }
-    assert_eq!(node.now_ms - elected_ms, 3_000);
+    assert_eq!(node.uptime_ms - elected_ms, 3_000);
     let successors =
         |(_, _, request)| if let Request::EndQuorumEpoch(request) = request { Some(request) } else { None };
     assert_eq!(node.sent().into_iter().filter_map(successors).count(), 2);
@@ -409,7 +409,7 @@ fn successors_start_their_elections_one_after_the_other() {
         while !node.asks_for_votes() {
             node.tick();
         }
-        node.now_ms - 1_000
+        node.uptime_ms - 1_000
     };
     assert_eq!([1, 2, 3].map(delay_ms), [0, 250, 500]);
 }
@@ -494,7 +494,7 @@ fn the_leader_makes_one_voter_change_at_a_time() {
     assert_eq!(node.request(add(1)), None);
     assert_eq!(node.error_of(add(2)), ErrorCode::RequestTimedOut);
     node.take();
-    node.now_ms += 2_000;
+    node.uptime_ms += 2_000;
     node.handle(Input::Tick);
     let timed_out = |effect: &Effect| matches!(effect, Effect::Respond(_, response, _) if response.error == ErrorCode::RequestTimedOut);
     assert!(node.take().iter().any(timed_out), "the new voter does not respond");
@@ -517,7 +517,7 @@ fn the_leader_logs_configured_voters_when_all_have_described_themselves() {
     let without_directory = |id| Voter { key: ReplicaKey { id, directory_id: Uuid::ZERO }, ..voter(id) };
     let settings = Settings::new(voter(0), [0, 1].map(without_directory).into_iter().collect(), 0);
     let machine = Machine::new(settings, StoredState::default(), 1_000, 1);
-    let mut node = Node { machine, now_ms: 1_000, effects: Vec::new() };
+    let mut node = Node { machine, uptime_ms: 1_000, effects: Vec::new() };
     node.win_election();
     assert_eq!(node.machine.log_voters(0), Err(ErrorCode::RequestTimedOut));
     node.request(fetch(1, 1, end(1, 1)));
@@ -600,7 +600,7 @@ fn a_node_asks_for_votes_only_when_its_log_is_on_disk() {
     let content = FetchedContent::Batches(vec![Batch { base_offset: 0, end_offset: 3, epoch: 1, voters: None }]);
     let body = ResponseBody::Fetch(Fetched { high_watermark: None, content });
     let response = Response { error: ErrorCode::None, epoch: 1, leader_id: Some(1), body };
-    node.machine.handle(node.now_ms, Input::Answered(id, Some(response)));
+    node.machine.handle(node.uptime_ms, Input::Answered(id, Some(response)));
     assert!(matches!(node.machine.next_effect(), Some(Effect::AppendFetched(3))));
     node.wait(10_000);
     assert!(!node.asks_for_votes());

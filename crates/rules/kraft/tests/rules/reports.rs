@@ -138,7 +138,7 @@ fn an_election_waits_for_the_snapshot_and_uses_its_voters() {
         node.fetched(9, FetchedContent::Snapshot(snapshot));
         let (id, ..) = node.sent().pop().expect("the node fetches the snapshot");
         let response = Response { error: ErrorCode::None, epoch: 5, leader_id: Some(1), body: whole(snapshot) };
-        node.machine.handle(node.now_ms, Input::Answered(id, Some(response)));
+        node.machine.handle(node.uptime_ms, Input::Answered(id, Some(response)));
         assert_eq!(std::iter::from_fn(|| node.machine.next_effect()).last(), Some(Effect::InstallSnapshot(snapshot)));
         node.request(vote(2, 6, end(0, 0), true));
         node.wait(10_000);

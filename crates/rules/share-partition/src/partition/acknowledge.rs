@@ -54,15 +54,15 @@ impl SharePartition {
         member_id: &str,
         acknowledgements: &Acknowledgements,
         settings: &Settings,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Result<[u64; 5], AcknowledgeError> {
-        self.expire_locks(settings, now_ms);
+        self.expire_locks(settings, uptime_ms);
         let verdicts = self.verdicts(member_id, acknowledgements, settings)?;
 
         let mut counts = [0; 5];
         self.runs.edit(&verdicts, |run, kind| {
             counts[*kind as usize] += run.len().unsigned_abs();
-            apply(run, *kind, settings, now_ms);
+            apply(run, *kind, settings, uptime_ms);
             self.must_write |= run.unstored.is_some();
         });
         self.runs.merge();
@@ -122,7 +122,7 @@ fn check_owner(run: &Run, member_id: &str) -> Result<(), AcknowledgeError> {
     }
 }
 
-fn apply(run: &mut Run, kind: AcknowledgeType, settings: &Settings, now_ms: i64) {
+fn apply(run: &mut Run, kind: AcknowledgeType, settings: &Settings, uptime_ms: i64) {
     let Some(lock) = run.lock().cloned() else { return };
     match kind {
         AcknowledgeType::Gap => run.change(State::Archived, Some(lock)),
@@ -130,7 +130,7 @@ fn apply(run: &mut Run, kind: AcknowledgeType, settings: &Settings, now_ms: i64)
         AcknowledgeType::Release => run.release(settings, Some(lock)),
         AcknowledgeType::Reject => run.change(discarded(Cause::Rejected, settings), Some(lock)),
         AcknowledgeType::Renew => {
-            run.state = State::Acquired(Lock { expires_ms: now_ms + i64::from(settings.lock_duration_ms), ..lock });
+            run.state = State::Acquired(Lock { expires_ms: uptime_ms + i64::from(settings.lock_duration_ms), ..lock });
         }
     }
 }

@@ -117,7 +117,7 @@ impl SharePartition {
         read_offset: i64,
         batches: &[LogBatch],
         settings: &Settings,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Acquisition {
         let Some(last) = batches.last() else { return Acquisition::default() };
         if read_offset > self.runs.end_offset() {
@@ -130,7 +130,7 @@ impl SharePartition {
         let start_offset = self.start_offset();
         let lock = Lock {
             member_id: Arc::clone(&demand.member_id),
-            expires_ms: now_ms + i64::from(settings.lock_duration_ms),
+            expires_ms: uptime_ms + i64::from(settings.lock_duration_ms),
         };
 
         self.archive_missing(read_offset, batches);

@@ -129,14 +129,14 @@ impl SharePartition {
         }
     }
 
-    /// Returns the time at which the caller must call [`expire_locks`](Self::expire_locks).
+    /// Returns the uptime at which the caller must call [`expire_locks`](Self::expire_locks).
     pub fn next_expiry_ms(&self) -> Option<i64> {
         self.runs.all().iter().filter_map(|run| Some(run.lock()?.expires_ms)).min()
     }
 
     /// Releases the records whose lock has expired.
-    pub fn expire_locks(&mut self, settings: &Settings, now_ms: i64) {
-        self.expired_locks += self.release_if(settings, |lock| lock.expires_ms <= now_ms);
+    pub fn expire_locks(&mut self, settings: &Settings, uptime_ms: i64) {
+        self.expired_locks += self.release_if(settings, |lock| lock.expires_ms <= uptime_ms);
     }
 
     /// Releases the records of a member whose session has ended.

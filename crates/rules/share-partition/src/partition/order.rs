@@ -133,10 +133,10 @@ impl SharePartition {
     ///
     /// A client that fetches ahead, such as franz-go, cannot acknowledge during its fetch. The fetch would wait for
     /// keys that it blocks itself.
-    pub fn wait_max_ms(&self, member_id: &str, settings: &Settings, now_ms: i64) -> Option<i64> {
+    pub fn wait_max_ms(&self, member_id: &str, settings: &Settings, uptime_ms: i64) -> Option<i64> {
         let locks = self.runs.all().iter().filter_map(Run::lock).filter(|lock| *lock.member_id == *member_id);
         let locked_ms = locks.map(|lock| lock.expires_ms).max()?.saturating_sub(settings.lock_duration_ms.into());
-        Some((now_ms.saturating_sub(locked_ms) / 4).max(WAIT_MIN_MS))
+        Some((uptime_ms.saturating_sub(locked_ms) / 4).max(WAIT_MIN_MS))
     }
 
     /// Forgets the keys of finished records, which unblocks their successors.

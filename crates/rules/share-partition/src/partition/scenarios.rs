@@ -17,7 +17,7 @@ struct Leader {
     /// The key at an offset, or `None` if compaction has removed the record.
     key: fn(i64) -> Option<Key>,
     members: usize,
-    now_ms: i64,
+    uptime_ms: i64,
 }
 
 impl Leader {
@@ -26,7 +26,7 @@ impl Leader {
             (0..100).map(|index| LogBatch { offsets: index * 10..index * 10 + 10, is_deliverable: true }).collect();
         let settings = Settings::default();
         let partition = SharePartition::restore(0, &[], &settings);
-        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, key: |_| None, members: 1, now_ms: 0 }
+        Leader { partition, log, settings, mode: AcquireMode::BatchOptimized, key: |_| None, members: 1, uptime_ms: 0 }
     }
 
     fn ordered(key: fn(i64) -> Option<Key>) -> Leader {
@@ -46,7 +46,7 @@ impl Leader {
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, self.members, &self.settings);
         }
-        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
+        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.uptime_ms);
         acquisition.ranges.into_iter().map(|range| (range.offsets, range.delivery_count)).collect()
     }
 
@@ -58,7 +58,7 @@ impl Leader {
         });
         let acknowledgements = Acknowledgements::new(batches.collect(), true).ok_or(ErrorCode::InvalidRequest)?;
         self.partition
-            .acknowledge(member_id, &acknowledgements, &self.settings, self.now_ms)
+            .acknowledge(member_id, &acknowledgements, &self.settings, self.uptime_ms)
             .map(drop)
             .map_err(|error| error.code)
     }
@@ -76,8 +76,8 @@ impl Leader {
     }
 
     fn wait(&mut self, ms: i64) {
-        self.now_ms += ms;
-        self.partition.expire_locks(&self.settings, self.now_ms);
+        self.uptime_ms += ms;
+        self.partition.expire_locks(&self.settings, self.uptime_ms);
     }
 }
 
@@ -365,7 +365,7 @@ fn key_order_can_start_and_end_while_members_hold_records() {
 fn a_member_that_holds_keys_waits_longer_the_older_its_locks_are() {
     let mut leader = Leader::ordered(three_keys);
     leader.fetch("a", 500);
-    let wait = |member_id, now_ms| leader.partition.wait_max_ms(member_id, &leader.settings, now_ms);
+    let wait = |member_id, uptime_ms| leader.partition.wait_max_ms(member_id, &leader.settings, uptime_ms);
     assert_eq!([wait("a", 0), wait("a", 1_000), wait("b", 0)], [Some(5), Some(250), None]);
 }
 

@@ -60,7 +60,7 @@ type Unconfirmed = (usize, i8, Option<(&'static str, i64)>);
 struct World {
     dice: Dice,
     settings: Settings,
-    now_ms: i64,
+    uptime_ms: i64,
     log: Vec<LogBatch>,
     log_start: i64,
     offsets: Vec<Offset>,
@@ -101,7 +101,7 @@ impl World {
         World {
             dice,
             settings,
-            now_ms: 0,
+            uptime_ms: 0,
             log,
             log_start: 0,
             offsets,
@@ -132,7 +132,7 @@ impl World {
         }
         self.check_in_order(self.partition.start_offset().max(self.stored_start));
         let is_locked =
-            |model: &Offset| model.is_deliverable && model.lock.is_some_and(|(_, end_ms)| end_ms > self.now_ms);
+            |model: &Offset| model.is_deliverable && model.lock.is_some_and(|(_, end_ms)| end_ms > self.uptime_ms);
         assert!(!(self.log_start..self.stored_start).any(|offset| is_locked(&self.offsets[offset as usize])), "growth");
         assert!(self.partition.continues(self.stored_start, &self.stored_batches()), "no_false_reset");
     }
@@ -188,7 +188,7 @@ impl World {
         if self.settings.orders_keys {
             demand = self.partition.fair_share(&demand, 1 + self.dice.below(3) as usize, &self.settings);
         }
-        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.now_ms);
+        let acquisition = self.partition.acquire(&demand, offset, batches, &self.settings, self.uptime_ms);
         assert!(mode == AcquireMode::BatchOptimized || acquisition.count <= demand.records_max, "record_limit");
         assert!(acquisition.ranges.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
         for Acquired { offsets, delivery_count } in acquisition.ranges {
@@ -197,11 +197,11 @@ impl World {
                 assert_eq!(self.predecessors(offset), [], "key_order at {offset}");
             }
             for model in &mut self.offsets[offsets.start as usize..offsets.end as usize] {
-                let is_locked = model.lock.is_some_and(|(_, end_ms)| end_ms > self.now_ms);
+                let is_locked = model.lock.is_some_and(|(_, end_ms)| end_ms > self.uptime_ms);
                 assert!(model.is_deliverable && !is_locked && !model.is_confirmed, "one_lock");
                 assert!(delivery_count <= self.settings.deliveries_max, "counted");
                 assert!(model.deliveries.is_none_or(|before| delivery_count == before + 1), "counted");
-                model.lock = Some((member, self.now_ms + 100));
+                model.lock = Some((member, self.uptime_ms + 100));
                 model.deliveries = Some(delivery_count);
                 model.may_be_dead |= delivery_count == self.settings.deliveries_max;
             }
@@ -209,7 +209,7 @@ impl World {
     }
 
     fn holds(&self, member: &str, offset: usize) -> bool {
-        self.offsets[offset].lock.is_some_and(|(holder, end_ms)| holder == member && end_ms > self.now_ms)
+        self.offsets[offset].lock.is_some_and(|(holder, end_ms)| holder == member && end_ms > self.uptime_ms)
     }
 
     /// Acknowledges some of the member's records, and sometimes a record that it does not hold.
@@ -233,7 +233,7 @@ impl World {
         let acknowledgements = Acknowledgements::new(vec![batch], true).expect("the batch is well-formed");
         let is_valid =
             offsets.clone().all(|offset| self.holds(member, offset) || (offset as i64) < self.partition.start_offset());
-        let result = self.partition.acknowledge(member, &acknowledgements, &self.settings, self.now_ms);
+        let result = self.partition.acknowledge(member, &acknowledgements, &self.settings, self.uptime_ms);
         assert_eq!(result.is_ok(), is_valid, "one_lock");
         // The leader ignores an extra offset below its start offset, so a renewal does not restore an expired lock.
         let verdicts = offsets.zip(types.into_iter().cycle());
@@ -242,7 +242,7 @@ impl World {
             model.may_be_accepted |= kind <= 1;
             model.may_be_dead |= kind == 3;
             match kind {
-                4 => model.lock = model.lock.map(|(holder, _)| (holder, self.now_ms + 100)),
+                4 => model.lock = model.lock.map(|(holder, _)| (holder, self.uptime_ms + 100)),
                 _ => self.queued.push((offset, kind, model.lock.take())),
             }
         }
@@ -281,8 +281,8 @@ impl World {
     }
 
     fn wait(&mut self) {
-        self.now_ms += self.dice.below(80);
-        self.partition.expire_locks(&self.settings, self.now_ms);
+        self.uptime_ms += self.dice.below(80);
+        self.partition.expire_locks(&self.settings, self.uptime_ms);
     }
 
     fn close_session(&mut self, member: &str) {

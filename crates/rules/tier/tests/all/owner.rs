@@ -17,7 +17,7 @@ struct Broker {
 #[derive(Default)]
 struct World {
     stored: TierHeartbeat,
-    now_ms: i64,
+    uptime_ms: i64,
     running: Vec<Broker>,
     barred: Vec<u8>,
 }
@@ -54,18 +54,18 @@ impl World {
             let found = self.stored.clone();
             let ids = Vec::from_iter(self.running.iter().map(|it| it.id));
             for Broker { id, registered, watch } in &mut self.running {
-                match watch.note_read(&found, registered, self.now_ms) {
+                match watch.note_read(&found, registered, self.uptime_ms) {
                     Action::Wait => {}
                     Action::Bar => self.barred.push(*id),
                     action => {
                         self.stored = watch.heartbeat(action, registered.clone());
-                        watch.note_write(self.stored.clone(), self.now_ms);
+                        watch.note_write(self.stored.clone(), self.uptime_ms);
                     }
                 }
                 permitted.extend(ids.iter().copied().filter(|id| permits(&self.stored, incarnation(*id))));
             }
             self.running.retain(|it| !self.barred.contains(&it.id));
-            self.now_ms += PAUSE_MS;
+            self.uptime_ms += PAUSE_MS;
         }
         permitted.into_iter().collect()
     }
@@ -151,7 +151,7 @@ fn neither_a_failed_nor_a_hanging_read_is_silence() {
     world.run(20);
     world.running[0].watch.note_failure();
     world.run(10);
-    world.now_ms += 60_000;
+    world.uptime_ms += 60_000;
     assert!(world.run(15).is_empty());
     assert_eq!(world.run(5), [1]);
 }

@@ -6,11 +6,11 @@ use tier::cache::{Cache, Need};
 use tier::reading::{TimeSearch, aborted_in, end_of_epoch, spans};
 
 /// Loads a chunk into a cache for four chunks, if it fits.
-fn load(cache: &mut Cache<u8, ()>, key: u8, need: Need, now_ms: i64) -> bool {
-    let fits = cache.make_room(CHUNK_BYTES, 4 * CHUNK_BYTES, need, now_ms);
+fn load(cache: &mut Cache<u8, ()>, key: u8, need: Need, uptime_ms: i64) -> bool {
+    let fits = cache.make_room(CHUNK_BYTES, 4 * CHUNK_BYTES, need, uptime_ms);
     if fits {
         cache.begin(key, (), CHUNK_BYTES);
-        cache.note_loaded(&key, now_ms);
+        cache.note_loaded(&key, uptime_ms);
     }
     fits
 }
@@ -34,11 +34,11 @@ fn a_download_waits_until_a_reader_has_finished_or_left_its_chunk() {
 #[test]
 fn readers_cannot_hold_the_cache_for_ever() {
     let mut cache = full_cache();
-    let admitted_ms = (0..20_000).step_by(100).find(|now_ms| {
+    let admitted_ms = (0..20_000).step_by(100).find(|uptime_ms| {
         for key in 0..4 {
-            cache.note_read(&key, *now_ms);
+            cache.note_read(&key, *uptime_ms);
         }
-        load(&mut cache, 4, Need::Awaited, *now_ms)
+        load(&mut cache, 4, Need::Awaited, *uptime_ms)
     });
     assert_eq!(admitted_ms, Some(5_000));
 }

@@ -188,13 +188,13 @@ fn either_copy_lag_starts_an_upload() {
 fn an_idle_leader_repeats_its_listing_ever_more_rarely_until_a_failure() {
     let mut schedule = Schedule::default();
     let mut sweeps = Vec::new();
-    for now_ms in 0..120 {
-        if now_ms == 100 {
+    for uptime_ms in 0..120 {
+        if uptime_ms == 100 {
             schedule.note_failure();
         }
-        if schedule.is_sweep_due(now_ms) {
-            schedule.note_sweep(10, now_ms);
-            sweeps.push(now_ms);
+        if schedule.is_sweep_due(uptime_ms) {
+            schedule.note_sweep(10, uptime_ms);
+            sweeps.push(uptime_ms);
         }
     }
     assert_eq!(sweeps, [0, 10, 30, 70, 100, 110]);
@@ -204,11 +204,11 @@ fn an_idle_leader_repeats_its_listing_ever_more_rarely_until_a_failure() {
 fn objects_outlive_their_start_by_the_delay_although_the_start_keeps_rising() {
     let mut schedule = Schedule::default();
     assert_eq!(
-        [(10, 0), (20, 59), (30, 60)].map(|(start, now_ms)| schedule.due_trim(start, 60, now_ms)),
+        [(10, 0), (20, 59), (30, 60)].map(|(start, uptime_ms)| schedule.due_trim(start, 60, uptime_ms)),
         [None, None, Some(10)]
     );
     schedule.note_trim(10);
-    assert_eq!([61, 120, 121].map(|now_ms| schedule.due_trim(30, 60, now_ms)), [None, None, Some(30)]);
+    assert_eq!([61, 120, 121].map(|uptime_ms| schedule.due_trim(30, 60, uptime_ms)), [None, None, Some(30)]);
 }
 
 #[test]

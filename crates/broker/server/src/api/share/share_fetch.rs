@@ -345,10 +345,10 @@ impl ShareFetch {
     /// With key order, a member that holds locks must soon be able to acknowledge them.
     fn shorten_wait(&mut self) {
         let member_id = &self.member.member_id;
-        let now_ms = self.broker.node.host.clock.uptime_ms();
+        let uptime_ms = self.broker.node.host.clock.uptime_ms();
         let ordered = self.deliveries().filter(|_| self.settings.orders_keys);
         let waits =
-            ordered.filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, now_ms))?);
+            ordered.filter_map(|it| it.inspect(|records| records.wait_max_ms(member_id, &self.settings, uptime_ms))?);
         if let Some(wait_ms) = waits.min() {
             self.deadline = self.deadline.min(Instant::now() + Duration::from_millis(wait_ms.unsigned_abs()));
         }

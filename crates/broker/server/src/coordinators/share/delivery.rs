@@ -197,12 +197,12 @@ impl Delivery {
         member_id: &str,
         acknowledgements: &Acknowledgements,
         settings: &Settings,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Result<([u64; 5], Option<Stored>), Failure> {
         let state = &mut *self.state.lock();
         let records = state.records.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         self.work.notify_one();
-        let acknowledged = records.acknowledge(member_id, acknowledgements, settings, now_ms);
+        let acknowledged = records.acknowledge(member_id, acknowledgements, settings, uptime_ms);
         let counts @ [changed @ .., _renewed] =
             acknowledged.map_err(|error| Failure { code: error.code, message: Some(error.message.to_owned()) })?;
         let stored = changed.iter().any(|count| *count > 0).then(|| {
@@ -304,9 +304,13 @@ impl Delivery {
         if wanted.is_empty() {
             return Ok(());
         }
-        let now_ms = broker.node.host.clock.uptime_ms();
-        let kept =
-            self.state.lock().window.as_mut().and_then(|kept| kept.reuse(&partition.log, wanted.start, up_to, now_ms));
+        let uptime_ms = broker.node.host.clock.uptime_ms();
+        let kept = self
+            .state
+            .lock()
+            .window
+            .as_mut()
+            .and_then(|kept| kept.reuse(&partition.log, wanted.start, up_to, uptime_ms));
         let window = match kept {
             Some(window) => window,
             None => Arc::new(Window::read(broker, &partition, wanted.start, up_to, false).await?),
@@ -330,12 +334,12 @@ impl Delivery {
     }
 
     async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
-        let now_ms = broker.node.host.clock.uptime_ms();
+        let uptime_ms = broker.node.host.clock.uptime_ms();
         let partition = self.partition();
         let permit = {
             let mut state = self.state.lock();
             if let Some(window) =
-                state.window.as_mut().and_then(|kept| kept.reuse(&partition.log, offset, up_to, now_ms))
+                state.window.as_mut().and_then(|kept| kept.reuse(&partition.log, offset, up_to, uptime_ms))
             {
                 return Ok(window);
             }
@@ -343,7 +347,7 @@ impl Delivery {
             Arc::clone(&broker.coordinators.deliveries.window_permits).try_acquire_owned().ok()
         };
         let window = Arc::new(Window::read(broker, &partition, offset, up_to, permit.is_some()).await?);
-        self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, now_ms));
+        self.state.lock().window = permit.and_then(|permit| KeptWindow::new(&window, permit, uptime_ms));
         Ok(window)
     }
 
@@ -356,8 +360,9 @@ impl Delivery {
     ) -> Result<Delivered, ErrorCode> {
         let window = self.window_at(broker, offset, read_limit(settings)).await?;
         let batches = window.batches_from(offset, portion.bytes_max, portion.min_one_batch);
-        let now_ms = broker.node.host.clock.uptime_ms();
-        let acquire = |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, now_ms);
+        let uptime_ms = broker.node.host.clock.uptime_ms();
+        let acquire =
+            |records: &mut SharePartition| records.acquire(portion.demand, offset, batches, settings, uptime_ms);
         let acquisition = self.state.lock().records.as_mut().map(acquire).unwrap_or_default();
         self.work.notify_one();
         let (batches, end_offset) = window.containing(&acquisition.ranges);

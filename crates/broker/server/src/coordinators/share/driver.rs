@@ -225,12 +225,12 @@ impl Driver {
 
     /// Expires locks and the kept window, and returns all changes since the last write.
     fn begin_write(&self) -> Option<(StateWrite, Vec<Waiter>)> {
-        let now_ms = self.broker.node.host.clock.uptime_ms();
+        let uptime_ms = self.broker.node.host.clock.uptime_ms();
         let state = &mut *self.delivery.state.lock();
-        state.window.take_if(|kept| kept.expires_ms <= now_ms);
+        state.window.take_if(|kept| kept.expires_ms <= uptime_ms);
         let records = state.records.as_mut()?;
-        if records.next_expiry_ms().is_some_and(|expiry_ms| expiry_ms <= now_ms) {
-            records.expire_locks(&self.settings(), now_ms);
+        if records.next_expiry_ms().is_some_and(|expiry_ms| expiry_ms <= uptime_ms) {
+            records.expire_locks(&self.settings(), uptime_ms);
         }
         Some((records.begin_write()?, std::mem::take(&mut state.waiters)))
     }

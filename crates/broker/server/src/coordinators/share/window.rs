@@ -169,17 +169,17 @@ pub(super) struct KeptWindow {
 
 impl KeptWindow {
     /// Returns `None` if the window is too large, or not worth keeping.
-    pub(super) fn new(window: &Arc<Window>, _permit: OwnedSemaphorePermit, now_ms: i64) -> Option<KeptWindow> {
+    pub(super) fn new(window: &Arc<Window>, _permit: OwnedSemaphorePermit, uptime_ms: i64) -> Option<KeptWindow> {
         let is_worth = !window.is_newest && (1..=KEPT_BYTES).contains(&window.bytes());
-        is_worth.then(|| KeptWindow { window: Arc::clone(window), expires_ms: now_ms + UNUSED_MS, _permit })
+        is_worth.then(|| KeptWindow { window: Arc::clone(window), expires_ms: uptime_ms + UNUSED_MS, _permit })
     }
 
     /// Returns the window if it can replace a read.
-    pub(super) fn reuse(&mut self, log: &Log, offset: i64, up_to: ReadLimit, now_ms: i64) -> Option<Arc<Window>> {
+    pub(super) fn reuse(&mut self, log: &Log, offset: i64, up_to: ReadLimit, uptime_ms: i64) -> Option<Arc<Window>> {
         if log.erased().as_ref().map(Arc::as_ptr) != self.window.erased.as_ref().map(Arc::as_ptr) {
             return None;
         }
-        self.expires_ms = now_ms + UNUSED_MS;
+        self.expires_ms = uptime_ms + UNUSED_MS;
         let window = &self.window;
         let start_offset = window.batches.first().map_or(i64::MAX, |first| first.offsets.start).min(window.read_offset);
         (window.up_to == up_to && (start_offset..window.end_offset()).contains(&offset)).then(|| Arc::clone(window))

@@ -428,14 +428,14 @@ impl<S: CoordinatorState> Inner<S> {
         self.load_at_ms = Some(now.uptime_ms + pause_ms.min(PAUSE_MS_MAX));
     }
 
-    fn sleep(&mut self, now_ms: i64) -> Step {
-        let load_at_ms = self.load_at_ms.map(|at_ms| at_ms.max(now_ms + RECHECK_MS));
+    fn sleep(&mut self, uptime_ms: i64) -> Step {
+        let load_at_ms = self.load_at_ms.map(|at_ms| at_ms.max(uptime_ms + RECHECK_MS));
         let until_ms = [self.timer_at_ms, load_at_ms, self.replication.map(|awaited| awaited.until_ms)]
             .into_iter()
             .flatten()
             .min();
         self.asleep_until_ms = until_ms.unwrap_or(i64::MAX);
-        Step::Sleep(until_ms.map(|until_ms| millis(until_ms.saturating_sub(now_ms))))
+        Step::Sleep(until_ms.map(|until_ms| millis(until_ms.saturating_sub(uptime_ms))))
     }
 }
 

@@ -50,26 +50,32 @@ impl Faults {
         self.0.lock().move_counts.get(&(reason as i8)).copied().unwrap_or(0)
     }
 
-    pub(super) fn leader_moved(&self, replica: &LocalReplica, former_leader: i32, reason: MoveReason, now_ms: i64) {
+    pub(super) fn leader_moved(&self, replica: &LocalReplica, former_leader: i32, reason: MoveReason, uptime_ms: i64) {
         let fault = match reason {
             MoveReason::LacksRecords => Fault::LeaderLackedRecords,
             MoveReason::Unreachable => Fault::LeaderUnreachable,
             MoveReason::Unfit => Fault::LeaderUnfit,
         };
         let mut found = self.0.lock();
-        found.moves.insert(replica.id, (now_ms, of_log(&replica.log(), fault, former_leader)));
+        found.moves.insert(replica.id, (uptime_ms, of_log(&replica.log(), fault, former_leader)));
         *found.move_counts.entry(reason as i8).or_default() += 1;
     }
 
-    pub(super) fn update(&self, node_id: i32, replicas: &[Arc<LocalReplica>], directories: &Directories, now_ms: i64) {
+    pub(super) fn update(
+        &self,
+        node_id: i32,
+        replicas: &[Arc<LocalReplica>],
+        directories: &Directories,
+        uptime_ms: i64,
+    ) {
         let saved = directories.online().flat_map(|opened| opened.dir.quarantine_dirs());
         let mut current: Vec<_> = saved.filter_map(|dir| of_saved_records(&dir, node_id)).collect();
         for replica in replicas {
-            current.extend(replica.faults(now_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));
+            current.extend(replica.faults(uptime_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));
         }
         let mut found = self.0.lock();
         found.current = current;
-        found.moves.retain(|_, (at_ms, _)| now_ms - *at_ms < controller::PREFERRED_PAUSE_MS);
+        found.moves.retain(|_, (at_ms, _)| uptime_ms - *at_ms < controller::PREFERRED_PAUSE_MS);
     }
 }
 

@@ -461,10 +461,10 @@ impl LocalReplica {
     }
 
     /// Returns the fault of this follower, or those of this leader's followers, with the ids of their brokers.
-    pub(super) fn faults(&self, now_ms: i64) -> Vec<(Fault, i32)> {
+    pub(super) fn faults(&self, uptime_ms: i64) -> Vec<(Fault, i32)> {
         let rules = &self.state.lock().rules;
         let own = rules.keeps_records().then_some((Fault::KeepsRecords, self.shared.node_id));
-        rules.slow_followers(now_ms).map(|id| (Fault::SlowFollower, id)).chain(own).collect()
+        rules.slow_followers(uptime_ms).map(|id| (Fault::SlowFollower, id)).chain(own).collect()
     }
 
     /// Leaves the ISR, and then replaces the log with a copy from broker `leader`. The caller has read that whole log

@@ -41,8 +41,8 @@ impl Scrubber {
     pub(super) async fn repair_replicas(self) {
         loop {
             sleep(POLL).await;
-            let now_ms = self.node.host.clock.uptime_ms();
-            let due = |(id, found): (&PartitionId, &Finding)| (found.due_ms <= now_ms).then(|| (*id, found.clone()));
+            let uptime_ms = self.node.host.clock.uptime_ms();
+            let due = |(id, found): (&PartitionId, &Finding)| (found.due_ms <= uptime_ms).then(|| (*id, found.clone()));
             let due = Vec::from_iter(self.scrub.findings.lock().iter().filter_map(due));
             for (id, finding) in due {
                 self.repair_replica(id, finding).await;

@@ -160,13 +160,13 @@ impl<M: Message + Send + Sync + 'static> SharedCache<String, M> {
             let bytes = file.as_ref().map_or(0, Bytes::len) * DECODED_FACTOR;
             let damaged = |error| TierError::Damaged { key: key.clone(), error };
             let result = file.map_err(TierError::from).and_then(|file| unseal(file).map(Arc::new).map_err(damaged));
-            let now_ms = clock.uptime_ms();
+            let uptime_ms = clock.uptime_ms();
             let mut entries = cache.entries.lock();
             entries.remove(&key);
             if result.is_ok() {
-                entries.make_room(bytes, bytes_max, Need::Awaited, now_ms);
+                entries.make_room(bytes, bytes_max, Need::Awaited, uptime_ms);
                 entries.begin(key.clone(), sender.subscribe(), bytes);
-                entries.note_finished(&key, now_ms);
+                entries.note_finished(&key, uptime_ms);
             }
             sender.send_replace(Some(result));
         });
@@ -251,12 +251,12 @@ impl Downloads {
     /// Takes the source if its download starts.
     fn try_begin(&self, node: &Arc<Node>, source: &mut Option<ChunkSource>, need: Need) -> Option<Download<Chunk>> {
         let (key, bytes) = source.as_ref().map(|source| (source.chunk.key.clone(), source.memory_bytes()))?;
-        let now_ms = node.host.clock.uptime_ms();
+        let uptime_ms = node.host.clock.uptime_ms();
         let mut entries = self.chunks.entries.lock();
         if let Some(download) = entries.get(&key) {
             return Some(download.clone());
         }
-        let fits = self.charge(node, 0).is_zero() && entries.make_room(bytes, node.memory.tier_bytes, need, now_ms);
+        let fits = self.charge(node, 0).is_zero() && entries.make_room(bytes, node.memory.tier_bytes, need, uptime_ms);
         let source = source.take_if(|_| fits)?;
         self.charge(node, source.stored_bytes());
         let (sender, download) = watch::channel(None);

@@ -196,9 +196,9 @@ impl Leader {
         }
 
         let wait_max_ms = point::wait_max_ms(self.node.config().tier.backup_interval_ms.cast_signed());
-        let now_ms = self.node.host.clock.uptime_ms();
+        let uptime_ms = self.node.host.clock.uptime_ms();
         let progress = self.progress.lock();
-        (now_ms - progress.point.since_ms < wait_max_ms).then(|| progress.point.offsets.clone())
+        (uptime_ms - progress.point.since_ms < wait_max_ms).then(|| progress.point.offsets.clone())
     }
 
     /// Returns the offset below which the store may drop records, if the log starts at `start`.

@@ -29,9 +29,9 @@ const RETRY_MS: i64 = 2_000;
 pub(super) type CleanTailBackups = BTreeMap<String, u64>;
 
 impl Copier<'_> {
-    pub(super) fn has_erasures(&self, now_ms: i64) -> bool {
+    pub(super) fn has_erasures(&self, uptime_ms: i64) -> bool {
         let Work { due, retry_ms, .. } = &self.leader.progress.lock().erasures;
-        !due.is_empty() && now_ms >= *retry_ms
+        !due.is_empty() && uptime_ms >= *retry_ms
     }
 
     /// Returns when an erasure waits for its first attempt. Later attempts must not keep interrupting the uploads.
@@ -52,14 +52,14 @@ impl Copier<'_> {
         }
         let obstacle = error.map(|error| error.to_string());
         let work = &mut progress.lock().erasures;
-        let now_ms = node.host.clock.uptime_ms();
+        let uptime_ms = node.host.clock.uptime_ms();
         if obstacle.is_none() {
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
-            self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), now_ms);
+            self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), uptime_ms);
             work.retry_ms = 0;
             work.rest = Rest::default();
         } else {
-            work.retry_ms = now_ms + RETRY_MS.max(work.rest.next_ms(now_ms - begin_ms));
+            work.retry_ms = uptime_ms + RETRY_MS.max(work.rest.next_ms(uptime_ms - begin_ms));
         }
         work.obstacle = obstacle;
     }

@@ -98,11 +98,11 @@ impl Tier {
         if node.stopping.get() || is_reported {
             return;
         }
-        let now_ms = node.host.clock.uptime_ms();
+        let uptime_ms = node.host.clock.uptime_ms();
         let mut last = self.last_error.lock();
-        if last.as_ref().is_none_or(|(_, logged_ms)| now_ms - logged_ms >= LOG_PAUSE_MS) {
+        if last.as_ref().is_none_or(|(_, logged_ms)| uptime_ms - logged_ms >= LOG_PAUSE_MS) {
             tracing::error!(folder = folder.as_str(), "tiered storage has failed: {error}");
-            *last = Some((error.to_string(), now_ms));
+            *last = Some((error.to_string(), uptime_ms));
         }
     }
 

@@ -144,15 +144,15 @@ impl<'a> Copier<'a> {
     fn next_operation(&mut self) -> Option<(TierPointer, Operation<LedPartition<'a>>)> {
         let leader = self.leader;
         let pointer = leader.pointer()?;
-        let now_ms = leader.node.host.clock.uptime_ms();
+        let uptime_ms = leader.node.host.clock.uptime_ms();
         let led = leader.partition().map(|partition| LedPartition { leader, partition });
         let delay_ms = led.as_ref().map_or(i64::MAX, |led| led.partition.log.config().file_delete_delay_ms);
         // The pointer of a backup waits for the points already. That of a tier is the log's start, and cannot wait.
         let start = if leader.term.is_backup { pointer.start } else { leader.droppable_below(pointer.start) };
         let due = Due {
-            erasure: self.has_erasures(now_ms),
-            sweep: self.schedule.is_sweep_due(now_ms),
-            trim: self.schedule.due_trim(start, delay_ms, now_ms),
+            erasure: self.has_erasures(uptime_ms),
+            sweep: self.schedule.is_sweep_due(uptime_ms),
+            trim: self.schedule.due_trim(start, delay_ms, uptime_ms),
         };
         let operation = match leader.term.is_backup {
             true => operation::next(&pointer, due, None).or_else(|| {

@@ -17,17 +17,17 @@ pub(crate) struct BackupHold {
 }
 
 impl BackupHold {
-    /// Returns the offset below which the cleaner may work now, if it wants to reach `wanted`. `now_ms` is the uptime.
-    pub(crate) fn limit(&mut self, wanted: i64, now_ms: i64) -> i64 {
+    /// Returns the offset below which the cleaner may work now, if it wants to reach `wanted`.
+    pub(crate) fn limit(&mut self, wanted: i64, uptime_ms: i64) -> i64 {
         if let Some((end, since_ms)) = self.waiting
-            && now_ms - since_ms >= PERIOD_MS
+            && uptime_ms - since_ms >= PERIOD_MS
         {
             self.released = end;
         }
 
         let limit = self.copy_end.map_or(i64::MAX, |end| end.max(self.released));
         let still_waiting = self.waiting.filter(|(end, _)| *end > limit);
-        let newly_waiting = (wanted > limit).then_some((wanted, now_ms));
+        let newly_waiting = (wanted > limit).then_some((wanted, uptime_ms));
         self.waiting = still_waiting.or(newly_waiting);
         limit
     }
@@ -43,7 +43,7 @@ mod tests {
         assert_eq!(hold.limit(20, 0), i64::MAX);
         hold.copy_end = Some(10);
         let rounds = [(20, 0), (30, PERIOD_MS - 1), (30, PERIOD_MS), (40, 2 * PERIOD_MS)];
-        assert_eq!(rounds.map(|(wanted, now_ms)| hold.limit(wanted, now_ms)), [10, 10, 20, 30]);
+        assert_eq!(rounds.map(|(wanted, uptime_ms)| hold.limit(wanted, uptime_ms)), [10, 10, 20, 30]);
         hold.copy_end = Some(40);
         assert_eq!(hold.limit(50, 9 * PERIOD_MS), 40);
     }

@@ -25,7 +25,7 @@ struct Replay {
     image: Image,
     config: BrokerConfig,
     active: Option<ActiveController>,
-    now_ms: i64,
+    uptime_ms: i64,
 }
 
 impl Replay {
@@ -49,13 +49,13 @@ impl Replay {
     fn decide(&mut self, action: &str, next_offset: i64, words: &[&str]) -> Parsed<Option<Compared>> {
         match action {
             "start" => self.config = config(words)?,
-            "wait" => self.now_ms += words[0].parse::<i64>()?,
+            "wait" => self.uptime_ms += words[0].parse::<i64>()?,
             _ => {}
         }
         let context = Context { image: &self.image, config: &self.config, random: &mut || 0 };
-        let arrival = Arrival { now_ms: self.now_ms, next_offset };
+        let arrival = Arrival { uptime_ms: self.uptime_ms, next_offset };
         self.active.take_if(|_| action == "start");
-        let active = self.active.get_or_insert_with(|| ActiveController::new(&context, CLUSTER_ID, arrival.now_ms));
+        let active = self.active.get_or_insert_with(|| ActiveController::new(&context, CLUSTER_ID, arrival.uptime_ms));
         match action {
             "start" | "given" => Ok(None),
             "wait" => wait(active, &context, arrival, &words[1..]).map(Some),
@@ -69,7 +69,7 @@ fn wait(active: &mut ActiveController, context: &Context<'_>, arrival: Arrival, 
         let request = BrokerHeartbeatRequest::decode(&mut Reader::new(bytes(heartbeat)?.into()), 2)?;
         active.heartbeat(context, &request, CONNECTION, arrival);
     }
-    Ok(Decision { records: active.tick(context, arrival.now_ms).records, reply: Default::default() })
+    Ok(Decision { records: active.tick(context, arrival.uptime_ms).records, reply: Default::default() })
 }
 
 fn request(
@@ -150,7 +150,7 @@ fn bytes(hex: &str) -> Parsed<Vec<u8>> {
 #[test]
 fn the_rules_decide_like_apache_kafka_except_for_the_intended_differences() -> Parsed<()> {
     let other = std::env::var_os("KAFKA_HISTORY").map(std::fs::read_to_string).transpose()?;
-    let mut replay = Replay { image: Image::default(), config: config(&[])?, active: None, now_ms: 0 };
+    let mut replay = Replay { image: Image::default(), config: config(&[])?, active: None, uptime_ms: 0 };
     let mut different = Vec::new();
     for step in other.as_deref().unwrap_or(include_str!("history.txt")).split_terminator("\n\n") {
         let (title, step) = step.split_once('\n').ok_or("no title")?;

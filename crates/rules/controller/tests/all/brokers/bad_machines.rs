@@ -19,7 +19,7 @@ fn request(shell: &Shell, broker_id: i32, reason: MoveReason) -> AlterPartitionR
 
 fn send(shell: &mut Shell, request: &AlterPartitionRequest) -> ErrorCode {
     assert!(moves_leaders(request));
-    let response = shell.run(|active, context, arrival| active.move_leaders(context, request, arrival.now_ms));
+    let response = shell.run(|active, context, arrival| active.move_leaders(context, request, arrival.uptime_ms));
     response.topics[0].partitions[0].error_code.into()
 }
 
@@ -140,7 +140,7 @@ fn half_lost() -> Shell {
 fn only_an_operator_brings_a_partition_back_without_records() {
     let mut shell = half_lost();
     replace(&mut shell, 2);
-    shell.now_ms = 600_000;
+    shell.uptime_ms = 600_000;
     for id in 1..=3 {
         _ = shell.heartbeat(&alive(&shell, id));
     }

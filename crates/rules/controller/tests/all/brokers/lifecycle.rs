@@ -8,12 +8,12 @@ use crate::brokers::shell::{Shell, directory, registration};
 
 /// Sends the request that is due, and delivers its response. Returns whether a request was due.
 pub fn exchange(shell: &mut Shell, broker: &mut Lifecycle, metadata_lag: i64) -> bool {
-    match broker.next_request(shell.next_offset - 1 - metadata_lag, shell.now_ms) {
+    match broker.next_request(shell.next_offset - 1 - metadata_lag, shell.uptime_ms) {
         Some(LifecycleRequest::Registration(request)) => {
-            broker.registration_answered(&shell.register(&request), shell.now_ms)
+            broker.registration_answered(&shell.register(&request), shell.uptime_ms)
         }
         Some(LifecycleRequest::Heartbeat(request)) => {
-            broker.heartbeat_answered(&shell.heartbeat(&request), shell.now_ms)
+            broker.heartbeat_answered(&shell.heartbeat(&request), shell.uptime_ms)
         }
         None => return false,
     }
@@ -26,7 +26,7 @@ fn settle(shell: &mut Shell, broker: &mut Lifecycle) -> BrokerState {
 }
 
 pub fn running(shell: &mut Shell, id: i32) -> Lifecycle {
-    let mut broker = Lifecycle::new(&shell.cluster.config, registration(id, 0, -1), shell.now_ms);
+    let mut broker = Lifecycle::new(&shell.cluster.config, registration(id, 0, -1), shell.uptime_ms);
     assert_eq!(settle(shell, &mut broker), BrokerState::Recovery);
     assert!(!shell.image().cluster.is_active(id));
     broker.recovered();
@@ -44,7 +44,7 @@ fn a_broker_starts_without_a_pause_and_stops_when_the_other_broker_knows_the_new
     assert_eq!(settle(&mut shell, &mut leader), BrokerState::PendingControlledShutdown);
     follower.brokers_changed();
     settle(&mut shell, &mut follower);
-    shell.now_ms = 100;
+    shell.uptime_ms = 100;
     assert_eq!(settle(&mut shell, &mut leader), BrokerState::ShuttingDown);
     assert_eq!((leader.next_request_ms(), shell.partition(0).leader), (None, 2));
 }
@@ -87,7 +87,7 @@ fn a_duplicate_broker_fails_after_the_registration_timeout() {
     running(&mut shell, 1);
     let mut duplicate = Lifecycle::new(&shell.cluster.config, registration(1, 7, -1), 0);
     assert_eq!(settle(&mut shell, &mut duplicate), BrokerState::Starting);
-    shell.now_ms = 5000;
+    shell.uptime_ms = 5000;
     assert_eq!(settle(&mut shell, &mut duplicate), BrokerState::Failed(ErrorCode::DuplicateBrokerRegistration));
 }
 
@@ -100,7 +100,7 @@ fn a_broker_registers_its_directories_after_an_upgrade_and_keeps_its_epoch() {
     let epoch = broker.broker_epoch();
     for (version, has_directories) in [(16, false), (17, true)] {
         shell.cluster.apply(&[level(version)]);
-        shell.now_ms += 2000;
+        shell.uptime_ms += 2000;
         broker.read_registration(shell.image());
         assert!(exchange(&mut shell, &mut broker, 0));
         assert_eq!(!shell.image().cluster.broker(1).unwrap().log_dirs.is_empty(), has_directories);

@@ -38,8 +38,8 @@ pub fn leaving(shell: &Shell, broker_id: i32) -> BrokerHeartbeatRequest {
 }
 
 /// Moves the clock and runs all ticks. Returns the brokers that they fenced.
-pub fn fenced_at(shell: &mut Shell, now_ms: i64) -> Vec<i32> {
-    shell.now_ms = now_ms;
+pub fn fenced_at(shell: &mut Shell, uptime_ms: i64) -> Vec<i32> {
+    shell.uptime_ms = uptime_ms;
     std::iter::from_fn(|| shell.is_tick_due().then(|| shell.tick())).flatten().collect()
 }
 
@@ -129,7 +129,7 @@ fn a_broker_that_disconnects_after_its_shutdown_does_not_hide_a_death() {
 #[test]
 fn a_new_controller_fences_the_dead_leader_at_once_and_gives_other_brokers_a_full_session() {
     let mut shell = three_replicas();
-    shell.now_ms = 8000;
+    shell.uptime_ms = 8000;
     shell.change_controller();
     shell.active.broker_died(2);
     assert_eq!([8000, 16_999, 17_000].map(|ms| fenced_at(&mut shell, ms)), [vec![2], vec![], vec![1, 3]]);
@@ -298,8 +298,8 @@ fn periodic_elections_move_a_thousand_leaders_at_a_time_if_they_are_enabled() {
         for number in 0..1001 {
             shell.alter(&shell.proposal(number, &[1, 2]));
         }
-        let moved = [999, 1000, 1100].map(|now_ms| {
-            fenced_at(&mut shell, now_ms);
+        let moved = [999, 1000, 1100].map(|uptime_ms| {
+            fenced_at(&mut shell, uptime_ms);
             shell.topic().partitions().filter(|(_, partition)| partition.leader == 1).count()
         });
         assert_eq!(moved, expected);

@@ -110,7 +110,7 @@ impl World {
         let choice = self.below(6);
         match self.below(206) {
             0..90 => self.exchange(id, i64::from(choice == 0), choice == 1),
-            90..115 => self.shell.now_ms += self.below(1000),
+            90..115 => self.shell.uptime_ms += self.below(1000),
             115..135 => drop(self.shell.tick()),
             135..155 => {
                 // The witness joins only if all other followers lag.
@@ -167,14 +167,14 @@ impl World {
             _ => stored_epoch,
         };
         let request = registration(id, self.below(i64::MAX) as u64 ^ self.random, previous_epoch);
-        let lifecycle = Lifecycle::new(&self.shell.cluster.config, request, self.shell.now_ms);
+        let lifecycle = Lifecycle::new(&self.shell.cluster.config, request, self.shell.uptime_ms);
         *self.process(id) = Process { lifecycle, stored_epoch, has_failed_directory: false };
     }
 
     fn disconnect(&mut self, id: i32) {
-        let now_ms = self.shell.now_ms;
-        self.shell.active.connection_closed(id as u64, now_ms);
-        self.process(id).lifecycle.disconnected(now_ms);
+        let uptime_ms = self.shell.uptime_ms;
+        self.shell.active.connection_closed(id as u64, uptime_ms);
+        self.process(id).lifecycle.disconnected(uptime_ms);
     }
 
     fn fail_directory(&mut self, id: i32) {
@@ -249,7 +249,7 @@ impl World {
             self.restart(id, false, false);
         }
         for id in self.nodes().repeat(30) {
-            self.shell.now_ms += 200;
+            self.shell.uptime_ms += 200;
             self.exchange(id, 0, false);
             self.check()?;
             self.shell.tick();

@@ -18,7 +18,7 @@ pub const WITNESS: i32 = 40;
 pub struct Shell {
     pub cluster: TestCluster,
     pub active: ActiveController,
-    pub now_ms: i64,
+    pub uptime_ms: i64,
     pub next_offset: i64,
     /// The log loses the records for which this function returns true.
     pub loses: fn(&MetadataRecord) -> bool,
@@ -28,7 +28,7 @@ impl Shell {
     pub fn new(settings: &[(&str, &str)]) -> Shell {
         let mut cluster = TestCluster::new(0, settings);
         let active = cluster.run(|context| Decision::unchanged(ActiveController::new(context, "ours", 0)));
-        Shell { cluster, active, now_ms: 0, next_offset: 10, loses: |_| false }
+        Shell { cluster, active, uptime_ms: 0, next_offset: 10, loses: |_| false }
     }
 
     pub fn image(&self) -> &Image {
@@ -41,7 +41,7 @@ impl Shell {
     ) -> R {
         self.cluster.run(|context| {
             let mut decision =
-                decide(&mut self.active, context, Arrival { now_ms: self.now_ms, next_offset: self.next_offset });
+                decide(&mut self.active, context, Arrival { uptime_ms: self.uptime_ms, next_offset: self.next_offset });
             self.next_offset += decision.records.len() as i64;
             decision.records.retain(|record| !(self.loses)(record));
             decision
@@ -49,16 +49,16 @@ impl Shell {
     }
 
     pub fn change_controller(&mut self) {
-        self.active =
-            self.run(|_, context, arrival| Decision::unchanged(ActiveController::new(context, "ours", arrival.now_ms)));
+        self.active = self
+            .run(|_, context, arrival| Decision::unchanged(ActiveController::new(context, "ours", arrival.uptime_ms)));
     }
 
     pub fn is_tick_due(&self) -> bool {
-        self.active.next_tick_ms(self.image()) <= self.now_ms
+        self.active.next_tick_ms(self.image()) <= self.uptime_ms
     }
 
     pub fn tick(&mut self) -> Option<i32> {
-        self.run(|active, context, arrival| active.tick(context, arrival.now_ms))
+        self.run(|active, context, arrival| active.tick(context, arrival.uptime_ms))
     }
 
     pub fn register(&mut self, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {

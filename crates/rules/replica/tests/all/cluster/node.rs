@@ -12,7 +12,7 @@ pub const LAG_TIME_MAX_MS: i64 = 10_000;
 
 /// What a broker can reach and change outside.
 pub struct Outside<'a> {
-    pub now_ms: i64,
+    pub uptime_ms: i64,
     pub messages: &'a mut Vec<Message>,
     pub history: &'a mut History,
     pub newest_leader_epoch: i32,
@@ -88,7 +88,7 @@ impl Node {
         if outside.fault == Some(Fault::MemoryCountsAsDisk) {
             log.flushed = log.end;
         }
-        Now { uptime_ms: outside.now_ms, log }
+        Now { uptime_ms: outside.uptime_ms, log }
     }
 
     /// Passes an input to the replica and executes its effects. `records` are those of a fetch response.
@@ -130,11 +130,11 @@ impl Node {
             }
             Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
                 process.alter_partition = Some(request);
-                let sent_ms = outside.now_ms;
+                let sent_ms = outside.uptime_ms;
                 let message = AlterPartition { from: sender, request, leader_epoch, partition_epoch, isr, sent_ms };
                 outside.messages.push(Message::AlterPartition(message));
                 if outside.fault == Some(Fault::ProposalNotCounted) {
-                    let now = Now { uptime_ms: outside.now_ms, log: self.log.offsets() };
+                    let now = Now { uptime_ms: outside.uptime_ms, log: self.log.offsets() };
                     process.replica.isr_answered(now, request, Err(ErrorCode::IneligibleReplica));
                 }
             }

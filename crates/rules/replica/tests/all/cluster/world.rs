@@ -35,7 +35,7 @@ pub enum Event {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
-    now_ms: i64,
+    uptime_ms: i64,
     pub nodes: Vec<Node>,
     pub controller: Controller,
     pub messages: Vec<Message>,
@@ -67,7 +67,7 @@ impl World {
             node.start(i64::from(node.id), settings, controller.partition.clone());
         }
         World {
-            now_ms: 0,
+            uptime_ms: 0,
             disk_lost: vec![false; nodes.len()],
             disks_lost: 0,
             nodes,
@@ -142,7 +142,7 @@ impl World {
             }
             Event::ElectUncleanly(broker) => self.elect_uncleanly(broker),
             Event::DeleteRecords(broker) => self.nodes[broker].delete_records(&mut self.history),
-            Event::Wait { ms } => self.now_ms += ms,
+            Event::Wait { ms } => self.uptime_ms += ms,
         }
         if self.controller.partition.witness.is_some() {
             self.check_copies();
@@ -152,7 +152,7 @@ impl World {
     /// Runs an input of a broker.
     fn at(&mut self, broker: usize, input: impl FnOnce(&mut Node, &mut Outside)) {
         let mut outside = Outside {
-            now_ms: self.now_ms,
+            uptime_ms: self.uptime_ms,
             messages: &mut self.messages,
             history: &mut self.history,
             newest_leader_epoch: self.controller.partition.leader_epoch,
@@ -213,7 +213,7 @@ impl World {
             Message::Fetched { to, position, response } if self.runs(to) => {
                 self.at(to.broker_id as usize, |node, outside| node.fetch_answered(outside, position, response));
             }
-            Message::AlterPartition(request) if self.now_ms - request.sent_ms < MESSAGE_LIFETIME_MS => {
+            Message::AlterPartition(request) if self.uptime_ms - request.sent_ms < MESSAGE_LIFETIME_MS => {
                 self.alter_partition(&request);
             }
             Message::MoveLeader(from, wish) => self.change_metadata(|controller| controller.move_leader(from, wish)),

@@ -29,13 +29,13 @@ impl KeyDecoder for TextDecoder {
     ) -> BoxFuture<'a, Result<Vec<KeyText>, String>> {
         Box::pin(async move {
             // The simulated time makes the choices, so a replay repeats them.
-            let now_ms = uptime().as_millis() as u64;
-            tokio::time::sleep(Duration::from_millis(now_ms % 301)).await;
-            if now_ms.is_multiple_of(5) {
+            let uptime_ms = uptime().as_millis() as u64;
+            tokio::time::sleep(Duration::from_millis(uptime_ms % 301)).await;
+            if uptime_ms.is_multiple_of(5) {
                 return Err("the registry is unavailable".to_owned());
             }
 
-            let first = keys.iter().take(1 + now_ms as usize % 3);
+            let first = keys.iter().take(1 + uptime_ms as usize % 3);
             let texts = first.map(|key| String::from_utf8_lossy(&key.bytes[PREFIX_BYTES..]).into_owned());
             Ok(texts.map(|text| KeyText::Decoded(text, Relation::Own)).collect())
         })

@@ -98,8 +98,8 @@ impl Client {
     }
 
     /// A classic group keeps a static member that misses a rebalance. Its `max.poll.interval.ms` ends its reading.
-    pub fn check_poll_interval(&mut self, now_ms: i64) {
-        if self.protocol != Protocol::Consumer && now_ms - self.in_step_at_ms >= i64::from(REBALANCE_MS) {
+    pub fn check_poll_interval(&mut self, uptime_ms: i64) {
+        if self.protocol != Protocol::Consumer && uptime_ms - self.in_step_at_ms >= i64::from(REBALANCE_MS) {
             self.must_rejoin |= !self.owned.is_empty();
             self.owned.clear();
         }

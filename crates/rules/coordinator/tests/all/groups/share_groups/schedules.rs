@@ -176,10 +176,11 @@ impl Schedule {
     /// Executes any of the changes. With faults, a partition can fail with or without effect, and the outcome can get
     /// lost.
     fn deliver(&mut self, has_faults: bool) {
-        let now_ms = self.group.now().uptime_ms;
+        let uptime_ms = self.group.now().uptime_ms;
         // State epochs fence a late initialization. Nothing fences a late deletion.
-        self.flights
-            .retain(|flight| flight.change.action != StateAction::Delete || now_ms - flight.sent_ms < DELIVERY_MS_MAX);
+        self.flights.retain(|flight| {
+            flight.change.action != StateAction::Delete || uptime_ms - flight.sent_ms < DELIVERY_MS_MAX
+        });
         if self.flights.is_empty() {
             return;
         }
