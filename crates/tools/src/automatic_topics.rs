@@ -114,12 +114,14 @@ fn rejected(topic: &str, error: &ClientError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use protocol::ApiError;
+
     use super::*;
 
     #[test]
     fn a_topic_with_too_many_replicas_is_an_error_that_names_the_setting() {
         let message = Some("only 1 broker(s) are registered.".to_owned());
-        let error = ClientError::Refused { code: ErrorCode::InvalidReplicationFactor, message };
+        let error = ClientError::Refused(ApiError { code: ErrorCode::InvalidReplicationFactor, message });
         let text = rejected("t", &error);
         assert!(text.contains("`t`: only 1 broker(s) are registered. Set default.replication.factor=1 "), "{text}");
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::{ApiKey, DecodeError, EncodeError, ErrorCode};
+use protocol::{ApiError, ApiKey, DecodeError, EncodeError, ErrorCode};
 use thiserror::Error;
 
 use crate::SecurityError;
@@ -104,13 +104,8 @@ pub enum ClientError {
     #[error("cannot encode the request: {0}")]
     Encode(#[from] EncodeError),
     /// The broker rejected the request.
-    #[error("{}", message.as_deref().unwrap_or(code.message()))]
-    Refused {
-        /// The error code.
-        code: ErrorCode,
-        /// The broker's error message, if the response has one.
-        message: Option<String>,
-    },
+    #[error(transparent)]
+    Refused(#[from] ApiError),
     /// Fetched records are corrupt.
     #[error("cannot read the records of {topic}-{partition}: {why}")]
     Corrupt {
@@ -126,7 +121,7 @@ pub enum ClientError {
 impl ClientError {
     /// A rejection without a message from the broker.
     pub fn refused(code: ErrorCode) -> ClientError {
-        ClientError::Refused { code, message: None }
+        ClientError::Refused(code.into())
     }
 
     /// A rejection for a topic or a group. A missing permission has the message of Kafka's client, which contains the
@@ -137,13 +132,13 @@ impl ClientError {
             ErrorCode::GroupAuthorizationFailed => Some(format!("Not authorized to access group: {name}")),
             _ => None,
         };
-        ClientError::Refused { code, message }
+        ClientError::Refused(ApiError { code, message })
     }
 
     /// The error code of the response, if there was a response.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            ClientError::Refused { code, .. } => Some(*code),
+            ClientError::Refused(error) => Some(error.code),
             _ => None,
         }
     }
@@ -169,7 +164,7 @@ impl ClientError {
     /// Whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
-            ClientError::Refused { code, .. } => code.is_retriable(),
+            ClientError::Refused(error) => error.code.is_retriable(),
             ClientError::NoBroker(_)
             | ClientError::Disconnected(_)
             | ClientError::Connect { .. }
@@ -186,7 +181,7 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<(), ClientError>
         ErrorCode::None => Ok(()),
         code => {
             let message = message.filter(|message| !message.is_empty()).map(str::to_owned);
-            Err(ClientError::Refused { code, message })
+            Err(ClientError::Refused(ApiError { code, message }))
         }
     }
 }

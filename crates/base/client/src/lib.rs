@@ -44,7 +44,7 @@ pub use partitioner::{Partitioner, Sticky, murmur2, partition_for_key};
 pub use placement::{KeySample, Placement, outranking_timestamp};
 pub use producer::{
     Delivery, DeliveryResult, GroupMember, Producer, ProducerOptions, ProducerRecord, Receipt, TransactionError,
-    TransactionOptions, TransactionRefusal, TransactionalProducer,
+    TransactionOptions, TransactionalProducer,
 };
 pub use report::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
 pub use security::{LoginKeys, Lookup, Security, SecurityError, jaas_file};

@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::Header;
+use protocol::{ApiError, ErrorCode};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::task::coop::consume_budget;
@@ -28,7 +28,7 @@ use crate::partitioner::Partitioner;
 use accumulator::{Accumulator, Appended};
 pub use receipt::{Delivery, DeliveryResult, Receipt};
 use sender::SenderTask;
-pub use transaction::{TransactionError, TransactionRefusal};
+pub use transaction::TransactionError;
 use transactional::SharedTransaction;
 pub use transactional::{GroupMember, TransactionOptions, TransactionalProducer};
 
@@ -230,10 +230,10 @@ impl Producer {
 /// The error for a record that found no free buffer memory in time.
 fn buffer_full(within: Duration) -> ClientError {
     let message = format!("the buffer of the producer was full for {} ms", within.as_millis());
-    ClientError::Refused { code: ErrorCode::RequestTimedOut, message: Some(message) }
+    ClientError::Refused(ApiError::new(ErrorCode::RequestTimedOut, message))
 }
 
 /// The error for records of a stopped producer.
 fn ended() -> ClientError {
-    ClientError::Refused { code: ErrorCode::UnknownServerError, message: Some("the producer was closed".to_owned()) }
+    ClientError::Refused(ApiError::new(ErrorCode::UnknownServerError, "the producer was closed"))
 }

@@ -5,6 +5,7 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+mod api_error;
 mod api_key;
 pub mod compression;
 pub mod coordinator_record;
@@ -25,6 +26,7 @@ mod secret;
 mod uuid;
 mod writer;
 
+pub use api_error::ApiError;
 pub use api_key::{ApiKey, Listener, VersionRange};
 pub use error::{DecodeError, EncodeError};
 pub use error_code::ErrorCode;

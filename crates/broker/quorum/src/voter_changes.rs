@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use kraft::{Listener, Machine, ReplicaKey, VoterRefusal, VoterSet};
-use protocol::ErrorCode;
 use protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use protocol::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use crate::wire::{self, Api};
@@ -14,9 +14,6 @@ use crate::{Quorum, QuorumError, QuorumNetwork, RequestContext};
 /// The time that a change waits for its conditions. An election, or the first fetches of a new controller, take less.
 const PATIENCE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// An error code with its message.
-type Rejection = (ErrorCode, String);
 
 impl Quorum {
     /// Answers AddRaftVoter. The new voter must run and fetch as an observer.
@@ -37,8 +34,8 @@ impl Quorum {
         let checked = self.check_change(request, key, Machine::check_addition, patience).await?;
         let voters = self.inspect(|machine| machine.voters().clone()).await?;
         let checked = checked.and_then(|()| check_endpoint(request, &voters, &self.shared.network.listener_name));
-        if let Err((error, message)) = checked {
-            return Ok(AddRaftVoterResponse { error_message: Some(message), ..AddRaftVoterRequest::rejection(error) });
+        if let Err(ApiError { code, message }) = checked {
+            return Ok(AddRaftVoterResponse { error_message: message, ..AddRaftVoterRequest::rejection(code) });
         }
 
         let response = self.answer(request, context).await?;
@@ -55,11 +52,10 @@ impl Quorum {
         context: RequestContext<'_>,
     ) -> Result<RemoveRaftVoterResponse, QuorumError> {
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
-        if let Err((error, message)) = self.check_change(request, key, Machine::check_removal, PATIENCE).await? {
-            return Ok(RemoveRaftVoterResponse {
-                error_message: Some(message),
-                ..RemoveRaftVoterRequest::rejection(error)
-            });
+        if let Err(ApiError { code, message }) =
+            self.check_change(request, key, Machine::check_removal, PATIENCE).await?
+        {
+            return Ok(RemoveRaftVoterResponse { error_message: message, ..RemoveRaftVoterRequest::rejection(code) });
         }
         self.answer(request, context).await
     }
@@ -70,42 +66,46 @@ impl Quorum {
         key: ReplicaKey,
         check: fn(&Machine, &ReplicaKey) -> Result<(), VoterRefusal>,
         patience: Duration,
-    ) -> Result<Result<(), Rejection>, QuorumError> {
+    ) -> Result<Result<(), ApiError>, QuorumError> {
         let network = &self.shared.network;
         if let Err(error) = wire::admit(request, &network.cluster_id, &network.listener_name) {
-            return Ok(Err((error, explain_invalid(error, request.cluster_id().unwrap_or_default(), network))));
+            let message = explain_invalid(error, request.cluster_id().unwrap_or_default(), network);
+            return Ok(Err(ApiError::new(error, message)));
         }
 
         let explained = move |machine: &Machine| {
-            check(machine, &key).map_err(|refusal| (refusal.code(), explain(refusal, &key, machine.voters())))
+            check(machine, &key)
+                .map_err(|refusal| ApiError::new(refusal.code(), explain(refusal, &key, machine.voters())))
         };
         self.check_within(patience, explained).await
     }
 
     /// Fails unless all voters report that they support `kraft.version` 1. A copy of the machine tries the change.
     pub(crate) async fn check_other_voters(&self) -> Result<(), QuorumError> {
-        let check = |machine: &Machine| machine.clone().log_voters(0).map(drop).map_err(|error| (error, ()));
-        let reason = match self.check_within(PATIENCE, check).await? {
-            Err((ErrorCode::NotLeaderOrFollower, ())) => return Err(QuorumError::NotController),
-            Err((ErrorCode::RequestTimedOut, ())) => {
+        let check = |machine: &Machine| machine.clone().log_voters(0).map(drop).map_err(ApiError::from);
+        let reason = match self.check_within(PATIENCE, check).await?.map_err(|error| error.code) {
+            Err(ErrorCode::NotLeaderOrFollower) => return Err(QuorumError::NotController),
+            Err(ErrorCode::RequestTimedOut) => {
                 "a voter has not reported its versions to the leader yet. Start or replace all voters first"
             }
-            Err((ErrorCode::UnsupportedVersion, ())) => "a voter does not support it",
+            Err(ErrorCode::UnsupportedVersion) => "a voter does not support it",
             _ => return Ok(()),
         };
         Err(QuorumError::Voters(format!("cannot raise kraft.version to 1: {reason}")))
     }
 
     /// Repeats a check while it fails with REQUEST_TIMED_OUT, which marks a temporary condition.
-    async fn check_within<Detail: Send + 'static>(
+    async fn check_within(
         &self,
         patience: Duration,
-        check: impl Fn(&Machine) -> Result<(), (ErrorCode, Detail)> + Copy + Send + 'static,
-    ) -> Result<Result<(), (ErrorCode, Detail)>, QuorumError> {
+        check: impl Fn(&Machine) -> Result<(), ApiError> + Copy + Send + 'static,
+    ) -> Result<Result<(), ApiError>, QuorumError> {
         let deadline = Instant::now() + patience;
         loop {
             match self.inspect(check).await? {
-                Err((ErrorCode::RequestTimedOut, _)) if Instant::now() < deadline => sleep(CHECK_INTERVAL).await,
+                Err(ApiError { code: ErrorCode::RequestTimedOut, .. }) if Instant::now() < deadline => {
+                    sleep(CHECK_INTERVAL).await
+                }
                 checked => return Ok(checked),
             }
         }
@@ -113,13 +113,13 @@ impl Quorum {
 }
 
 /// Rejects the endpoint of another voter, which would confirm the versions in place of the new voter.
-fn check_endpoint(request: &AddRaftVoterRequest, voters: &VoterSet, listener_name: &str) -> Result<(), Rejection> {
+fn check_endpoint(request: &AddRaftVoterRequest, voters: &VoterSet, listener_name: &str) -> Result<(), ApiError> {
     let requested = || request.listeners.iter().filter(|new| new.name == listener_name);
     let is_requested = |known: &Listener| requested().any(|new| new.host == known.host && new.port == known.port);
     let Some(owner) = voters.iter().find(|voter| voter.listeners.iter().any(is_requested)) else { return Ok(()) };
     let message =
         format!("Voter {} has the same endpoint. Correct advertised.listeners of the new controller.", owner.key.id);
-    Err((ErrorCode::InvalidRequest, message))
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
 fn describe_key(key: &ReplicaKey) -> String {

@@ -18,7 +18,7 @@ use client::erasure::Pages;
 use client::{ClientError, Cluster, Connection};
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{ConfirmErasureRequest, DescribeErasuresRequest, DescribedErasure, ErasurePlace};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -457,7 +457,7 @@ impl Finisher {
                 return Ok(());
             }
             Ok(response) if response.error_code == ErrorCode::TopicAuthorizationFailed.code() => NEEDS_ALTER.to_owned(),
-            Ok(it) => ClientError::Refused { code: it.error_code.into(), message: it.error_message }.to_string(),
+            Ok(it) => ApiError { code: it.error_code.into(), message: it.error_message }.into_message(),
             Err(error) => error.to_string(),
         };
         Err(LakeError::Unconfirmed(why))

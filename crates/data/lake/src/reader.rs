@@ -14,7 +14,7 @@ use client::{ClientError, Cluster, Connection, OffsetSpec, Partition};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, MetadataResponse};
-use protocol::{ErrorCode, Records, Uuid};
+use protocol::{ApiError, ErrorCode, Records, Uuid};
 
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
@@ -202,7 +202,9 @@ impl Reader {
         let Some(from) = cursor.unread_timestamp(partition) else { return Ok(position) };
 
         let found = match self.list_offsets(vec![partition], OffsetSpec::Timestamp(from)).await {
-            Err(LakeError::Client(ClientError::Refused { code, .. })) if is_unreadable(code) => return Ok(position),
+            Err(LakeError::Client(ClientError::Refused(ApiError { code, .. }))) if is_unreadable(code) => {
+                return Ok(position);
+            }
             found => found?.get(&partition).map_or(position, |offset| cursor.first_unread(partition, *offset)),
         };
         if found < position {

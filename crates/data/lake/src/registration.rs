@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use client::{ClientError, Cluster};
 use parking_lot::Mutex;
-use protocol::ErrorCode;
 use protocol::messages::{ConfirmErasureRequest, ErasurePlace};
+use protocol::{ApiError, ErrorCode};
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
@@ -127,7 +127,9 @@ async fn send(cluster: &mut Cluster, request: &ConfirmErasureRequest) -> std::re
 
     let response = cluster.call_any(request).await?;
     match ErrorCode::from(response.error_code) {
-        code @ ErrorCode::PolicyViolation => Err(ClientError::Refused { code, message: response.error_message }),
+        code @ ErrorCode::PolicyViolation => {
+            Err(ClientError::Refused(ApiError { code, message: response.error_message }))
+        }
         code => Ok(code),
     }
 }

@@ -15,7 +15,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use client::ClientError;
 use columns::property::{COMPLETE_AS_OF, MISSING_OFFSETS};
 use parking_lot::Mutex;
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};
@@ -593,9 +593,9 @@ impl Worker {
 /// Whether a later fetch can succeed. A damaged log must not keep an erasure from the table.
 fn is_transient(error: LakeError) -> bool {
     match error {
-        LakeError::Client(ClientError::Refused { code: ErrorCode::KafkaStorageError, .. }) => false,
+        LakeError::Client(ClientError::Refused(ApiError { code: ErrorCode::KafkaStorageError, .. })) => false,
         // The partition has no leader.
-        LakeError::Client(ClientError::Refused { code: ErrorCode::BrokerNotAvailable, .. }) => true,
+        LakeError::Client(ClientError::Refused(ApiError { code: ErrorCode::BrokerNotAvailable, .. })) => true,
         LakeError::Client(error) => error.is_retriable(),
         error => matches!(error, LakeError::Truncated(_)),
     }

@@ -13,9 +13,9 @@ use protocol::messages::{
     AccessControlEntryRecord, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse, RemoveAccessControlEntryRecord,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
-use crate::{Context, Decision, RECORDS_MAX, Refusal};
+use crate::{Context, Decision, RECORDS_MAX};
 
 /// The limit for the ACLs in a response to DeleteAcls. Each of several filters lists the ACLs that it matches.
 const MATCHES_MAX: usize = 10 * RECORDS_MAX;
@@ -31,7 +31,7 @@ pub fn create_acls(context: &mut Context<'_>, request: &CreateAclsRequest) -> De
         missing.remove(&Acl::from(&**known));
     }
     if missing.len() > RECORDS_MAX {
-        let refusal = Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.");
+        let refusal = ApiError::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.");
         let results = vec![creation_result(Some(refusal)); outcomes.len()];
         return Decision::unchanged(CreateAclsResponse { results, ..Default::default() });
     }
@@ -41,13 +41,12 @@ pub fn create_acls(context: &mut Context<'_>, request: &CreateAclsRequest) -> De
     Decision { records, reply: CreateAclsResponse { results, ..Default::default() } }
 }
 
-fn creation_result(refusal: Option<Refusal>) -> AclCreationResult {
-    let refused =
-        |Refusal { error, message }| AclCreationResult { error_code: error.code(), error_message: Some(message) };
+fn creation_result(refusal: Option<ApiError>) -> AclCreationResult {
+    let refused = |ApiError { code, message }| AclCreationResult { error_code: code.code(), error_message: message };
     refusal.map(refused).unwrap_or_default()
 }
 
-fn validated<'a>(image: &Image, creation: &'a AclCreation) -> Result<Acl<'a>, Refusal> {
+fn validated<'a>(image: &Image, creation: &'a AclCreation) -> Result<Acl<'a>, ApiError> {
     let acl = Acl {
         resource: creation.resource_type.into(),
         name: &creation.resource_name,
@@ -91,13 +90,13 @@ fn fault(acl: &Acl<'_>) -> Option<String> {
     Some(message)
 }
 
-fn check_range(image: &Image, host: &str) -> Result<(), Refusal> {
+fn check_range(image: &Image, host: &str) -> Result<(), ApiError> {
     if !host.contains('/') {
         return Ok(());
     }
     if !image.features.metadata_version().has_acl_ranges() {
         let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     if !is_valid_range(host) {
         let message = format!("Invalid CIDR notation '{host}': write a range as 10.0.0.0/8 or 2001:db8::/32");
@@ -106,8 +105,8 @@ fn check_range(image: &Image, host: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// Decides a request to delete the ACLs that match some filters. If there are too many, it deletes none.
@@ -121,7 +120,7 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Delet
 fn deletions(
     image: &Image,
     request: &DeleteAclsRequest,
-) -> Result<(BTreeSet<Uuid>, Vec<DeleteAclsFilterResult>), Refusal> {
+) -> Result<(BTreeSet<Uuid>, Vec<DeleteAclsFilterResult>), ApiError> {
     let mut ids = BTreeSet::new();
     let mut results = Vec::new();
     let mut matches = 0;
@@ -155,7 +154,7 @@ fn filter_of(filter: &DeleteAclsFilter) -> Filter<'_> {
     }
 }
 
-fn matching<'a>(image: &'a Image, filter: Filter<'_>) -> Result<Vec<&'a AccessControlEntryRecord>, Refusal> {
+fn matching<'a>(image: &'a Image, filter: Filter<'_>) -> Result<Vec<&'a AccessControlEntryRecord>, ApiError> {
     if filter.resource == ResourceType::Unknown || filter.pattern == PatternType::Unknown {
         return Err(invalid("Unknown patternFilter."));
     }
@@ -166,8 +165,8 @@ fn matching<'a>(image: &'a Image, filter: Filter<'_>) -> Result<Vec<&'a AccessCo
     Ok(image.security.acls().map(|acl| &**acl).filter(|acl| filter.matches(&Acl::from(*acl))).collect())
 }
 
-fn refused_filter(Refusal { error, message }: Refusal) -> DeleteAclsFilterResult {
-    DeleteAclsFilterResult { error_code: error.code(), error_message: Some(message), ..Default::default() }
+fn refused_filter(ApiError { code, message }: ApiError) -> DeleteAclsFilterResult {
+    DeleteAclsFilterResult { error_code: code.code(), error_message: message, ..Default::default() }
 }
 
 fn deleted(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
@@ -196,8 +195,8 @@ pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAc
     };
     match matching(image, filter) {
         Ok(acls) => DescribeAclsResponse { resources: by_resource(&acls), ..Default::default() },
-        Err(Refusal { error, message }) => {
-            DescribeAclsResponse { error_code: error.code(), error_message: Some(message), ..Default::default() }
+        Err(ApiError { code, message }) => {
+            DescribeAclsResponse { error_code: code.code(), error_message: message, ..Default::default() }
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use config::keys::broker::*;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationRequest, BrokerRegistrationResponse, MetadataRecord, RegisterBrokerRecord,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::brokers::{
     check_cluster_member, check_epoch, check_registration, clean_epochs, inherit_clean_epochs, registration, unfence,
@@ -16,7 +16,7 @@ use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
 use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
-use crate::{Context, Decision, Refusal, backups, defaults, departures, witness};
+use crate::{Context, Decision, backups, defaults, departures, witness};
 
 /// Maximum number of periodic elections in one decision, as in Kafka.
 const ELECTIONS_MAX: usize = 1000;
@@ -85,7 +85,7 @@ impl ActiveController {
         request: &BrokerRegistrationRequest,
         kraft_version: i16,
         arrival: Arrival,
-    ) -> Decision<(BrokerRegistrationResponse, Option<Refusal>)> {
+    ) -> Decision<(BrokerRegistrationResponse, Option<ApiError>)> {
         let image = context.image;
         let known = context.image.cluster.broker(request.broker_id);
         let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.uptime_ms);
@@ -93,7 +93,7 @@ impl ActiveController {
             .and_then(|()| witness::check_voter(context, request, kraft_version))
             .and_then(|()| check_cluster_member(image, request, kraft_version));
         if let Err(refusal) = checked {
-            let response = BrokerRegistrationResponse { error_code: refusal.error.code(), ..Default::default() };
+            let response = BrokerRegistrationResponse { error_code: refusal.code.code(), ..Default::default() };
             return Decision::unchanged((response, Some(refusal)));
         }
 
@@ -276,7 +276,7 @@ fn check_heartbeat<'a>(
     image: &'a Image,
     request: &BrokerHeartbeatRequest,
 ) -> Result<&'a RegisterBrokerRecord, ErrorCode> {
-    let broker = check_epoch(image, request.broker_id, request.broker_epoch).map_err(|refusal| refusal.error)?;
+    let broker = check_epoch(image, request.broker_id, request.broker_epoch).map_err(|refusal| refusal.code)?;
     let longest = request.cordoned_log_dirs.as_ref().map_or(0, Vec::len).max(request.offline_log_dirs.len());
     if longest > LOG_DIRS_MAX { Err(ErrorCode::InvalidRequest) } else { Ok(broker) }
 }

@@ -18,13 +18,13 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, MetadataRecord, PartitionChangeRecord, alter_configs_response,
     incremental_alter_configs_response,
 };
-use protocol::{ErrorCode, Listener};
+use protocol::{ApiError, ErrorCode, Listener};
 
-use crate::{Context, Decision, RECORDS_MAX, Refusal, backups};
+use crate::{Context, Decision, RECORDS_MAX, backups, too_many_records};
 use change::RequestedResource;
 
 /// The result for each resource, in the order of the request.
-type Outcomes = Vec<Result<(), Refusal>>;
+type Outcomes = Vec<Result<(), ApiError>>;
 
 /// The result of the checks for one resource on the node that receives a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Precheck {
     /// The change is valid and concerns only the loggers of this node.
     Accepted,
     /// The change is invalid.
-    Rejected(Refusal),
+    Rejected(ApiError),
     /// The active controller must decide.
     Undecided,
 }
@@ -124,11 +124,11 @@ pub fn incremental_alter_configs(
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::incremental).collect();
     let (records, outcomes) = decide(context, &requested, listener, now_ms);
 
-    let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
-        let (error, error_message) = error_fields(outcome);
+    let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), ApiError>)| {
+        let ApiError { code, message } = outcome.err().unwrap_or(ErrorCode::None.into());
         AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message,
+            error_code: code.code(),
+            error_message: message,
             resource_type: requested.resource.resource_type.0,
             resource_name: requested.resource.name.clone(),
         }
@@ -150,11 +150,11 @@ pub fn alter_configs(
     let requested: Vec<RequestedResource<'_>> = request.resources.iter().map(RequestedResource::replacing).collect();
     let (records, outcomes) = decide(context, &requested, listener, now_ms);
 
-    let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), Refusal>)| {
-        let (error, error_message) = error_fields(outcome);
+    let answer = |(requested, outcome): (&RequestedResource<'_>, Result<(), ApiError>)| {
+        let ApiError { code, message } = outcome.err().unwrap_or(ErrorCode::None.into());
         AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message,
+            error_code: code.code(),
+            error_message: message,
             resource_type: requested.resource.resource_type.0,
             resource_name: requested.resource.name.clone(),
         }
@@ -163,13 +163,6 @@ pub fn alter_configs(
 
     let records = if request.validate_only { Vec::new() } else { backups::with_switches(context, records) };
     Decision { records, reply: AlterConfigsResponse { responses, ..Default::default() } }
-}
-
-fn error_fields(outcome: Result<(), Refusal>) -> (ErrorCode, Option<String>) {
-    match outcome {
-        Ok(()) => (ErrorCode::None, None),
-        Err(refusal) => (refusal.error, Some(refusal.message)),
-    }
 }
 
 fn decide(
@@ -204,16 +197,12 @@ fn decide(
     (records, outcomes)
 }
 
-fn duplicate_resource(listener: Listener) -> Refusal {
+fn duplicate_resource(listener: Listener) -> ApiError {
     let message = match listener {
         Listener::Broker => "Each resource must appear at most once.",
         Listener::Controller => "Duplicate resource.",
     };
-    Refusal::new(ErrorCode::InvalidRequest, message)
-}
-
-fn too_many_records() -> Refusal {
-    Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 fn precheck(
@@ -252,7 +241,7 @@ fn of_resource(
     context: &mut Context<'_>,
     requested: &RequestedResource<'_>,
     now_ms: i64,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     let records = change::records(&context.image.configs, requested)?;
     crate::protection::check_change(context.image, &requested.resource, &records)?;
     let further = validate::check(context, &requested.resource, &records, now_ms)?;
@@ -260,12 +249,12 @@ fn of_resource(
 }
 
 /// Checks the type of a resource as the controller does.
-fn check_type(requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+fn check_type(requested: &RequestedResource<'_>) -> Result<(), ApiError> {
     let ResourceType(number) = requested.resource.resource_type;
     if requested.resource.resource_type.is_configurable() {
         return Ok(());
     }
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {number}.")))
+    Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {number}.")))
 }
 
 /// A change of `min.insync.replicas` clears the eligible leader replicas, which were determined with the old value

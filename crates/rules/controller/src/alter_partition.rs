@@ -38,7 +38,7 @@ pub(crate) fn decide_each(
     mut decide: impl FnMut(&TopicRules<'_>, &Partition, &Proposal) -> Result<Decision<PartitionData>, ErrorCode>,
 ) -> Decision<AlterPartitionResponse> {
     if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
-        return Decision::unchanged(AlterPartitionResponse { error_code: refusal.error.code(), ..Default::default() });
+        return Decision::unchanged(AlterPartitionResponse { error_code: refusal.code.code(), ..Default::default() });
     }
 
     let mut decide = |context: &Context<'_>, topic_id: Uuid, proposal: &Proposal| {

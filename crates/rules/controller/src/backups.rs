@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use config::keys::{ValueType, broker, topic};
 use config::{BrokerConfig, Overrides};
 use metadata::{ConfigResource, Image, ResourceType, TIER_VERSION, Topic};
-use protocol::Uuid;
 use protocol::messages::{ConfigRecord, FeatureLevelRecord, MetadataRecord, TierTopicRecord};
 use protocol::records::key_hash;
+use protocol::{ApiError, Uuid};
 
+use crate::Context;
 use crate::draft::Draft;
 use crate::tiers::{self, invalid};
-use crate::{Context, Refusal};
 
 /// The name of the setting. A broker also registers it as a feature if its file has `true`. The level stays 0.
 const ENABLE: &str = broker::YEOUL_BACKUP_ENABLE.name;
@@ -61,7 +61,7 @@ pub(crate) fn is_enabled(image: &Image, name: &str) -> bool {
 }
 
 /// Checks the settings of a new topic. Returns whether it gets a copy, unless it is tiered.
-pub(crate) fn of_new_topic(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<bool, Refusal> {
+pub(crate) fn of_new_topic(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<bool, ApiError> {
     let own = parse(settings.get(ENABLE).map(String::as_str));
     if own == Some(true) {
         check_topic(context, name)?;
@@ -74,7 +74,7 @@ pub(crate) fn check_record(
     context: &Context<'_>,
     resource: &ConfigResource,
     record: &ConfigRecord,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if record.name != ENABLE {
         return Ok(());
     }
@@ -94,7 +94,7 @@ pub(crate) fn check_record(
     }
 }
 
-fn check_topic(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
+fn check_topic(context: &Context<'_>, name: &str) -> Result<(), ApiError> {
     if tiers::is_read_by_brokers(name) {
         return invalid(format!(
             "Topic {name} is internal, so it cannot have `{ENABLE}`. The backup of any other topic includes the group \
@@ -104,7 +104,7 @@ fn check_topic(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     check_nodes(context)
 }
 
-fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
+fn check_nodes(context: &Context<'_>) -> Result<(), ApiError> {
     let cluster = &context.image.cluster;
     for broker in cluster.brokers() {
         let has_default = broker.features.iter().any(|it| it.name == DEFAULT_STORE);
@@ -224,6 +224,6 @@ pub fn obstacle_to_backup(image: &Image, config: &BrokerConfig) -> Option<String
     match of_cluster(image) {
         Some(true) => None,
         Some(false) => Some("The cluster has the value `false`. Change it with `yeoul configs`.".to_owned()),
-        None => check_nodes(&Context { image, config, random: &mut || 0 }).err().map(|refusal| refusal.message),
+        None => check_nodes(&Context { image, config, random: &mut || 0 }).err().map(ApiError::into_message),
     }
 }

@@ -6,18 +6,18 @@
 use std::collections::BTreeSet;
 
 use metadata::{DirectoryId, Image, KRAFT_VERSION, METADATA_VERSION, WITNESS_VERSION};
-use protocol::ErrorCode;
 use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use protocol::messages::{
     BrokerRegistrationChangeRecord, BrokerRegistrationRequest, MetadataRecord, RegisterBrokerRecord,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::directories::LOG_DIRS_MAX;
 use crate::elections::elections_after_unfence;
-use crate::{Context, Decision, Refusal, check_witness};
+use crate::{Context, Decision, check_witness};
 
 /// The result of a registration: the broker epoch, or an error.
-pub type Registration = Result<i64, Refusal>;
+pub type Registration = Result<i64, ApiError>;
 
 /// Registers the broker of a single node. A new incarnation is fenced until it has caught up.
 ///
@@ -45,21 +45,21 @@ pub(crate) fn check_registration(
     cluster_id: &str,
     request: &BrokerRegistrationRequest,
     is_alive: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if request.cluster_id != cluster_id {
         let message = format!("Expected cluster ID {cluster_id}, but got cluster ID {}", request.cluster_id);
-        return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
+        return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
     }
 
     let other = |known: &RegisterBrokerRecord| is_alive && known.incarnation_id != request.incarnation_id;
     if image.cluster.broker(request.broker_id).is_some_and(|known| other(known)) {
         let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
                        should self-resolve once the heartbeat manager expires the broker's session.";
-        return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, message));
+        return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, message));
     }
 
     if request.is_migrating_zk_broker {
-        return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, "Brokers that use ZooKeeper cannot register."));
+        return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, "Brokers that use ZooKeeper cannot register."));
     }
     if request.broker_id < 0 {
         return invalid("The broker id must not be negative.");
@@ -78,7 +78,7 @@ pub(crate) fn check_cluster_member(
     image: &Image,
     request: &BrokerRegistrationRequest,
     kraft_version: i16,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     for other in image.cluster.brokers_and_witness().filter(|other| other.broker_id != request.broker_id) {
         if let Some(directory) = other.log_dirs.iter().find(|id| request.log_dirs.contains(id)) {
             return invalid(format!("The log directory {directory} belongs to broker {}.", other.broker_id));
@@ -88,11 +88,11 @@ pub(crate) fn check_cluster_member(
 }
 
 /// Apache Kafka cannot apply a registration with an unknown security protocol.
-pub(crate) fn check_security_protocol(id: i16) -> Result<(), Refusal> {
+pub(crate) fn check_security_protocol(id: i16) -> Result<(), ApiError> {
     if (0..=3).contains(&id) { Ok(()) } else { invalid(format!("The security protocol {id} is unknown.")) }
 }
 
-fn check_directories(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+fn check_directories(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
     let ids = &request.log_dirs;
     if ids.len() > LOG_DIRS_MAX || (ids.is_empty() && image.features.metadata_version().has_directories()) {
         return invalid(format!("A broker must have 1 to {LOG_DIRS_MAX} log directories."));
@@ -106,12 +106,12 @@ fn check_directories(image: &Image, request: &BrokerRegistrationRequest) -> Resu
     Ok(())
 }
 
-fn invalid(message: impl Into<String>) -> Result<(), Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRegistration, message))
+fn invalid(message: impl Into<String>) -> Result<(), ApiError> {
+    Err(ApiError::new(ErrorCode::InvalidRegistration, message))
 }
 
 /// The broker must support all enabled features, and must not need a disabled feature.
-fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
     if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
         return invalid("The broker does not name its levels of metadata.version.");
     }
@@ -130,12 +130,12 @@ fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<
     Ok(())
 }
 
-fn check_feature(request: &BrokerRegistrationRequest, name: &str, level: i16) -> Result<(), Refusal> {
+fn check_feature(request: &BrokerRegistrationRequest, name: &str, level: i16) -> Result<(), ApiError> {
     let range = request.features.iter().find(|feature| feature.name == name);
     check_level(name, level, range.map_or((0, 0), |f| (f.min_supported_version, f.max_supported_version)))
 }
 
-fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), Refusal> {
+fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), ApiError> {
     if (min..=max).contains(&level) {
         return Ok(());
     }
@@ -143,7 +143,7 @@ fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), Ref
         "Unable to register because the broker does not support finalized version {level} of {name}. The broker wants a \
          version between {min} and {max}, inclusive."
     );
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
+    Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
 }
 
 /// The epochs with which a new process proves that it has all records that the registered incarnation has acknowledged.
@@ -202,13 +202,13 @@ pub(crate) fn registration(
 }
 
 /// Unfences a broker that has caught up, and elects it as the leader of partitions that have none.
-pub fn unfence_broker(context: &Context<'_>, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
+pub fn unfence_broker(context: &Context<'_>, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), ApiError>> {
     if_registered(context.image, broker_id, broker_epoch, |broker| Decision::of(unfence(context, broker)))
 }
 
 /// Fences the broker of a single node. Its partitions keep their leader, because another leader requires a second
 /// broker.
-pub fn fence_broker(image: &Image, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), Refusal>> {
+pub fn fence_broker(image: &Image, broker_id: i32, broker_epoch: i64) -> Decision<Result<(), ApiError>> {
     if_registered(image, broker_id, broker_epoch, |broker| Decision::of(fencing(broker, true)))
 }
 
@@ -237,7 +237,7 @@ pub(crate) fn if_registered<R>(
     broker_id: i32,
     broker_epoch: i64,
     decide: impl FnOnce(&RegisterBrokerRecord) -> Decision<R>,
-) -> Decision<Result<R, Refusal>> {
+) -> Decision<Result<R, ApiError>> {
     match check_epoch(image, broker_id, broker_epoch).map(decide) {
         Ok(Decision { records, reply }) => Decision { records, reply: Ok(reply) },
         Err(refusal) => Decision::unchanged(Err(refusal)),
@@ -245,15 +245,15 @@ pub(crate) fn if_registered<R>(
 }
 
 /// Returns the registration of a broker if it has this epoch.
-pub(crate) fn check_epoch(image: &Image, broker_id: i32, broker_epoch: i64) -> Result<&RegisterBrokerRecord, Refusal> {
+pub(crate) fn check_epoch(image: &Image, broker_id: i32, broker_epoch: i64) -> Result<&RegisterBrokerRecord, ApiError> {
     let Some(broker) = image.cluster.broker(broker_id) else {
         let message = format!("No broker registration found for broker id {broker_id}");
-        return Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message));
+        return Err(ApiError::new(ErrorCode::StaleBrokerEpoch, message));
     };
     if broker.broker_epoch != broker_epoch {
         let known = broker.broker_epoch;
         let message = format!("Expected broker epoch {known}, but got broker epoch {broker_epoch}");
-        return Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message));
+        return Err(ApiError::new(ErrorCode::StaleBrokerEpoch, message));
     }
     Ok(broker)
 }

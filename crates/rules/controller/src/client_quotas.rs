@@ -5,7 +5,6 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use config::{Kind, Scope, setting};
 use metadata::{Image, QuotaEntity};
-use protocol::ErrorCode;
 use protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::{
@@ -13,8 +12,9 @@ use protocol::messages::{
     DescribeClientQuotasResponse, MetadataRecord, alter_client_quotas_response as altered, client_quota_record,
     describe_client_quotas_response as described,
 };
+use protocol::{ApiError, ErrorCode};
 
-use crate::{Decision, RECORDS_MAX, Refusal};
+use crate::{Decision, RECORDS_MAX, too_many_records};
 
 const IP: &str = "ip";
 const ENTITY_TYPES: [&str; 3] = ["user", "client-id", IP];
@@ -34,9 +34,9 @@ const MATCH_ANY: i8 = 2;
 pub fn alter_client_quotas(
     image: &Image,
     request: &AlterClientQuotasRequest,
-) -> Result<Decision<AlterClientQuotasResponse>, Refusal> {
+) -> Result<Decision<AlterClientQuotasResponse>, ApiError> {
     if request.entries.iter().map(|entry| entry.ops.len()).sum::<usize>() > RECORDS_MAX {
-        return Err(Refusal::too_many_records());
+        return Err(too_many_records());
     }
 
     let mut changes = BTreeMap::new();
@@ -80,7 +80,7 @@ fn entity_text(entity: &QuotaEntity) -> String {
 }
 
 /// Returns the records for the values that change.
-fn records(image: &Image, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, Refusal> {
+fn records(image: &Image, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, ApiError> {
     check_entity(entity)?;
     let is_address = entity.iter().any(|(kind, _)| kind == IP);
     for op in ops.iter().filter(|op| !op.remove) {
@@ -101,7 +101,7 @@ fn record(entity: &QuotaEntity, op: &OpData) -> MetadataRecord {
     ClientQuotaRecord { entity: entity.collect(), key: op.key.clone(), value, remove: op.remove }.into()
 }
 
-fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
+fn check_entity(entity: &QuotaEntity) -> Result<(), ApiError> {
     for (kind, name) in entity {
         if !ENTITY_TYPES.contains(&kind.as_str()) {
             return Err(invalid(format!("Unhandled client quota entity type: {kind}")));
@@ -123,7 +123,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
     }
 }
 
-fn check_value(is_address: bool, OpData { key, value, .. }: &OpData) -> Result<(), Refusal> {
+fn check_value(is_address: bool, OpData { key, value, .. }: &OpData) -> Result<(), ApiError> {
     let kind = if is_address {
         (key == CONNECTION_RATE).then_some(Kind::Int)
     } else {
@@ -141,11 +141,11 @@ fn check_value(is_address: bool, OpData { key, value, .. }: &OpData) -> Result<(
     Err(invalid(message))
 }
 
-fn result(entity: &QuotaEntity, refusal: Option<&Refusal>) -> altered::EntryData {
+fn result(entity: &QuotaEntity, refusal: Option<&ApiError>) -> altered::EntryData {
     let parts = entity.iter().cloned();
     altered::EntryData {
-        error_code: refusal.map_or(0, |refusal| refusal.error.code()),
-        error_message: refusal.map(|refusal| refusal.message.clone()),
+        error_code: refusal.map_or(0, |refusal| refusal.code.code()),
+        error_message: refusal.and_then(|refusal| refusal.message.clone()),
         entity: parts.map(|(entity_type, entity_name)| altered::EntityData { entity_type, entity_name }).collect(),
     }
 }
@@ -158,7 +158,7 @@ fn result(entity: &QuotaEntity, refusal: Option<&Refusal>) -> altered::EntryData
 pub fn describe_client_quotas(
     image: &Image,
     request: &DescribeClientQuotasRequest,
-) -> Result<DescribeClientQuotasResponse, Refusal> {
+) -> Result<DescribeClientQuotasResponse, ApiError> {
     let components = &request.components;
     check_filter(components)?;
 
@@ -180,7 +180,7 @@ fn matches(component: &ComponentData, entity: &QuotaEntity) -> bool {
     name.is_some_and(|name| component.match_type == MATCH_ANY || *name == component.r#match)
 }
 
-fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
+fn check_filter(components: &[ComponentData]) -> Result<(), ApiError> {
     let mut kinds = BTreeSet::new();
     for component in components {
         let kind = component.entity_type.as_str();
@@ -191,7 +191,7 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
             return Err(invalid(format!("Entity type {kind} cannot appear more than once in the filter.")));
         }
         if !ENTITY_TYPES.contains(&kind) {
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, format!("Unsupported entity type {kind}")));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("Unsupported entity type {kind}")));
         }
         check_match(component)?;
     }
@@ -205,7 +205,7 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_match(component: &ComponentData) -> Result<(), Refusal> {
+fn check_match(component: &ComponentData) -> Result<(), ApiError> {
     let problem = match (component.match_type, &component.r#match) {
         (MATCH_EXACT, Some(_)) | (MATCH_DEFAULT | MATCH_ANY, None) => return Ok(()),
         (MATCH_EXACT, None) => "MATCH_TYPE_EXACT, but set match string to null",
@@ -224,6 +224,6 @@ fn entry<'a>(entity: &QuotaEntity, values: impl Iterator<Item = (&'a str, f64)>)
     }
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }

@@ -2,17 +2,17 @@
 
 use config::BrokerConfig;
 use metadata::{Image, RECORD_FEATURES};
-use protocol::ErrorCode;
 use protocol::messages::controller_registration_request::{Feature, Listener};
 use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use protocol::messages::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, MetadataRecord, RegisterControllerRecord,
     UnregisterControllerRecord, UnregisterControllerResponse,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::alter_partition::RENEWAL_FEATURE;
 use crate::brokers::check_security_protocol;
-use crate::{Context, Decision, Refusal, ping_feature};
+use crate::{Context, Decision, ping_feature};
 
 /// Returns the features for the registration of this controller.
 pub fn controller_features(config: &BrokerConfig) -> Vec<Feature> {
@@ -34,10 +34,13 @@ pub fn controller_registration(
     image: &Image,
     request: &ControllerRegistrationRequest,
 ) -> Decision<ControllerRegistrationResponse> {
-    if let Err(Refusal { error, message }) = check(image, request) {
-        let error_code = error.code();
-        let error_message = Some(message);
-        return Decision::unchanged(ControllerRegistrationResponse { error_code, error_message, ..Default::default() });
+    if let Err(ApiError { code, message }) = check(image, request) {
+        let error_code = code.code();
+        return Decision::unchanged(ControllerRegistrationResponse {
+            error_code,
+            error_message: message,
+            ..Default::default()
+        });
     }
 
     let record = RegisterControllerRecord {
@@ -53,48 +56,51 @@ pub fn controller_registration(
 
 /// Removes the registration of a controller, so that its supported feature levels no longer limit upgrades.
 pub fn unregister_controller(context: &Context<'_>, controller_id: i32) -> Decision<UnregisterControllerResponse> {
-    let response = |error: ErrorCode, message| UnregisterControllerResponse {
-        error_code: error.code(),
-        error_message: Some(message),
+    let response = |code: ErrorCode, error_message| UnregisterControllerResponse {
+        error_code: code.code(),
+        error_message,
         throttle_time_ms: 0,
     };
     match check_unregistration(context, controller_id) {
         Ok(()) => Decision {
             records: vec![UnregisterControllerRecord { controller_id }.into()],
-            reply: response(ErrorCode::None, String::new()),
+            reply: response(ErrorCode::None, Some(String::new())),
         },
-        Err(Refusal { error, message }) => Decision::unchanged(response(error, message)),
+        Err(ApiError { code, message }) => Decision::unchanged(response(code, message)),
     }
 }
 
-fn check_unregistration(context: &Context<'_>, id: i32) -> Result<(), Refusal> {
+fn check_unregistration(context: &Context<'_>, id: i32) -> Result<(), ApiError> {
     if id == context.config.node.id {
-        return Err(Refusal::new(ErrorCode::InvalidRequest, "Controller cannot unregister itself while it is active."));
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            "Controller cannot unregister itself while it is active.",
+        ));
     }
     if !context.image.features.metadata_version().can_unregister_controllers() {
         let message = "Controllers can be unregistered only with metadata.version 4.4-IV2 or later.";
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     if context.image.cluster.controller(id).is_none() {
         let message = format!("Controller ID {id} is not currently registered.");
-        return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, message));
+        return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, message));
     }
     Ok(())
 }
 
-fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), Refusal> {
+fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), ApiError> {
     if !image.features.metadata_version().has_controller_registrations() {
         let message = "Controllers can register only with metadata.version 3.7-IV0 or later.";
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     if image.cluster.witness().is_some() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
 
     let lacks = |name: &&str| image.features.level(name) > 0 && request.features.iter().all(|it| it.name != *name);
     if let Some(feature) = RECORD_FEATURES.into_iter().find(lacks) {
         let message = format!("This node does not support {feature}. Run Yeoul on it, or disable the feature.");
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
 
     for listener in &request.listeners {

@@ -7,9 +7,7 @@
 use config::Overrides;
 use config::keys::ValueType;
 use config::keys::topic::YEOUL_GET_ENABLE;
-use protocol::ErrorCode;
-
-use crate::Refusal;
+use protocol::{ApiError, ErrorCode};
 
 /// The topic of the schema registry.
 pub(crate) const SCHEMAS: &str = "_schemas";
@@ -39,11 +37,11 @@ pub(crate) fn check_lookups(topic: &str, settings: &Overrides) -> Result<(), Str
 }
 
 /// Rejects new partitions for a coordinator's topic.
-pub(crate) fn check_growth(topic: &str) -> Result<(), Refusal> {
+pub(crate) fn check_growth(topic: &str) -> Result<(), ApiError> {
     let Some(state) = state_in(topic) else { return Ok(()) };
     let message = format!(
         "Cannot add partitions to {topic}: with another partition count, the coordinator could not find most of {state}. \
          The partition count is fixed when the topic is created."
     );
-    Err(Refusal::new(ErrorCode::InvalidPartitions, message))
+    Err(ApiError::new(ErrorCode::InvalidPartitions, message))
 }

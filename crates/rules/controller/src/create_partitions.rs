@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use metadata::growth::{self, Growth, Step};
 use metadata::{Image, Partition, ResourceType, Topic};
-use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{ConfigRecord, CreatePartitionsRequest, CreatePartitionsResponse, MetadataRecord};
+use protocol::{ApiError, ErrorCode};
 
 use crate::coordinator_topics::check_growth;
 use crate::create_topics::PARTITIONS_MAX;
 use crate::partition_change::{TopicRules, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::duplicate_names;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision};
 
 /// Decides a request for more partitions. Each topic has its own result, but a request for too many partitions is
 /// rejected as a whole.
@@ -29,12 +29,12 @@ pub fn create_partitions(
     let total = unique().map(|topic| missing_partitions(context.image, topic)).fold(0, usize::saturating_add);
     if total > PARTITIONS_MAX {
         let message = "Excessively large number of additional partitions per request.";
-        let refusal = Refusal::new(ErrorCode::PolicyViolation, message);
+        let refusal = ApiError::new(ErrorCode::PolicyViolation, message);
         let results = request.topics.iter().map(|topic| result(&topic.name, Err(refusal.clone()))).collect();
         return Decision::unchanged(CreatePartitionsResponse { results, ..Default::default() });
     }
 
-    let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+    let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     let mut results: Vec<_> = duplicates.iter().map(|name| result(name, Err(duplicate.clone()))).collect();
     let mut records = Vec::new();
     for topic in unique() {
@@ -88,14 +88,14 @@ fn missing_partitions(image: &Image, requested: &CreatePartitionsTopic) -> usize
     current.map_or(0, |current| count.saturating_sub(current))
 }
 
-fn result(name: &str, added: Result<(), Refusal>) -> CreatePartitionsTopicResult {
+fn result(name: &str, added: Result<(), ApiError>) -> CreatePartitionsTopicResult {
     let name = name.to_owned();
     match added {
         Ok(()) => CreatePartitionsTopicResult { name, ..Default::default() },
-        Err(Refusal { error, message }) => CreatePartitionsTopicResult {
+        Err(ApiError { code, message }) => CreatePartitionsTopicResult {
             name,
-            error_code: error.code(),
-            error_message: Some(message).filter(|message| !message.is_empty()),
+            error_code: code.code(),
+            error_message: message,
             keeps_key_order: false,
         },
     }
@@ -105,14 +105,14 @@ fn result(name: &str, added: Result<(), Refusal>) -> CreatePartitionsTopicResult
 fn add_partitions(
     context: &mut Context<'_>,
     requested: &CreatePartitionsTopic,
-) -> Result<Vec<MetadataRecord>, Refusal> {
-    let unknown = || Refusal::new(ErrorCode::UnknownTopicOrPartition, "");
+) -> Result<Vec<MetadataRecord>, ApiError> {
+    let unknown = || ApiError::from(ErrorCode::UnknownTopicOrPartition);
     let topic = context.image.topics.by_name(&requested.name).ok_or_else(unknown)?;
     let additional = additional(topic, requested)?;
     check_growth(&topic.name)?;
     let is_compacted = TopicRules::new(context, topic).is_compacted();
     growth::check(context.image, topic, requested.count, requested.key_order_delay_ms >= 0, is_compacted)
-        .map_err(|obstacle| Refusal::new(ErrorCode::InvalidPartitions, obstacle.to_string()))?;
+        .map_err(|obstacle| ApiError::new(ErrorCode::InvalidPartitions, obstacle.to_string()))?;
 
     let first_number = topic.partition_count();
     let mut partitions = match &requested.assignments {
@@ -129,10 +129,10 @@ fn add_partitions(
 }
 
 /// Checks the requested partition count and returns the number of additional partitions.
-fn additional(topic: &Topic, requested: &CreatePartitionsTopic) -> Result<usize, Refusal> {
+fn additional(topic: &Topic, requested: &CreatePartitionsTopic) -> Result<usize, ApiError> {
     let count = i64::from(requested.count);
     let current = topic.partition_count() as i64;
-    let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidPartitions, message));
+    let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     if count == current {
         return invalid(format!("Topic already has {current} partition(s)."));
     }
@@ -150,7 +150,7 @@ fn additional(topic: &Topic, requested: &CreatePartitionsTopic) -> Result<usize,
                 "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
                 assignments.len()
             );
-            Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
+            Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
         }
         _ => Ok(additional),
     }
@@ -161,7 +161,7 @@ fn replication_factor(topic: &Topic) -> usize {
     topic.partitions().next().map_or(1, |(_, first)| first.replicas.len())
 }
 
-fn placed(context: &mut Context<'_>, topic: &Topic, additional: usize) -> Result<Vec<Partition>, Refusal> {
+fn placed(context: &mut Context<'_>, topic: &Topic, additional: usize) -> Result<Vec<Partition>, ApiError> {
     let replicas = i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX);
     let placed = place_replicas(context, additional, replicas)?;
     // `new_partition` returns `None` only without an active replica, and the first replica is active.
@@ -172,7 +172,7 @@ fn assigned(
     context: &Context<'_>,
     topic: &Topic,
     requested: &CreatePartitionsTopic,
-) -> Result<Vec<Partition>, Refusal> {
+) -> Result<Vec<Partition>, ApiError> {
     let assignments = requested.assignments.iter().flatten();
     let numbered = (topic.partition_count()..).zip(assignments);
     let partition = |(number, assignment): (usize, &CreatePartitionsAssignment)| {
@@ -182,7 +182,7 @@ fn assigned(
                 "All brokers specified in the manual partition assignment for partition {number} are fenced or in \
                  controlled shutdown."
             );
-            Refusal::new(ErrorCode::InvalidReplicaAssignment, message)
+            ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
         })
     };
     numbered.map(partition).collect()

@@ -8,12 +8,12 @@ use metadata::{Image, Partition, ResourceType};
 use protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse};
 use protocol::messages::{ConfigRecord, MetadataRecord, TierTopicRecord, TopicRecord};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, duplicate_names, validate_topic_name};
-use crate::{Context, Decision, RECORDS_MAX, Refusal, default_replication_factor, tiers};
+use crate::{Context, Decision, RECORDS_MAX, default_replication_factor, tiers, too_many_records};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of new partitions in one request.
@@ -39,7 +39,7 @@ pub fn create_topics(context: &mut Context<'_>, request: &CreateTopicsRequest) -
 type Created = (Vec<MetadataRecord>, Vec<CreatableTopicResult>);
 
 /// Returns an error if the whole request is rejected.
-fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Created, Refusal> {
+fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Created, ApiError> {
     let duplicates = duplicate_names(request.topics.iter().map(|topic| &*topic.name));
     let allowed = |topic: &&CreatableTopic| topic.name != METADATA_TOPIC && !duplicates.contains(&*topic.name);
     let topics: Vec<&CreatableTopic> = request.topics.iter().filter(allowed).collect();
@@ -53,20 +53,20 @@ fn decide(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Result<Cr
             Err(refusal) => results.push(refused(&topic.name, &refusal)),
         }
         if records.len() > RECORDS_MAX {
-            return Err(Refusal::too_many_records());
+            return Err(too_many_records());
         }
     }
 
-    let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+    let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     results.extend(duplicates.iter().map(|name| refused(name, &duplicate)));
     if !duplicates.contains(METADATA_TOPIC) && request.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
         let message = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
-        results.push(refused(METADATA_TOPIC, &Refusal::new(ErrorCode::InvalidRequest, message)));
+        results.push(refused(METADATA_TOPIC, &ApiError::new(ErrorCode::InvalidRequest, message)));
     }
     Ok((records, results))
 }
 
-fn check_partition_count(topics: &[&CreatableTopic], context: &Context<'_>) -> Result<(), Refusal> {
+fn check_partition_count(topics: &[&CreatableTopic], context: &Context<'_>) -> Result<(), ApiError> {
     let count = |topic: &&CreatableTopic| match (topic.assignments.len(), topic.num_partitions) {
         (0, -1) => usize::try_from(context.config.topics.partitions).unwrap_or(0),
         (0, requested) => usize::try_from(requested).unwrap_or(0),
@@ -74,7 +74,7 @@ fn check_partition_count(topics: &[&CreatableTopic], context: &Context<'_>) -> R
     };
     if topics.iter().map(count).fold(0, usize::saturating_add) > PARTITIONS_MAX {
         let message = "Excessively large number of partitions per request.";
-        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     Ok(())
 }
@@ -84,12 +84,12 @@ fn create_topic(
     context: &mut Context<'_>,
     topic: &CreatableTopic,
     records: &mut Vec<MetadataRecord>,
-) -> Result<CreatableTopicResult, Refusal> {
+) -> Result<CreatableTopicResult, ApiError> {
     validate_topic_name(&topic.name)?;
     let topics = &context.image.topics;
     if topics.by_name(&topic.name).is_some() {
         let message = format!("Topic '{}' already exists.", topic.name);
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
     check_collision(&topic.name, topics)?;
     check_topic_case(&topic.name, context.image, records)?;
@@ -111,8 +111,8 @@ fn create_topic(
 }
 
 /// Returns the requested settings of a topic. The last value of a duplicate setting wins.
-fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides, Refusal> {
-    let invalid = |message: String| Refusal::new(ErrorCode::InvalidConfig, message);
+fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
+    let invalid = |message: String| ApiError::new(ErrorCode::InvalidConfig, message);
     let settings: BTreeMap<&str, Option<&str>> =
         topic.configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     let nulls: Vec<&str> = settings.iter().filter_map(|(name, value)| value.is_none().then_some(*name)).collect();
@@ -127,17 +127,17 @@ fn overrides(context: &Context<'_>, topic: &CreatableTopic) -> Result<Overrides,
     Ok(settings)
 }
 
-fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
+fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<Partition>, ApiError> {
     if !topic.assignments.is_empty() {
         return assigned_partitions(context, topic);
     }
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     }
     if topic.num_partitions < -1 || topic.num_partitions == 0 {
         let message = "Number of partitions was set to an invalid non-positive value.";
-        return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
+        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
 
     let defaults = &context.config.topics;
@@ -152,10 +152,10 @@ fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<P
     Ok(placed.into_iter().filter_map(|replicas| new_partition(context.image, replicas)).collect())
 }
 
-fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
+fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<Vec<Partition>, ApiError> {
     let not_default = |field| {
         let message = format!("A manual partition assignment was specified, but {field} was not set to -1.");
-        Err(Refusal::new(ErrorCode::InvalidRequest, message))
+        Err(ApiError::new(ErrorCode::InvalidRequest, message))
     };
     if topic.replication_factor != -1 {
         return not_default("replication factor");
@@ -164,7 +164,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
         return not_default("numPartitions");
     }
 
-    let invalid = |message: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, message);
+    let invalid = |message: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, message);
     let mut partitions = BTreeMap::new();
     let mut replication_factor = None;
     for assignment in &topic.assignments {
@@ -238,11 +238,11 @@ fn created(
     }
 }
 
-fn refused(name: &str, refusal: &Refusal) -> CreatableTopicResult {
+fn refused(name: &str, refusal: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
-        error_code: refusal.error.code(),
-        error_message: Some(refusal.message.clone()),
+        error_code: refusal.code.code(),
+        error_message: refusal.message.clone(),
         configs: Some(Vec::new()),
         ..Default::default()
     }

@@ -6,10 +6,10 @@ use config::keys::topic::YEOUL_REGISTRY_HIGHEST_ID;
 use metadata::Topic;
 use protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 use protocol::messages::{DeleteTopicsRequest, RemoveTopicRecord};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::create_topics::config_record;
-use crate::{Context, Decision, Refusal, coordinator_topics, protection};
+use crate::{Context, Decision, coordinator_topics, protection};
 
 /// A topic in a request: a name up to version 5, a name or an id in later versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,8 +86,8 @@ fn references(request: &DeleteTopicsRequest) -> Vec<TopicReference> {
     by_name.chain(states).collect()
 }
 
-fn find<'a>(context: &Context<'a>, reference: &TopicReference, count: usize) -> Result<&'a Topic, Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+fn find<'a>(context: &Context<'a>, reference: &TopicReference, count: usize) -> Result<&'a Topic, ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let topics = &context.image.topics;
     let (found, error) = match reference {
         TopicReference::Empty => return invalid("Neither topic name nor id were specified."),
@@ -102,7 +102,7 @@ fn find<'a>(context: &Context<'a>, reference: &TopicReference, count: usize) -> 
         ErrorCode::UnknownTopicId => "This server does not host this topic ID.",
         _ => "This server does not host this topic-partition.",
     };
-    found.map(|topic| &**topic).ok_or_else(|| Refusal::new(error, message))
+    found.map(|topic| &**topic).ok_or_else(|| ApiError::new(error, message))
 }
 
 /// Whether a request contains both the name and the id of a topic.
@@ -122,10 +122,7 @@ fn duplicate_result(topic: &Topic) -> DeletableTopicResult {
 /// The response with `delete.topic.enable=false`. Old versions have no error code for it.
 fn disabled(references: &[TopicReference], version: i16) -> DeleteTopicsResponse {
     let error = if version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
-    let response = |topic: &TopicReference| DeletableTopicResult {
-        error_message: None,
-        ..refused(topic, &Refusal::new(error, ""))
-    };
+    let response = |topic: &TopicReference| refused(topic, &error.into());
     DeleteTopicsResponse { responses: references.iter().map(response).collect(), ..Default::default() }
 }
 
@@ -138,13 +135,13 @@ fn deleted(topic: &Topic) -> DeletableTopicResult {
     }
 }
 
-fn refused(reference: &TopicReference, refusal: &Refusal) -> DeletableTopicResult {
+fn refused(reference: &TopicReference, refusal: &ApiError) -> DeletableTopicResult {
     let (name, topic_id) = match reference.clone() {
         TopicReference::Empty => (None, Uuid::ZERO),
         TopicReference::Name(name) => (Some(name), Uuid::ZERO),
         TopicReference::Id(id) => (None, id),
         TopicReference::Both(name, id) => (Some(name), id),
     };
-    let error_message = Some(refusal.message.clone());
-    DeletableTopicResult { name, topic_id, error_code: refusal.error.code(), error_message, ..Default::default() }
+    let error_message = refusal.message.clone();
+    DeletableTopicResult { name, topic_id, error_code: refusal.code.code(), error_message, ..Default::default() }
 }

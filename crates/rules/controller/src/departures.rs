@@ -6,16 +6,16 @@
 //! It keeps its leader and epoch while its broker is away.
 
 use metadata::{Image, Index};
-use protocol::ErrorCode;
 use protocol::messages::{
     BrokerRegistrationChangeRecord, BrokerRegistrationRequest, MetadataRecord, RegisterBrokerRecord,
     UnregisterBrokerRecord, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::brokers::{change_of, fencing};
 use crate::directories::is_offline;
 use crate::partition_change::{Cause, change_partitions, is_replicated};
-use crate::{Context, Decision, Refusal, witness};
+use crate::{Context, Decision, witness};
 
 pub(crate) fn fence(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
     let Some(record) = fencing(broker, true) else { return Vec::new() };
@@ -62,14 +62,15 @@ pub fn unregister_broker(
 ) -> Decision<UnregisterBrokerResponse> {
     let broker_id = request.broker_id;
     let cluster = &context.image.cluster;
-    let unknown =
-        || Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker_id} is not currently registered"));
+    let unknown = || {
+        ApiError::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker_id} is not currently registered"))
+    };
     let checked = witness::check_unregistration(context.image, broker_id);
     let broker = match checked.and_then(|()| cluster.broker(broker_id).ok_or_else(unknown)) {
         Ok(broker) => broker,
         Err(refusal) => {
-            let error_code = refusal.error.code();
-            let error_message = Some(refusal.message);
+            let error_code = refusal.code.code();
+            let error_message = refusal.message;
             return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
         }
     };

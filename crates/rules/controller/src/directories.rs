@@ -8,12 +8,12 @@ use protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationChangeRecord, MetadataRecord,
     RegisterBrokerRecord, assign_replicas_to_dirs_request as requested,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::brokers::{change_of, check_epoch, if_registered};
 use crate::draft::Draft;
 use crate::partition_change::{Cause, TopicRules, change_partitions, is_replicated};
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision};
 
 /// Maximum number of log directories of a broker. It limits the time for comparing two lists of them.
 pub(crate) const LOG_DIRS_MAX: usize = 1024;
@@ -42,7 +42,7 @@ pub fn assign_replicas_to_dirs(
         return refused(ErrorCode::UnsupportedVersion);
     }
     if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
-        return refused(refusal.error);
+        return refused(refusal.code);
     }
 
     let mut draft = Draft::new(context);
@@ -125,7 +125,7 @@ pub fn set_online_directories(
     broker_id: i32,
     broker_epoch: i64,
     online: &[Uuid],
-) -> Decision<Result<usize, Refusal>> {
+) -> Decision<Result<usize, ApiError>> {
     if_registered(context.image, broker_id, broker_epoch, |broker| take_offline(context, broker, online))
 }
 
@@ -156,7 +156,7 @@ pub fn cordon_directories(
     broker_id: i32,
     broker_epoch: i64,
     cordoned: &[Uuid],
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ApiError>> {
     if_registered(image, broker_id, broker_epoch, |broker| Decision::of(cordon(image, broker, cordoned)))
 }
 

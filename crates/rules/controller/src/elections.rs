@@ -1,13 +1,13 @@
 //! The occasions for elections: an unfenced broker, a timer, and ElectLeaders (KIP-183, KIP-460).
 
 use metadata::{Image, Index, Partition, Topic};
-use protocol::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
+use protocol::{ApiError, ErrorCode};
 
 use crate::partition_change::{Cause, TopicRules, change_partitions, is_replicated};
 use crate::topic_name::NAME_LEN_MAX;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision};
 
 /// Elects leaders for partitions that have none, with a broker that the same decision unfences.
 pub(crate) fn elections_after_unfence(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {
@@ -35,13 +35,13 @@ pub(crate) fn unclean_elections(context: &Context<'_>) -> impl Iterator<Item = M
 pub fn elect_leaders(
     context: &Context<'_>,
     request: &ElectLeadersRequest,
-) -> Result<Decision<ElectLeadersResponse>, Refusal> {
+) -> Result<Decision<ElectLeadersResponse>, ApiError> {
     let election = match request.election_type {
         0 => Cause::PreferredElection,
         1 => Cause::UncleanElection,
         other => {
             let message = format!("Unknown election type {other}");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
     };
 
@@ -69,10 +69,10 @@ fn election_in(topic: &Topic, mut result_of: impl FnMut(&str, i32) -> PartitionR
     ReplicaElectionResult { topic: topic.name.to_string(), partition_result: results.filter(needed).collect() }
 }
 
-fn partition_result(partition_id: i32, elected: Result<(), Refusal>) -> PartitionResult {
+fn partition_result(partition_id: i32, elected: Result<(), ApiError>) -> PartitionResult {
     let (error_code, error_message) = match elected {
         Ok(()) => (0, None),
-        Err(refusal) => (refusal.error.code(), Some(refusal.message)),
+        Err(refusal) => (refusal.code.code(), refusal.message),
     };
     PartitionResult { partition_id, error_code, error_message }
 }
@@ -82,8 +82,8 @@ fn elect_leader(
     topic: &str,
     partition_id: i32,
     election: Cause<'_>,
-) -> Result<PartitionChangeRecord, Refusal> {
-    let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+) -> Result<PartitionChangeRecord, ApiError> {
+    let unknown = |message: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = context
         .image
         .topics
@@ -99,7 +99,7 @@ fn elect_leader(
     let is_led = partition.leading_broker().is_some() && !is_away;
     if is_led && (!is_preferred || !Index::NonPreferredLeader.contains(partition)) {
         let message = "Leader election not needed for topic partition.";
-        return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
+        return Err(ApiError::new(ErrorCode::ElectionNotNeeded, message));
     }
 
     let cause = match empty_leader(context.image, partition) {
@@ -110,11 +110,11 @@ fn elect_leader(
         Some(change) if partition.replicas.contains(&change.leader) => Ok(change),
         _ if is_preferred => {
             let message = "The preferred leader was not available.";
-            Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message))
+            Err(ApiError::new(ErrorCode::PreferredLeaderNotAvailable, message))
         }
         _ => {
             let message = "Eligible topic partition leaders are not available.";
-            Err(Refusal::new(ErrorCode::EligibleLeadersNotAvailable, message))
+            Err(ApiError::new(ErrorCode::EligibleLeadersNotAvailable, message))
         }
     }
 }

@@ -15,12 +15,12 @@ use protocol::messages::{
     EraseRecordsResponse, ErasureChangeRecord, ErasureEntry, ErasurePlace, ErasureRecord, FeatureLevelRecord,
     MetadataRecord, PartitionChangeRecord, RemoveErasureRecord,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 pub use self::dropping::drop_erasures;
 pub use self::room::Requester;
 use crate::brokers::check_epoch;
-use crate::{Context, Decision, Refusal, coordinator_topics, kept};
+use crate::{Context, Decision, coordinator_topics, kept};
 
 /// So long after the completion, a broker that returns from a backup still erases the records again.
 const RETENTION_MS: i64 = 30 * 24 * 3_600_000;
@@ -43,10 +43,9 @@ pub fn erase_records(
     requester: Requester<'_>,
     now_ms: i64,
 ) -> Decision<EraseRecordsResponse> {
-    accept(context, request, requester, now_ms).unwrap_or_else(|Refusal { error, message }| {
-        let error_code = error.code();
-        let error_message = Some(message);
-        Decision::unchanged(EraseRecordsResponse { error_code, error_message, ..Default::default() })
+    accept(context, request, requester, now_ms).unwrap_or_else(|ApiError { code, message }| {
+        let error_code = code.code();
+        Decision::unchanged(EraseRecordsResponse { error_code, error_message: message, ..Default::default() })
     })
 }
 
@@ -55,7 +54,7 @@ fn accept(
     request: &EraseRecordsRequest,
     requester: Requester<'_>,
     now_ms: i64,
-) -> Result<Decision<EraseRecordsResponse>, Refusal> {
+) -> Result<Decision<EraseRecordsResponse>, ApiError> {
     let image = context.image;
     if let Some(known) = image.erasures.get(request.erasure_id) {
         check_repetition(&known.request, request)?;
@@ -84,7 +83,7 @@ fn accept(
     Ok(Decision { records, reply })
 }
 
-fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
+fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, ApiError> {
     check_form(request)?;
     let topic = find_topic(image, request)?;
     for entry in request.entries.iter() {
@@ -100,7 +99,7 @@ fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<
 ///
 /// # Errors
 /// The request does not fit this image.
-pub fn offsets_to_check(image: &Image, request: &EraseRecordsRequest) -> Result<BTreeMap<i32, i64>, Refusal> {
+pub fn offsets_to_check(image: &Image, request: &EraseRecordsRequest) -> Result<BTreeMap<i32, i64>, ApiError> {
     let mut highest = BTreeMap::new();
     if request.entries.is_empty() {
         return Ok(highest);
@@ -122,7 +121,7 @@ pub fn offsets_to_check(image: &Image, request: &EraseRecordsRequest) -> Result<
 }
 
 /// Returns the records that add an erasure of a lost cluster to its restored topic. The new nodes confirm it again.
-pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<MetadataRecord>, Refusal> {
+pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<MetadataRecord>, ApiError> {
     let ErasureRecord { erasure_id, topic_id, topic_name, reason, entries, has_all_groups, .. } = old.clone();
     let request = EraseRecordsRequest {
         erasure_id,
@@ -200,7 +199,7 @@ fn new_location<'a>(
     topic: &str,
     location: &'a str,
     requester: Requester<'_>,
-) -> Result<Option<&'a str>, Refusal> {
+) -> Result<Option<&'a str>, ApiError> {
     let known = registrations(image, topic);
     let is_printable = (1..=LOCATION_BYTES_MAX).contains(&location.len()) && !location.contains(char::is_control);
     let has_room = requester.room(LOCATIONS_MAX, known.iter().map(|(_, principal)| (principal.as_str(), 1))) > 0;
@@ -213,10 +212,9 @@ fn new_location<'a>(
     Ok(Some(name))
 }
 
-fn refused(Refusal { error, message }: Refusal) -> Decision<ConfirmErasureResponse> {
-    let error_code = error.code();
-    let error_message = Some(message);
-    Decision::unchanged(ConfirmErasureResponse { error_code, error_message, ..Default::default() })
+fn refused(ApiError { code, message }: ApiError) -> Decision<ConfirmErasureResponse> {
+    let error_code = code.code();
+    Decision::unchanged(ConfirmErasureResponse { error_code, error_message: message, ..Default::default() })
 }
 
 /// Decides a ConfirmErasure with `new_table`. All pending and later erasures of topics with this name then wait for
@@ -277,11 +275,11 @@ fn pending_table(confirmed_locations: Vec<Uuid>) -> ErasurePlace {
     }
 }
 
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+fn invalid<T>(message: impl Into<String>) -> Result<T, ApiError> {
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
-fn check_repetition(known: &ErasureRecord, request: &EraseRecordsRequest) -> Result<(), Refusal> {
+fn check_repetition(known: &ErasureRecord, request: &EraseRecordsRequest) -> Result<(), ApiError> {
     let is_same = known.topic_id == request.topic_id
         && known.topic_name == request.topic_name
         && known.entries == request.entries;
@@ -291,7 +289,7 @@ fn check_repetition(known: &ErasureRecord, request: &EraseRecordsRequest) -> Res
     Ok(())
 }
 
-fn check_form(request: &EraseRecordsRequest) -> Result<(), Refusal> {
+fn check_form(request: &EraseRecordsRequest) -> Result<(), ApiError> {
     if !request.validate_only && (request.erasure_id.is_zero() || request.entries.is_empty()) {
         return invalid("An erasure needs an id and at least one record.");
     }
@@ -308,22 +306,22 @@ fn check_form(request: &EraseRecordsRequest) -> Result<(), Refusal> {
 }
 
 /// The permissions depend on the name, and the offsets on the id. So both must match.
-fn find_topic<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
+fn find_topic<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, ApiError> {
     let name = cut(&request.topic_name);
     if coordinator_topics::is_internal(&name) {
         let message = format!("Topic {name} is internal. The brokers need its records, so they cannot be erased.");
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
     }
-    let unknown = || Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("Topic {name} does not exist."));
+    let unknown = || ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("Topic {name} does not exist."));
     let topic = image.topics.by_name(&name).ok_or_else(unknown)?;
     if topic.id != request.topic_id {
         let message = format!("Topic {name} was deleted and created again. Select the records again.");
-        return Err(Refusal::new(ErrorCode::InconsistentTopicId, message));
+        return Err(ApiError::new(ErrorCode::InconsistentTopicId, message));
     }
     Ok(topic)
 }
 
-fn check_entry(topic: &Topic, entry: &ErasureEntry) -> Result<(), Refusal> {
+fn check_entry(topic: &Topic, entry: &ErasureEntry) -> Result<(), ApiError> {
     let name = &topic.name;
     let ErasureEntry { partition, offset, leader_epoch, .. } = entry;
     let (error, message) = match topic.partition(*partition) {
@@ -336,12 +334,12 @@ fn check_entry(topic: &Topic, entry: &ErasureEntry) -> Result<(), Refusal> {
         }
         Some(_) => return Ok(()),
     };
-    Err(Refusal::new(error, message))
+    Err(ApiError::new(error, message))
 }
 
-fn check_nodes(image: &Image, config: &BrokerConfig) -> Result<(), Refusal> {
+fn check_nodes(image: &Image, config: &BrokerConfig) -> Result<(), ApiError> {
     let obstacle = crate::update_features::obstacle_to_raising(image, config, ERASURE_VERSION, "erase records");
-    obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
+    obstacle.map_or(Ok(()), |message| Err(ApiError::new(ErrorCode::UnsupportedVersion, message)))
 }
 
 fn new_record(image: &Image, request: &EraseRecordsRequest, requester: Requester<'_>, time_ms: i64) -> ErasureRecord {
@@ -474,7 +472,7 @@ fn confirmation(
     request: &ConfirmErasureRequest,
     requester: Requester<'_>,
     now_ms: i64,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     check_confirmation(image, request)?;
     let reported = reported_place(image, request, requester.principal, now_ms);
     let ids = BTreeSet::from_iter(&request.erasure_ids);
@@ -513,7 +511,7 @@ fn reveal_location(
     erasures: &[&Erasure],
     location: &str,
     requester: Requester<'_>,
-) -> Result<Option<MetadataRecord>, Refusal> {
+) -> Result<Option<MetadataRecord>, ApiError> {
     let Some(topic) = erasures.first().map(|first| &first.request.topic_name) else { return Ok(None) };
     if erasures.iter().any(|erasure| erasure.request.topic_name != *topic) {
         return invalid("An obstacle with a location is about one table. Send a request for each topic.");
@@ -554,7 +552,7 @@ fn table_after(image: &Image, erasure: &Erasure, mut place: ErasurePlace, locati
     (known != Some(&place)).then_some(place)
 }
 
-fn forget_location(image: &Image, request: &ConfirmErasureRequest) -> Result<Option<MetadataRecord>, Refusal> {
+fn forget_location(image: &Image, request: &ConfirmErasureRequest) -> Result<Option<MetadataRecord>, ApiError> {
     if !request.skips_table || request.location.is_empty() {
         return Ok(None);
     }
@@ -567,10 +565,10 @@ fn forget_location(image: &Image, request: &ConfirmErasureRequest) -> Result<Opt
     Ok(Some(location_record(topic, &request.location, None)))
 }
 
-fn check_confirmation(image: &Image, request: &ConfirmErasureRequest) -> Result<(), Refusal> {
+fn check_confirmation(image: &Image, request: &ConfirmErasureRequest) -> Result<(), ApiError> {
     let unknown = request.erasure_ids.iter().find(|id| image.erasures.get(**id).is_none());
     match (request.node_id, request.skips_table, unknown) {
-        (ErasurePlace::TABLE, true, Some(id)) => Err(Refusal::new(
+        (ErasurePlace::TABLE, true, Some(id)) => Err(ApiError::new(
             ErrorCode::ResourceNotFound,
             format!("Erasure {id} does not exist. See `yeoul erase --bootstrap-server BROKER --list`."),
         )),

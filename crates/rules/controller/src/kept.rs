@@ -15,10 +15,10 @@ use protocol::messages::{
     ErasureChangeRecord, ErasurePlace, ErasureRecord, KeptTopic, MetadataRecord, RestoreTierRequest,
     RestoreTierResponse, RestoredPartition, RestoredSetting, TierDeletionRecord, TierMetadataRecord,
 };
-use protocol::{ErrorCode, Uuid, metadata_record};
+use protocol::{ApiError, ErrorCode, Uuid, metadata_record};
 
 pub use self::limits::charge_copies;
-use crate::{Context, Refusal, backups, copies, restored_generation};
+use crate::{Context, backups, copies, restored_generation};
 
 /// The expired copies in one request.
 const EXPIRIES_MAX: usize = 100;
@@ -196,9 +196,9 @@ pub(crate) fn bare(deletion: &TierDeletionRecord) -> TierDeletionRecord {
     TierDeletionRecord { kept: None, filled_partitions: None, ..*deletion }
 }
 
-fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &KeptTopic), Refusal> {
+fn find(image: &Image, new_topic_id: Uuid) -> Result<(&TierDeletionRecord, &KeptTopic), ApiError> {
     let gone = || {
-        Refusal::new(ErrorCode::ResourceNotFound, "The copy has expired or was purged. See `yeoul storage deleted`.")
+        ApiError::new(ErrorCode::ResourceNotFound, "The copy has expired or was purged. See `yeoul storage deleted`.")
     };
     image.tiers.restorable().find(|(_, kept)| kept.new_topic_id == new_topic_id).ok_or_else(gone)
 }
@@ -226,15 +226,15 @@ pub(crate) fn purge(image: &Image, deletion: &TierDeletionRecord, kept: &KeptTop
 }
 
 /// A repetition finds nothing, and succeeds.
-pub(crate) fn purge_requested(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, Refusal> {
+pub(crate) fn purge_requested(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, ApiError> {
     match find(image, request.topic_id) {
-        Ok((deletion, kept)) if is_awaited(image, deletion, kept) => Err(Refusal::new(
+        Ok((deletion, kept)) if is_awaited(image, deletion, kept) => Err(ApiError::new(
             ErrorCode::PolicyViolation,
             "The copy stays while an eligible replica of its topic is out of sync. See `yeoul status`.",
         )),
         Ok((deletion, kept)) if kept.name == request.topic_name => Ok(purge(image, deletion, kept)),
         // The audit trail has the name from the request.
-        Ok(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "The copy with this id has another name.")),
+        Ok(_) => Err(ApiError::new(ErrorCode::InvalidRequest, "The copy with this id has another name.")),
         Err(_) => Ok(Vec::new()),
     }
 }
@@ -272,21 +272,21 @@ pub(crate) fn describe(
 
 /// Checks the creation of a topic from a kept copy.
 /// Returns the records that name the new topic in the receipts of the erasures which have not seen the copy.
-pub(crate) fn check_restore(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, Refusal> {
+pub(crate) fn check_restore(image: &Image, request: &RestoreTierRequest) -> Result<Vec<MetadataRecord>, ApiError> {
     let (deletion, kept) = find(image, request.topic_id)?;
     if let Some(Topic { name, .. }) = image.topics.by_id(request.topic_id).map(|it| &**it) {
         let message =
             format!("An earlier restore of this copy has created topic {name}. Finish it with `--as {name}`.");
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
     if image.topics.by_name(&request.topic_name).is_some() {
         let message = "A topic has this name, and a restore never overwrites. Choose another name with `--as NAME`.";
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
 
     let is_own = |it: &Erasure| it.request.topic_id == deletion.topic_id;
     if image.erasures.iter().any(|it| is_own(it) && !request.applied_erasures.contains(&it.request.erasure_id)) {
-        return Err(Refusal::new(ErrorCode::InvalidRequest, "Records were erased meanwhile. Repeat the command."));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "Records were erased meanwhile. Repeat the command."));
     }
 
     let waiting = image

@@ -145,8 +145,8 @@ pub use witness::check_witness;
 
 use config::BrokerConfig;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::MetadataRecord;
+use protocol::{ApiError, ErrorCode};
 
 /// Maximum number of records for one request, as in Kafka.
 const RECORDS_MAX: usize = 10_000;
@@ -192,22 +192,7 @@ impl Decision<()> {
     }
 }
 
-/// The reason why a request or a part of it is rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// The error code.
-    pub error: ErrorCode,
-    /// Kafka's error message.
-    pub message: String,
-}
-
-impl Refusal {
-    fn new(error: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal { error, message: message.into() }
-    }
-
-    /// Rejects a request that needs more than [`RECORDS_MAX`] records.
-    fn too_many_records() -> Refusal {
-        Refusal::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
-    }
+/// Returns the error for a request that needs more than [`RECORDS_MAX`] records.
+fn too_many_records() -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
 }

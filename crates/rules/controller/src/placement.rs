@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use metadata::{DirectoryId, Image, LeaderRecovery, Partition};
 use protocol::messages::RegisterBrokerRecord;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
-use crate::{Context, Refusal};
+use crate::Context;
 
 /// Returns the replicas of new partitions, distributed over brokers and racks.
 /// The first replica of each partition becomes the leader.
@@ -18,13 +18,13 @@ pub(crate) fn place_replicas(
     context: &mut Context<'_>,
     partitions: usize,
     replication_factor: i16,
-) -> Result<Vec<Vec<i32>>, Refusal> {
+) -> Result<Vec<Vec<i32>>, ApiError> {
     let active = usable_brokers(context.image, false);
     let fenced = usable_brokers(context.image, true);
 
     let refused = |why: &str| {
         let message = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
-        Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
+        Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
     };
     if active.is_empty() {
         return refused("All brokers are currently fenced, or have all their log directories cordoned.");
@@ -80,8 +80,8 @@ fn rotated<T: Copy>(items: &[T], steps: usize) -> Vec<T> {
 }
 
 /// Checks replicas from the request. Their number must equal that of the previous partition.
-pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: Option<usize>) -> Result<(), Refusal> {
-    let refused = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: Option<usize>) -> Result<(), ApiError> {
+    let refused = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     if replicas.is_empty() {
         return refused("The manual partition assignment includes an empty replica list.".into());
     }

@@ -23,7 +23,7 @@ pub fn allocate_producer_ids(
         Decision::unchanged(AllocateProducerIdsResponse { error_code, ..Default::default() })
     };
     if let Err(refusal) = check_epoch(image, request.broker_id, request.broker_epoch) {
-        return refused(refusal.error);
+        return refused(refusal.code);
     }
 
     // The tier remembers producers that metadata from an old copy has forgotten.

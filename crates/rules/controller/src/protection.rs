@@ -8,10 +8,9 @@ use config::keys::topic::{
 };
 use config::{Scope, setting};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
-use protocol::ErrorCode;
 use protocol::messages::ConfigRecord;
+use protocol::{ApiError, ErrorCode};
 
-use crate::Refusal;
 use crate::coordinator_topics::SCHEMAS;
 
 const FROZEN: [&str; 9] = [
@@ -40,7 +39,7 @@ pub fn joins_partitions(image: &Image, topic: &str) -> bool {
 }
 
 /// Refuses to delete a protected topic. `shown_name` is its name in the message.
-pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_deletion(image: &Image, topic: &Topic, shown_name: &str) -> Result<(), ApiError> {
     match image.configs.of_topic(&topic.name).get(YEOUL_DELETION_PROTECTION) {
         Some(true) => Err(refusal(shown_name, "it cannot be deleted")),
         None if image.tiers.has_copies() && has_own_backup(image, topic) => {
@@ -60,16 +59,16 @@ fn has_own_backup(image: &Image, topic: &Topic) -> bool {
     topic.partition_count() == 1 || image.configs.of_topic(SCHEMAS).get(YEOUL_REGISTRY_HIGHEST_ID).is_some()
 }
 
-fn refusal(topic: &str, consequence: &str) -> Refusal {
+fn refusal(topic: &str, consequence: &str) -> ApiError {
     let message = format!(
         "Topic {topic} is protected, so {consequence}. To end the protection, run `yeoul configs --bootstrap-server BROKER --alter --topic {topic} \
          --add-config {YEOUL_DELETION_PROTECTION}=false`."
     );
-    Refusal::new(ErrorCode::PolicyViolation, message)
+    ApiError::new(ErrorCode::PolicyViolation, message)
 }
 
 /// Refuses to change a frozen setting of a protected topic, or the default from which it inherits one.
-pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), Refusal> {
+pub(crate) fn check_change(image: &Image, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), ApiError> {
     let is_topic = resource.resource_type == ResourceType::TOPIC;
     if is_topic && records.iter().any(|it| sets(it, YEOUL_DELETION_PROTECTION.name, false)) {
         return Ok(());

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, Index, Partition};
-use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -18,12 +17,13 @@ use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, PartitionChangeRecord,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::draft::Draft;
 use crate::partition_change::{Cause, TopicRules};
 use crate::placement::check_manual;
 use crate::topic_name::NAME_LEN_MAX;
-use crate::{Context, Decision, RECORDS_MAX, Refusal};
+use crate::{Context, Decision, RECORDS_MAX};
 
 /// Decides a request for reassignments. Each partition has its own result.
 pub fn alter_partition_reassignments(
@@ -42,8 +42,8 @@ pub fn alter_partition_reassignments(
             });
         ReassignablePartitionResponse {
             partition_index: requested.partition_index,
-            error_code: refusal.as_ref().map_or(0, |refusal| refusal.error.code()),
-            error_message: refusal.map(|refusal| refusal.message).filter(|message| !message.is_empty()),
+            error_code: refusal.as_ref().map_or(0, |refusal| refusal.code.code()),
+            error_message: refusal.and_then(|refusal| refusal.message),
         }
     };
 
@@ -62,12 +62,12 @@ pub fn alter_partition_reassignments(
 }
 
 /// The changes of a request form a single batch of the metadata log.
-fn check_size(changes: usize) -> Result<(), Refusal> {
+fn check_size(changes: usize) -> Result<(), ApiError> {
     if changes < RECORDS_MAX {
         return Ok(());
     }
     let message = format!("A request can reassign at most {RECORDS_MAX} partitions.");
-    Err(Refusal::new(ErrorCode::PolicyViolation, message))
+    Err(ApiError::new(ErrorCode::PolicyViolation, message))
 }
 
 /// Starts, replaces or cancels a reassignment. Returns no record if nothing changes.
@@ -76,10 +76,10 @@ fn decide(
     topic: &str,
     requested: &ReassignablePartition,
     may_change_factor: bool,
-) -> Result<Option<PartitionChangeRecord>, Refusal> {
+) -> Result<Option<PartitionChangeRecord>, ApiError> {
     let image = context.image;
     let number = requested.partition_index;
-    let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    let unknown = |message: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let known = image
         .topics
         .by_name(topic)
@@ -97,7 +97,7 @@ fn decide(
     let current = partition.target_replicas();
     if !may_change_factor && target.len() != current.len() {
         let message = format!("The replication factor is changed from {} to {}", current.len(), target.len());
-        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     }
 
     let is_reached = *target == current && !partition.is_reassigning();
@@ -105,9 +105,9 @@ fn decide(
 }
 
 /// If only new replicas are in sync, a cancellation can lose committed records.
-fn check_cancellation(rules: &TopicRules<'_>, topic: &str, number: i32, partition: &Partition) -> Result<(), Refusal> {
+fn check_cancellation(rules: &TopicRules<'_>, topic: &str, number: i32, partition: &Partition) -> Result<(), ApiError> {
     if !partition.is_reassigning() {
-        return Err(Refusal::new(ErrorCode::NoReassignmentInProgress, ""));
+        return Err(ErrorCode::NoReassignmentInProgress.into());
     }
     let original = partition.original_replicas();
     if original.iter().any(|id| partition.isr.contains(id) || rules.allows_unclean_election()) {
@@ -116,7 +116,7 @@ fn check_cancellation(rules: &TopicRules<'_>, topic: &str, number: i32, partitio
     let message = format!(
         "Unable to revert partition assignment for {topic}:{number} because it would require an unclean leader election."
     );
-    Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
+    Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Lists the reassignments in progress, each at most once.

@@ -7,13 +7,13 @@ use protocol::messages::{
     MetadataRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition, TierIdRecord,
     TierPointerRecord, TierTopicRecord, TopicRecord,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::create_topics::{PARTITIONS_MAX, config_records};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, validate_topic_name};
-use crate::{Context, Decision, Refusal, coordinator_topics, copies, erasures, kept, tiers};
+use crate::{Context, Decision, coordinator_topics, copies, erasures, kept, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
@@ -84,8 +84,8 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
     match decided {
         Ok(_) if request.validate_only => Decision::unchanged(reply),
         Ok(records) => Decision { records, reply },
-        Err(Refusal { error, message }) => {
-            Decision::unchanged(RestoreTierResponse { error_code: error.code(), error_message: Some(message), ..reply })
+        Err(ApiError { code, message }) => {
+            Decision::unchanged(RestoreTierResponse { error_code: code.code(), error_message: message, ..reply })
         }
     }
 }
@@ -160,11 +160,11 @@ pub(crate) fn renew_token(image: &Image, log: MetadataLog) -> Vec<MetadataRecord
     vec![TierIdRecord { token: log.end_offset, ..image.tiers.id_record() }.into()]
 }
 
-fn invalid<T>(message: &str) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+fn invalid<T>(message: &str) -> Result<T, ApiError> {
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
-fn prepare(context: &mut Context<'_>, lost_producer_id: i64) -> Result<Vec<MetadataRecord>, Refusal> {
+fn prepare(context: &mut Context<'_>, lost_producer_id: i64) -> Result<Vec<MetadataRecord>, ApiError> {
     if !(0..ID_OR_OFFSET_MAX).contains(&lost_producer_id) {
         return invalid("The next producer id is out of range.");
     }
@@ -182,7 +182,7 @@ fn create(
     context: &mut Context<'_>,
     request: &RestoreTierRequest,
     reply: &RestoreTierResponse,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     let image = context.image;
     let name = &request.topic_name;
     let topic_id = request.topic_id;
@@ -193,7 +193,7 @@ fn create(
 
     let settings = request.settings.iter().filter(|it| it.name != ConfigResource::RESTORED_COPY_SOURCE);
     let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
-    validate_topic_configs(context.config, &settings).map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
+    validate_topic_configs(context.config, &settings).map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why))?;
     let tier = tiers::first_record(context, name, &settings)?;
     if tier.is_none() && request.partitions.iter().any(|it| it.pointer.start < it.pointer.end) {
         return invalid("A topic with records needs `yeoul.backup.enable=true` or `remote.storage.enable=true`.");
@@ -219,7 +219,7 @@ fn create(
     Ok(tiers::with_feature(context, records))
 }
 
-fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), Refusal> {
+fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), ApiError> {
     validate_topic_name(name)?;
     if coordinator_topics::is_internal(name) || [Uuid::ZERO, Uuid::METADATA_TOPIC_ID].contains(&topic_id) {
         return invalid("An internal topic cannot be restored.");
@@ -227,7 +227,7 @@ fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), Refus
     if image.topics.by_name(name).or(image.topics.by_id(topic_id)).is_some() {
         let message =
             "Another topic has this name or id. Stop the clients that create it, delete it, and repeat the restore.";
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
     if image.tiers.deletions().any(|it| it.topic_id == topic_id) {
         return invalid(

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use protocol::messages::describe_user_scram_credentials_response::{
@@ -14,10 +13,11 @@ use protocol::messages::{
     DescribeUserScramCredentialsResponse, MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 use protocol::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramMechanism};
+use protocol::{ApiError, ErrorCode};
 
-use crate::{Decision, RECORDS_MAX, Refusal};
+use crate::{Decision, RECORDS_MAX, too_many_records};
 
-type Change = Result<MetadataRecord, Refusal>;
+type Change = Result<MetadataRecord, ApiError>;
 
 /// Decides a request that sets or deletes credentials.
 /// Each user has a single result, and may occur only once in the request.
@@ -27,9 +27,9 @@ type Change = Result<MetadataRecord, Refusal>;
 pub fn alter_scram_credentials(
     image: &Image,
     request: &AlterUserScramCredentialsRequest,
-) -> Result<Decision<AlterUserScramCredentialsResponse>, Refusal> {
+) -> Result<Decision<AlterUserScramCredentialsResponse>, ApiError> {
     if request.deletions.len() + request.upsertions.len() > RECORDS_MAX {
-        return Err(Refusal::too_many_records());
+        return Err(too_many_records());
     }
 
     let deletions = request.deletions.iter().map(|deletion| (&*deletion.name, delete(image, deletion)));
@@ -48,7 +48,7 @@ pub fn alter_scram_credentials(
 fn reject_duplicate(earlier: &mut Change) {
     if earlier.is_ok() {
         let message = "A user credential cannot be altered twice in the same request";
-        *earlier = Err(Refusal::new(ErrorCode::DuplicateResource, message));
+        *earlier = Err(ApiError::new(ErrorCode::DuplicateResource, message));
     }
 }
 
@@ -57,14 +57,14 @@ fn delete(image: &Image, deletion: &ScramCredentialDeletion) -> Change {
     check(image, name, *mechanism)?;
     if image.security.scram(*mechanism, name).is_none() {
         let message = "Attempt to delete a user credential that does not exist";
-        return Err(Refusal::new(ErrorCode::ResourceNotFound, message));
+        return Err(ApiError::new(ErrorCode::ResourceNotFound, message));
     }
     Ok(RemoveUserScramCredentialRecord { name: name.clone(), mechanism: *mechanism }.into())
 }
 
 fn upsert(image: &Image, upsertion: &ScramCredentialUpsertion) -> Change {
     let mechanism = check(image, &upsertion.name, upsertion.mechanism)?;
-    let unacceptable = |message| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
+    let unacceptable = |message| Err(ApiError::new(ErrorCode::UnacceptableCredential, message));
     match upsertion.iterations {
         ..ITERATIONS_MIN => unacceptable("Too few iterations"),
         iterations if iterations > ITERATIONS_MAX => unacceptable("Too many iterations"),
@@ -82,22 +82,25 @@ fn upsert(image: &Image, upsertion: &ScramCredentialUpsertion) -> Change {
     }
 }
 
-fn check(image: &Image, user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
+fn check(image: &Image, user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
     if !image.features.metadata_version().has_scram() {
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"));
+        return Err(ApiError::new(
+            ErrorCode::UnsupportedVersion,
+            "The current metadata.version does not support SCRAM",
+        ));
     }
     if user.is_empty() {
-        return Err(Refusal::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
+        return Err(ApiError::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
     }
-    let unknown = || Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     ScramMechanism::from_code(mechanism).ok_or_else(unknown)
 }
 
-fn altered(user: &str, refusal: Option<&Refusal>) -> AlterUserScramCredentialsResult {
+fn altered(user: &str, refusal: Option<&ApiError>) -> AlterUserScramCredentialsResult {
     AlterUserScramCredentialsResult {
         user: user.to_owned(),
-        error_code: refusal.map_or(0, |refusal| refusal.error.code()),
-        error_message: refusal.map(|refusal| refusal.message.clone()),
+        error_code: refusal.map_or(0, |refusal| refusal.code.code()),
+        error_message: refusal.and_then(|refusal| refusal.message.clone()),
     }
 }
 

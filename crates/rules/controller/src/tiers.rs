@@ -9,11 +9,11 @@ use protocol::messages::{
     CommitTierRequest, CommitTierResponse, ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord,
     TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::brokers::check_epoch;
 use crate::restore::{MetadataLog, leave_lost_changes, renew_token};
-use crate::{Context, Decision, RECORDS_MAX, Refusal, backups, coordinator_topics, update_features};
+use crate::{Context, Decision, RECORDS_MAX, backups, coordinator_topics, update_features};
 
 /// A folder is deleted again after this time, because an upload can complete after the first deletion.
 const LATE_UPLOAD_MS: i64 = 3_600_000;
@@ -21,8 +21,8 @@ const LATE_UPLOAD_MS: i64 = 3_600_000;
 const TIERED_EPOCH_MAX: i32 = i32::MAX / 2;
 const MANIFEST_NAME_BYTES_MAX: usize = 255;
 
-pub(crate) fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidConfig, message))
+pub(crate) fn invalid<T>(message: impl Into<String>) -> Result<T, ApiError> {
+    Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 
 fn tiered_names(image: &Image) -> impl Iterator<Item = &str> {
@@ -54,7 +54,7 @@ pub(crate) fn is_read_by_brokers(name: &str) -> bool {
 }
 
 /// Refuses to tier a topic that the brokers read themselves.
-pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), Refusal> {
+pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), ApiError> {
     if is_read_by_brokers(name) && is_set(settings, REMOTE_STORAGE_ENABLE) {
         let reason = format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered.");
         return invalid(reason);
@@ -63,7 +63,7 @@ pub(crate) fn check_internal(name: &str, settings: &Overrides) -> Result<(), Ref
 }
 
 /// Decides whether the new settings of a topic switch its tiering on (true) or off (false).
-pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, Refusal> {
+pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, ApiError> {
     check_internal(name, settings)?;
     let is_tiered = context.image.topics.by_name(name).is_some_and(|topic| context.image.tiers.is_tiered(topic.id));
     match (is_tiered, is_set(settings, REMOTE_STORAGE_ENABLE)) {
@@ -99,7 +99,7 @@ pub(crate) fn first_record(
     context: &Context<'_>,
     name: &str,
     settings: &Overrides,
-) -> Result<Option<TierTopicRecord>, Refusal> {
+) -> Result<Option<TierTopicRecord>, ApiError> {
     let is_tiered = switch(context, name, settings)? == Some(true);
     let is_backup = backups::of_new_topic(context, name, settings)? && !is_tiered;
     Ok((is_tiered || is_backup).then(|| TierTopicRecord { is_tiered: true, is_backup, ..Default::default() }))
@@ -107,7 +107,7 @@ pub(crate) fn first_record(
 
 /// Checks that all nodes can read the pointers, and that the running brokers have a store.
 /// The controller itself needs none.
-pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
+pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), ApiError> {
     let cluster = &context.image.cluster;
     if !cluster.brokers().any(|broker| cluster.has_tier_store(broker.broker_id)) {
         return invalid(
@@ -132,7 +132,7 @@ pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
 }
 
 /// Rejects a broker setting that would compact a tiered topic.
-pub(crate) fn check_default(image: &Image, record: &ConfigRecord) -> Result<(), Refusal> {
+pub(crate) fn check_default(image: &Image, record: &ConfigRecord) -> Result<(), ApiError> {
     if record.name == LOG_CLEANUP_POLICY.name
         && record.value.as_ref().is_some_and(|policy| policy.contains("compact"))
         && let Some(name) = tiered_names(image).find(|name| image.configs.of_topic(name).text(CLEANUP_POLICY).is_none())
@@ -221,7 +221,7 @@ pub fn commit_tier(
 ) -> Decision<CommitTierResponse> {
     let image = context.image;
     let records = match check_epoch(image, request.broker_id, request.broker_epoch) {
-        Err(refusal) => Err(refusal.error),
+        Err(refusal) => Err(refusal.code),
         Ok(_) if let Some(backup) = &request.newest_backup => Ok(leave_lost_changes(context, backup, log)),
         Ok(_) if request.renews_token => Ok(renew_token(image, log)),
         Ok(_) if !request.store_id.is_zero() => Ok(Vec::from_iter(commit_store(image, request))),

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use metadata::{IGNORES_CASE, Image, Topics};
-use protocol::ErrorCode;
 use protocol::messages::MetadataRecord;
+use protocol::{ApiError, ErrorCode};
 
-use crate::{Refusal, coordinator_topics};
+use crate::coordinator_topics;
 
 pub(crate) const NAME_LEN_MAX: usize = 249;
 
@@ -15,7 +15,7 @@ pub(crate) const NAME_LEN_MAX: usize = 249;
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION with Kafka's message, if the name is empty, `.`, `..` or too long, or has other characters
 /// than ASCII letters, digits, `.`, `_` and `-`.
-pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {
+pub fn validate_topic_name(name: &str) -> Result<(), ApiError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let fault = match name {
         "" => "the empty string is not allowed".to_owned(),
@@ -29,18 +29,18 @@ pub fn validate_topic_name(name: &str) -> Result<(), Refusal> {
         }
         _ => return Ok(()),
     };
-    Err(Refusal::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {fault}")))
+    Err(ApiError::new(ErrorCode::InvalidTopicException, format!("Topic name is invalid: {fault}")))
 }
 
 /// Rejects a name that differs from an existing one only in dots and underscores, because metrics could not distinguish
 /// them. An equal name is not a collision.
-pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), Refusal> {
+pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), ApiError> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
     let alike = |other: &str| other.len() == name.len() && other != name && unified(other).eq(unified(name));
     match topics.iter().find(|topic| alike(&topic.name)) {
-        Some(topic) => Err(Refusal::new(
+        Some(topic) => Err(ApiError::new(
             ErrorCode::InvalidTopicException,
             format!("Topic '{name}' collides with existing topic: {}", topic.name),
         )),
@@ -54,7 +54,7 @@ pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), Refusal
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION if a broker's disk ignores case, and the name differs only in case from another topic or an
 /// internal one.
-pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -> Result<(), Refusal> {
+pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -> Result<(), ApiError> {
     let mut brokers = image.cluster.brokers_and_witness();
     let Some(broker) = brokers.find(|it| it.features.iter().any(|feature| feature.name == IGNORES_CASE)) else {
         return Ok(());
@@ -73,7 +73,7 @@ pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -
          Choose another name, or keep the data on a case-sensitive file system.",
         broker.broker_id
     );
-    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
+    Err(ApiError::new(ErrorCode::InvalidTopicException, message))
 }
 
 fn unified(name: &str) -> impl Iterator<Item = u8> + '_ {

@@ -9,14 +9,14 @@ use metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, RECORD_FEATURES,
     TIER_VERSION, readable_features,
 };
-use protocol::ErrorCode;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::bootstrap::min_insync_replicas_of_the_file;
-use crate::{Context, Decision, Refusal, erasures, tiers};
+use crate::{Context, Decision, erasures, tiers};
 
 /// From this version on, the response does not contain the features.
 const WITHOUT_RESULTS_SINCE: i16 = 2;
@@ -49,9 +49,9 @@ struct Update<'a> {
 }
 
 impl Update<'_> {
-    fn refused(&self, why: &str) -> Refusal {
+    fn refused(&self, why: &str) -> ApiError {
         let message = format!("Invalid update version {} for feature {}. {why}", self.level, self.feature);
-        Refusal::new(ErrorCode::InvalidUpdateVersion, message)
+        ApiError::new(ErrorCode::InvalidUpdateVersion, message)
     }
 
     fn to_record(self) -> MetadataRecord {
@@ -81,7 +81,7 @@ pub fn update_features(
 
     let current = context.image.features.metadata_version();
     let proposed = updates.get(METADATA_VERSION).map_or(current, |update| MetadataVersion(update.level));
-    let records: Result<Vec<_>, Refusal> =
+    let records: Result<Vec<_>, ApiError> =
         updates.values().map(|update| decide(context, update, kraft_version, proposed)).collect();
     match records {
         Ok(_) if request.validate_only => Decision::unchanged(done(request, version)),
@@ -106,10 +106,9 @@ fn done(request: &UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse
     UpdateFeaturesResponse { error_message: None, results, ..Default::default() }
 }
 
-fn failed(refusal: &Refusal) -> UpdateFeaturesResponse {
-    let message =
-        format!("The update failed for all features since the following feature had an error: {}", refusal.message);
-    UpdateFeaturesResponse { error_code: refusal.error.code(), error_message: Some(message), ..Default::default() }
+fn failed(refusal: &ApiError) -> UpdateFeaturesResponse {
+    let message = format!("The update failed for all features since the following feature had an error: {refusal}");
+    UpdateFeaturesResponse { error_code: refusal.code.code(), error_message: Some(message), ..Default::default() }
 }
 
 /// Returns the record for one feature, if one is needed. `proposed` is the `metadata.version` after the whole request.
@@ -118,7 +117,7 @@ fn decide(
     update: &Update<'_>,
     kraft_version: i16,
     proposed: MetadataVersion,
-) -> Result<Option<MetadataRecord>, Refusal> {
+) -> Result<Option<MetadataRecord>, ApiError> {
     let Some(upgrade_type) = UpgradeType::from_code(update.upgrade_type) else {
         return Err(update.refused("The controller does not support the given upgrade type."));
     };
@@ -198,7 +197,7 @@ fn lower_own_feature(
     update: &Update<'_>,
     current: i16,
     upgrade_type: UpgradeType,
-) -> Result<Option<MetadataRecord>, Refusal> {
+) -> Result<Option<MetadataRecord>, ApiError> {
     if update.level == current {
         return Ok(None);
     }
@@ -221,7 +220,7 @@ fn lower_own_feature(
 }
 
 /// Checks that this controller, all brokers and all other controllers support the level.
-fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refusal> {
+fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), ApiError> {
     let check = |node: &str, (min, max): (i16, i16)| match update.level {
         level if (min..=max).contains(&level) => Ok(()),
         _ if max == 0 => Err(update.refused(&format!("{node} does not support this feature."))),
@@ -247,7 +246,7 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
 }
 
 /// A voter that has not registered may be unable to read the new level (KIP-919).
-fn check_voters_registered(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refusal> {
+fn check_voters_registered(context: &Context<'_>, update: &Update<'_>) -> Result<(), ApiError> {
     let node = &context.config.node;
     let image = context.image;
     let mut others = node.voters.iter().map(|voter| voter.id).filter(|id| *id != node.id);
@@ -264,7 +263,7 @@ fn check_metadata_downgrade(
     current: MetadataVersion,
     target: MetadataVersion,
     upgrade_type: UpgradeType,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if target >= current || !current.changed_metadata_since(target) {
         return Ok(());
     }
@@ -274,11 +273,11 @@ fn check_metadata_downgrade(
         "Refusing to perform the requested downgrade because it might delete metadata information."
     };
     let message = format!("Unsupported metadata.version downgrade from {} to {}. {why}", current.0, target.0);
-    Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message))
+    Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message))
 }
 
 /// The voters can move from the settings to the log, but not back.
-fn check_kraft_version(update: &Update<'_>, current: i16) -> Result<(), Refusal> {
+fn check_kraft_version(update: &Update<'_>, current: i16) -> Result<(), ApiError> {
     if update.level < current {
         return Err(update.refused("Can't downgrade the version of this feature."));
     }
@@ -292,7 +291,7 @@ pub fn raises_kraft_version(request: &UpdateFeaturesRequest, current: i16) -> bo
     !request.validate_only && updates.any(|update| update.max_version_level > current)
 }
 
-fn check_dependencies(version: MetadataVersion, update: &Update<'_>) -> Result<(), Refusal> {
+fn check_dependencies(version: MetadataVersion, update: &Update<'_>) -> Result<(), ApiError> {
     if !readable_features().any(|(name, ..)| name == update.feature) {
         return Err(update.refused(&format!("Feature {} not found.", update.feature)));
     }

@@ -2,10 +2,10 @@
 //! `partition_change` has its rules for partitions, and `docs/internals/decisions/witness.md` the reasons.
 
 use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
-use protocol::ErrorCode;
 use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};
+use protocol::{ApiError, ErrorCode};
 
-use crate::{Context, Refusal};
+use crate::Context;
 
 pub(crate) const ONLY_YEOUL: &str =
     "This cluster has a witness, which Apache Kafka does not support (yeoul.witness.version). Run Yeoul on this node.";
@@ -20,10 +20,10 @@ pub(crate) fn is_witness(request: &BrokerRegistrationRequest) -> bool {
 ///
 /// # Errors
 /// INVALID_REGISTRATION, or UNSUPPORTED_VERSION for Apache Kafka. The message has the remedy.
-pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
     let id = request.broker_id;
     if image.cluster.witness().is_some() && request.features.iter().all(|feature| feature.name != WITNESS_VERSION) {
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, ONLY_YEOUL));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, ONLY_YEOUL));
     }
 
     let unregister = |id| format!("run `yeoul cluster unregister --bootstrap-server BROKER --id {id}`");
@@ -45,7 +45,7 @@ pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Resu
         (true, None) => obstacle_in_cluster(image, id),
         _ => None,
     };
-    obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::InvalidRegistration, message)))
+    obstacle.map_or(Ok(()), |message| Err(ApiError::new(ErrorCode::InvalidRegistration, message)))
 }
 
 /// A witness with another list of voters would form a majority that the other nodes do not expect.
@@ -53,7 +53,7 @@ pub(crate) fn check_voter(
     context: &Context<'_>,
     request: &BrokerRegistrationRequest,
     kraft_version: i16,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let id = request.broker_id;
     if !is_witness(request) || kraft_version > 0 || context.config.node.voters.iter().any(|voter| voter.id == id) {
         return Ok(());
@@ -62,7 +62,7 @@ pub(crate) fn check_voter(
         "Witness {id} is not in controller.quorum.voters of the other nodes, and that list must not change. Stop it, and make the \
          quorum dynamic first: see docs/how-to/operate/two-brokers.md."
     );
-    Err(Refusal::new(ErrorCode::InvalidRegistration, message))
+    Err(ApiError::new(ErrorCode::InvalidRegistration, message))
 }
 
 fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
@@ -81,7 +81,7 @@ fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
 }
 
 /// A witness that is in sync or eligible has the second copy of some records.
-pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), Refusal> {
+pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), ApiError> {
     if image.cluster.witness() != Some(id) {
         return Ok(());
     }
@@ -92,7 +92,7 @@ pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), Refusal
          until they are in sync.",
         topic.name
     );
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
 /// The feature is enabled while a witness is registered.

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest};
+use protocol::{ApiError, ErrorCode};
 
 use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::withholding::Withholding;
-use crate::{CommittedOffset, GroupSummary, GroupType, LiveGroups, Rebalance, Rejection};
+use crate::{CommittedOffset, GroupSummary, GroupType, LiveGroups, Rebalance};
 
 /// A group of any kind in the memory of its coordinator.
 pub(crate) trait AnyGroup {
@@ -159,12 +159,12 @@ impl LiveGroups {
 
     /// Returns the error for a request to a group that does not exist with this type.
     /// Kafka calls an unknown group by different nouns.
-    pub(crate) fn no_such_group(&self, group_id: &str, wanted: GroupType, noun: &str) -> Rejection {
+    pub(crate) fn no_such_group(&self, group_id: &str, wanted: GroupType, noun: &str) -> ApiError {
         let message = match self.find(group_id) {
             Some(_) => format!("Group {group_id} is not a {} group.", wanted.name()),
             None => format!("{noun} {group_id} not found."),
         };
-        Rejection::new(ErrorCode::GroupIdNotFound, message)
+        ApiError::truncated(ErrorCode::GroupIdNotFound, message)
     }
 
     /// Whether no id belongs to two kinds.

@@ -98,7 +98,6 @@ pub use offsets::{
 };
 pub use partition::group_partition;
 pub use record::{CommittedOffset, Record};
-pub use rejection::Rejection;
 pub use request::{Caller, Reply, Request, client_host};
 pub use reservation::{Denial, Reservation};
 pub use settings::Settings;

@@ -1,74 +1,42 @@
 //! The errors of heartbeats and descriptions.
 
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
-/// A message quotes texts of the request, but must fit into a string of the protocol.
-const MESSAGE_BYTES_MAX: usize = 4_096;
-
-/// An error code with Kafka's message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
-    /// The error code.
-    pub error: ErrorCode,
-    /// The message, if the code does not say enough.
-    pub message: Option<String>,
+pub(crate) fn invalid_text() -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, "A text of the request is not valid UTF-8.")
 }
 
-impl Rejection {
-    /// Creates a rejection. Cuts a long message.
-    pub fn new(error: ErrorCode, message: impl Into<String>) -> Rejection {
-        let mut message = message.into();
-        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-        Rejection { error, message: Some(message) }
-    }
-
-    /// Returns the message, or the general description of the error code.
-    pub fn into_message(self) -> String {
-        self.message.unwrap_or_else(|| self.error.message().to_owned())
-    }
-
-    pub(crate) fn invalid_text() -> Rejection {
-        Rejection::new(ErrorCode::InvalidRequest, "A text of the request is not valid UTF-8.")
-    }
-
-    pub(crate) fn large_subscription() -> Rejection {
-        let message = "The subscription exceeds max.message.bytes of __consumer_offsets. Subscribe to fewer topics, or raise this setting.";
-        Rejection::new(ErrorCode::UnknownServerError, message)
-    }
-
-    pub(crate) fn no_room() -> Rejection {
-        let message = "The groups of this principal have used up their memory on the broker. Delete unused groups, or raise \
-                       yeoul.state.groups.bytes.max.";
-        Rejection::new(ErrorCode::GroupMaxSizeReached, message)
-    }
-
-    pub(crate) fn unknown_member(member_id: &str, group_id: &str) -> Rejection {
-        Rejection::new(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {group_id}."))
-    }
-
-    pub(crate) fn unreleased_instance(member_id: &str, instance_id: &str, owner: &str) -> Rejection {
-        let message = format!(
-            "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
-             {owner} member."
-        );
-        Rejection::new(ErrorCode::UnreleasedInstanceId, message)
-    }
+pub(crate) fn large_subscription() -> ApiError {
+    let message = "The subscription exceeds max.message.bytes of __consumer_offsets. Subscribe to fewer topics, or raise this setting.";
+    ApiError::new(ErrorCode::UnknownServerError, message)
 }
 
-impl From<ErrorCode> for Rejection {
-    fn from(error: ErrorCode) -> Rejection {
-        Rejection { error, message: None }
-    }
+pub(crate) fn no_room() -> ApiError {
+    let message = "The groups of this principal have used up their memory on the broker. Delete unused groups, or raise \
+                   yeoul.state.groups.bytes.max.";
+    ApiError::new(ErrorCode::GroupMaxSizeReached, message)
+}
+
+pub(crate) fn unknown_member(member_id: &str, group_id: &str) -> ApiError {
+    ApiError::truncated(ErrorCode::UnknownMemberId, format!("Member {member_id} is not a member of group {group_id}."))
+}
+
+pub(crate) fn unreleased_instance(member_id: &str, instance_id: &str, owner: &str) -> ApiError {
+    let message = format!(
+        "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id is owned by \
+         {owner} member."
+    );
+    ApiError::truncated(ErrorCode::UnreleasedInstanceId, message)
 }
 
 /// Checks that a member is the owner of its instance id.
-pub(crate) fn check_static_member(owner: Option<&str>, member_id: &str, instance_id: &str) -> Result<(), Rejection> {
+pub(crate) fn check_static_member(owner: Option<&str>, member_id: &str, instance_id: &str) -> Result<(), ApiError> {
     match owner {
-        None => Err(Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."))),
+        None => Err(ApiError::truncated(ErrorCode::UnknownMemberId, format!("Instance id {instance_id} is unknown."))),
         Some(owner) if owner != member_id => {
             let message =
                 format!("Static member {member_id} with instance id {instance_id} was fenced by member {owner}.");
-            Err(Rejection::new(ErrorCode::FencedInstanceId, message))
+            Err(ApiError::truncated(ErrorCode::FencedInstanceId, message))
         }
         Some(_) => Ok(()),
     }

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
@@ -17,9 +16,10 @@ use protocol::messages::{
     StreamsGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use protocol::records::EndTxn;
+use protocol::{ApiError, ErrorCode};
 
 use crate::transactions::Producer;
-use crate::{Growth, MissingTopics, Rejection, ShareReply, ShareRequest};
+use crate::{Growth, MissingTopics, ShareReply, ShareRequest};
 
 /// The sender of a join, a heartbeat or a commit, and a random number for its member id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -238,7 +238,7 @@ pub enum Reply {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse, Option<Arc<str>>),
     DescribeConsumerGroup(DescribedConsumerGroup),
     RegexResolved,
-    Share(Result<ShareReply, Rejection>),
+    Share(Result<ShareReply, ApiError>),
     /// The response, and the internal topics that the broker must create.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Option<MissingTopics>),
     DescribeStreamsGroup(DescribedStreamsGroup),

@@ -153,7 +153,7 @@ async fn update(nodes: &Nodes, change: &Change, out: &mut impl Write) -> Result<
     let mut cluster = nodes.connect().await?;
     let done = cluster.update_features(&change.levels, change.direction, change.dry_run).await;
     if let Err(error) = &done
-        && !matches!(error, ClientError::Refused { .. })
+        && !matches!(error, ClientError::Refused(_))
     {
         return Err(Failure::failed(error));
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::Args;
 use client::{ClientError, Cluster, DescribedMember, OffsetSpec, TopicPartition};
 use config::keys::client::{AUTO_OFFSET_RESET, DEFAULT_API_TIMEOUT_MS, ISOLATION_LEVEL};
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::HELP;
 use super::consumer_groups::flags::{self, Distances, Positions, Scenarios};
@@ -150,9 +150,10 @@ impl<'a> Application<'a> {
     /// Kafka's tool would delete the internal topics of that application.
     async fn check_streams_members(&mut self) -> Result<(), Failure> {
         let group = match self.cluster.describe_streams_group(self.id, false).await {
-            Err(ClientError::UnsupportedApi(_) | ClientError::Refused { code: ErrorCode::UnsupportedVersion, .. }) => {
-                None
-            }
+            Err(
+                ClientError::UnsupportedApi(_)
+                | ClientError::Refused(ApiError { code: ErrorCode::UnsupportedVersion, .. }),
+            ) => None,
             described => if_found(described).map_err(failure)?,
         };
         match group.map_or(0, |(_, group)| group.members.len()) {

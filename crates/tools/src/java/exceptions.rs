@@ -2,7 +2,7 @@
 //! for.
 
 use client::ClientError;
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 /// Returns the exception's class name and its message, for errors that the broker sends without a message.
 fn known(code: ErrorCode) -> Option<(&'static str, &'static str)> {
@@ -38,7 +38,7 @@ fn known(code: ErrorCode) -> Option<(&'static str, &'static str)> {
 /// Returns the message without the class name.
 pub fn sentence(error: &ClientError) -> String {
     match error {
-        ClientError::Refused { code, message: None } => {
+        ClientError::Refused(ApiError { code, message: None }) => {
             known(*code).map_or_else(|| error.to_string(), |(_, sentence)| sentence.to_owned())
         }
         _ => error.to_string(),
@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(sentence(&error), "The group is not empty.");
         let code = ErrorCode::GroupIdNotFound;
         let message = Some("Group g not found.".to_owned());
-        let error = ClientError::Refused { code, message };
+        let error = ClientError::Refused(ApiError { code, message });
         let class = "org.apache.kafka.common.errors.GroupIdNotFoundException";
         assert_eq!(exception(&error), format!("{class}: Group g not found."));
         let error = ClientError::NoBroker("h:1".to_owned());

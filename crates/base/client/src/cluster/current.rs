@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse};
+use protocol::{ApiError, ErrorCode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -21,7 +21,7 @@ pub const OUTDATED_BROKER: &str =
 const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn outdated() -> ClientError {
-    ClientError::Refused { code: ErrorCode::NotController, message: Some(OUTDATED_BROKER.to_owned()) }
+    ClientError::Refused(ApiError::new(ErrorCode::NotController, OUTDATED_BROKER))
 }
 
 pub(super) fn metadata_request(topics: Option<&[String]>, may_create: bool) -> MetadataRequest {

@@ -8,7 +8,7 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{ErasureEntry, FetchRequest, FetchResponse};
 use protocol::records::{BatchError, BatchHeader, Batches, NO_TIMESTAMP, Record, records, verify};
-use protocol::{ErrorCode, Records};
+use protocol::{ApiError, ErrorCode, Records};
 
 use super::{Kind, Refusal, Selection};
 use crate::consumer::DECOMPRESSED_BYTES_MAX;
@@ -120,9 +120,11 @@ impl Scan {
         let Some((from, _)) = self.next_read() else { return Ok(()) };
 
         // A quota or a new leader can cause an empty response. It does not prove that the records are gone.
-        let empty = || ClientError::Refused {
-            code: ErrorCode::OffsetNotAvailable,
-            message: Some(format!("the leader sends nothing for offset {from}")),
+        let empty = || {
+            ClientError::Refused(ApiError::new(
+                ErrorCode::OffsetNotAvailable,
+                format!("the leader sends nothing for offset {from}"),
+            ))
         };
         check(response.error_code, None)?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(empty)?;

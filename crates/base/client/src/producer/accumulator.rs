@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{ErrorCode, TopicPartition};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch::{Batch, size};
@@ -242,10 +242,10 @@ impl Accumulator {
 
 /// The error for a record that is larger than a request or the buffer may be.
 fn too_large(bytes: usize, bytes_max: usize) -> ClientError {
-    ClientError::Refused {
-        code: ErrorCode::MessageTooLarge,
-        message: Some(format!("the record has {bytes} bytes, but the maximum is {bytes_max}")),
-    }
+    ClientError::Refused(ApiError::new(
+        ErrorCode::MessageTooLarge,
+        format!("the record has {bytes} bytes, but the maximum is {bytes_max}"),
+    ))
 }
 
 #[cfg(test)]

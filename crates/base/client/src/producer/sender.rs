@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
-use protocol::{ErrorCode, Records, TopicPartition};
+use protocol::{ApiError, ErrorCode, Records, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -388,18 +388,18 @@ fn outcome(topic: &str, response: &PartitionProduceResponse) -> Result<i64, Clie
         ErrorCode::None => Ok(response.base_offset),
         ErrorCode::DuplicateSequenceNumber => Ok(-1),
         code @ ErrorCode::TopicAuthorizationFailed => Err(ClientError::refused_for(topic, code)),
-        code => Err(ClientError::Refused { code, message: response.error_message.clone() }),
+        code => Err(ClientError::Refused(ApiError { code, message: response.error_message.clone() })),
     }
 }
 
 /// Copies the error of a request for each of its batches.
 fn copy_error(error: &ClientError) -> ClientError {
     match error {
-        ClientError::Refused { code, message } => ClientError::Refused { code: *code, message: message.clone() },
+        ClientError::Refused(error) => ClientError::Refused(error.clone()),
         ClientError::Security(error) => error.clone().into(),
         error if error.is_retriable() => {
-            ClientError::Refused { code: ErrorCode::NetworkException, message: Some(error.to_string()) }
+            ClientError::Refused(ApiError::new(ErrorCode::NetworkException, error.to_string()))
         }
-        error => ClientError::Refused { code: ErrorCode::UnknownServerError, message: Some(error.to_string()) },
+        error => ClientError::Refused(ApiError::new(ErrorCode::UnknownServerError, error.to_string())),
     }
 }

@@ -5,7 +5,7 @@ mod severity;
 
 use std::collections::BTreeSet;
 
-use protocol::{ErrorCode, TopicPartition};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 use thiserror::Error;
 
 use super::batch::Identity;
@@ -37,13 +37,13 @@ impl Outcome {
 pub enum TransactionError {
     /// The transaction must be aborted. The producer can continue after that.
     #[error("{0}")]
-    Abortable(TransactionRefusal),
+    Abortable(ApiError),
     /// The producer cannot continue: another one has fenced it, or it is not authorized.
     #[error("{0}")]
-    Fatal(TransactionRefusal),
+    Fatal(ApiError),
     /// It is unknown whether the transaction has ended. Only the same call may be repeated.
     #[error("the result of the transaction is unknown: {0}")]
-    Unknown(TransactionRefusal),
+    Unknown(ApiError),
     /// The call is not allowed in this state.
     #[error("cannot {call}: {why}")]
     InvalidState {
@@ -54,38 +54,21 @@ pub enum TransactionError {
     },
 }
 
-/// An error code with its message. Unlike [`ClientError`] it can be cloned.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{message}")]
-pub struct TransactionRefusal {
-    /// The error code of the broker; [`ErrorCode::NetworkException`] if the broker was not reached.
-    pub code: ErrorCode,
-    /// The error message.
-    pub message: String,
-}
-
-impl TransactionRefusal {
-    pub(super) fn of(error: &ClientError) -> TransactionRefusal {
-        let code = match error {
-            error if error.is_retriable() => error.code().unwrap_or(ErrorCode::NetworkException),
-            error => error.code().unwrap_or(ErrorCode::UnknownServerError),
-        };
-        let message = match code {
-            ErrorCode::ProducerFenced => FENCED.to_owned(),
-            _ => error.to_string(),
-        };
-        TransactionRefusal { code, message }
+/// Converts an error, so that the state can keep and clone it. The code is [`ErrorCode::NetworkException`] if the
+/// broker was not reached.
+pub(super) fn to_api_error(error: &ClientError) -> ApiError {
+    let code = match error {
+        error if error.is_retriable() => error.code().unwrap_or(ErrorCode::NetworkException),
+        error => error.code().unwrap_or(ErrorCode::UnknownServerError),
+    };
+    match code {
+        ErrorCode::ProducerFenced => ApiError::new(code, FENCED),
+        _ => ApiError::new(code, error.to_string()),
     }
 }
 
 /// The message of Kafka's producer.
 pub(super) const FENCED: &str = "There is a newer producer with the same transactionalId which fences the current one.";
-
-impl From<TransactionRefusal> for ClientError {
-    fn from(refusal: TransactionRefusal) -> ClientError {
-        ClientError::Refused { code: refusal.code, message: Some(refusal.message) }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -94,11 +77,11 @@ enum State {
     /// The transaction accepts records and offsets.
     Open,
     /// The transaction failed and must be aborted.
-    Abortable(TransactionRefusal),
+    Abortable(ApiError),
     /// The transaction is being committed or aborted.
     Ending(Outcome),
     /// The producer cannot continue.
-    Fatal(TransactionRefusal),
+    Fatal(ApiError),
 }
 
 /// The transactions of one producer.
@@ -168,14 +151,11 @@ impl Transaction {
     ///
     /// # Errors
     /// If the transaction accepts no more records.
-    pub(super) fn missing<'a>(
-        &self,
-        partitions: &'a [TopicPartition],
-    ) -> Result<Vec<&'a TopicPartition>, TransactionRefusal> {
+    pub(super) fn missing<'a>(&self, partitions: &'a [TopicPartition]) -> Result<Vec<&'a TopicPartition>, ApiError> {
         match &self.state {
             State::Fatal(refusal) => Err(refusal.clone()),
             // Not the original code, which may be retriable.
-            State::Abortable(reason) => Err(aborted(&reason.message)),
+            State::Abortable(reason) => Err(aborted(reason.message_or_default())),
             State::Ending(Outcome::Abort) => Err(aborted("the transaction was aborted before the record was sent")),
             _ => Ok(partitions.iter().filter(|tp| !self.partitions.contains(*tp)).collect()),
         }
@@ -193,21 +173,21 @@ impl Transaction {
 
     /// Handles a failed batch.
     pub(super) fn on_batch_failed(&mut self, error: &ClientError) {
-        let mut refusal = TransactionRefusal::of(error);
+        let mut refusal = to_api_error(error);
         if refusal.code == ErrorCode::InvalidProducerEpoch {
             let Identity { id, epoch, .. } = self.identity;
             // The message of Kafka's producer.
-            refusal.message = format!(
+            refusal.message = Some(format!(
                 "Producer with transactionalId '{}' and (producerId={id}, epoch={epoch}) attempted to produce with an \
                  old epoch",
                 self.id
-            );
+            ));
         }
         self.fail(of_delivery(error), refusal);
     }
 
     /// Applies an error to the state. An error during an abort changes nothing, and a fatal error is permanent.
-    pub(super) fn fail(&mut self, severity: Severity, refusal: TransactionRefusal) {
+    pub(super) fn fail(&mut self, severity: Severity, refusal: ApiError) {
         match (&self.state, severity) {
             (State::Fatal(_), _) => {}
             (_, Severity::Fatal) => self.state = State::Fatal(refusal),
@@ -222,7 +202,7 @@ impl Transaction {
     }
 
     /// Returns the error for the caller, after [`fail`](Transaction::fail) has updated the state.
-    pub(super) fn error(&self, refusal: TransactionRefusal) -> TransactionError {
+    pub(super) fn error(&self, refusal: ApiError) -> TransactionError {
         match &self.state {
             State::Fatal(refusal) => TransactionError::Fatal(refusal.clone()),
             State::Ending(_) => TransactionError::Unknown(refusal),
@@ -283,8 +263,8 @@ impl Transaction {
     }
 }
 
-fn aborted(why: &str) -> TransactionRefusal {
-    TransactionRefusal { code: ErrorCode::TransactionAbortable, message: why.to_owned() }
+fn aborted(why: &str) -> ApiError {
+    ApiError::new(ErrorCode::TransactionAbortable, why)
 }
 
 fn invalid_state(call: &'static str, why: &'static str) -> TransactionError {

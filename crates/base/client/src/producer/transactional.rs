@@ -6,11 +6,11 @@ mod requests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use protocol::{ErrorCode, TopicPartition};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch::Identity;
-use super::transaction::{Outcome, Severity, Transaction, TransactionError, TransactionRefusal, of_response};
+use super::transaction::{Outcome, Severity, Transaction, TransactionError, of_response, to_api_error};
 use super::{Producer, ProducerOptions, ProducerRecord, Receipt};
 use crate::cluster::Cluster;
 use crate::consumer;
@@ -65,7 +65,7 @@ impl TransactionalProducer {
             Ok((transaction, cluster.duplicate().await?))
         };
 
-        let fatal = |error: ClientError| TransactionError::Fatal(TransactionRefusal::of(&error));
+        let fatal = |error: ClientError| TransactionError::Fatal(to_api_error(&error));
         let (transaction, twin) = start.await.map_err(fatal)?;
         let transaction = SharedTransaction(Arc::new(Mutex::new(transaction)));
         let producer = Producer::start(twin, producer, Some(transaction.clone()));
@@ -185,7 +185,7 @@ fn refused(error: &TransactionError) -> ClientError {
         | TransactionError::Fatal(refusal)
         | TransactionError::Unknown(refusal) => refusal.clone().into(),
         TransactionError::InvalidState { .. } => {
-            ClientError::Refused { code: ErrorCode::InvalidTxnState, message: Some(error.to_string()) }
+            ClientError::Refused(ApiError::new(ErrorCode::InvalidTxnState, error.to_string()))
         }
     }
 }
@@ -258,7 +258,7 @@ impl SharedTransaction {
 
     /// Applies an error and returns the error for the caller.
     fn fail(&self, severity: Severity, error: &ClientError) -> TransactionError {
-        let refusal = TransactionRefusal::of(error);
+        let refusal = to_api_error(error);
         let mut transaction = self.locked();
         transaction.fail(severity, refusal.clone());
         transaction.error(refusal)
@@ -268,7 +268,7 @@ impl SharedTransaction {
     /// After a retriable error the result is unknown.
     fn fail_to_end(&self, error: &ClientError) -> TransactionError {
         if error.is_retriable() {
-            return self.locked().error(TransactionRefusal::of(error));
+            return self.locked().error(to_api_error(error));
         }
         self.fail(of_response(error), error)
     }

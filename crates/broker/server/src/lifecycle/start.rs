@@ -176,7 +176,7 @@ impl Server {
         certificates::follow(node, &broker.security.certificates).await;
         if roles.broker {
             let checked = controller::check_witness(&node.quorum.image().image, &request());
-            checked.map_err(|refusal| StartError::Registration(refusal.message))?;
+            checked.map_err(|refusal| StartError::Registration(refusal.into_message()))?;
             registration::prepare(node, membership.incarnation, directories).await?;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;

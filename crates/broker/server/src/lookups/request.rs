@@ -9,8 +9,8 @@ use config::keys::topic::REMOTE_STORAGE_ENABLE;
 use lookup::Obstacle;
 use metadata::Topic;
 use metadata::growth::Growth;
-use protocol::ErrorCode;
 use protocol::messages::{GetValueRequest, GetValueResponse, RoundFinding, ValueRecord};
+use protocol::{ApiError, ErrorCode};
 use quorum::CommittedImage;
 use quota::Holder;
 use tokio::sync::oneshot;
@@ -34,9 +34,6 @@ const WAIT_MS_MAX: i32 = 5000;
 const NO_ROOM: &str = "too many large values are in progress";
 const RETRY: Retry = Retry::exponential(Duration::from_millis(1), Duration::from_millis(32));
 
-/// An error code with its message.
-type Refusal = (ErrorCode, String);
-
 /// Returns a response with an error.
 pub(crate) fn refusal(error: ErrorCode, message: String) -> GetValueResponse {
     GetValueResponse { error_code: error.code(), error_message: Some(message), ..GetValueResponse::default() }
@@ -45,7 +42,7 @@ pub(crate) fn refusal(error: ErrorCode, message: String) -> GetValueResponse {
 /// Answers a request whose sender may read the topic. Also returns the bytes of the batches that it has read.
 pub(crate) async fn get(broker: &Arc<Broker>, holder: Holder, request: &GetValueRequest) -> (GetValueResponse, usize) {
     let mut lookup = Lookup { broker, holder, request, read_bytes: 0 };
-    let response = lookup.run().await.unwrap_or_else(|(error, message)| refusal(error, message));
+    let response = lookup.run().await.unwrap_or_else(|error| refusal(error.code, error.into_message()));
     (response, lookup.read_bytes)
 }
 
@@ -57,8 +54,8 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    async fn run(&mut self) -> Result<GetValueResponse, Refusal> {
-        validate(self.request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    async fn run(&mut self) -> Result<GetValueResponse, ApiError> {
+        validate(self.request).map_err(|message| ApiError::new(ErrorCode::InvalidRequest, message))?;
         let (topic, mut finding) = self.first_finding().await?;
         let awaited = finding.undecided.clone();
         let deadline = Instant::now() + Duration::from_millis(self.request.wait_ms.unsigned_abs().into());
@@ -85,7 +82,7 @@ impl Lookup<'_> {
         Ok(lookup::response(finding, pending))
     }
 
-    async fn first_finding(&mut self) -> Result<(Arc<Topic>, RoundFinding), Refusal> {
+    async fn first_finding(&mut self) -> Result<(Arc<Topic>, RoundFinding), ApiError> {
         let deadline = Instant::now() + PATIENCE;
         let mut retry = RETRY;
         let mut obstacle = Obstacle::from("a broker or the schema registry does not answer");
@@ -107,15 +104,16 @@ impl Lookup<'_> {
     }
 
     /// Counts a lookup without a proven answer, and returns its error.
-    fn give_up(&self, obstacle: &Obstacle) -> Refusal {
+    fn give_up(&self, obstacle: &Obstacle) -> ApiError {
         self.broker.lookups.unavailable.fetch_add(1, Ordering::Relaxed);
         let advice = if obstacle.is_lasting { "" } else { ". Try again, or run `yeoul status`" };
         let message = format!("The value in the topic {} is unknown: {}{advice}", self.request.topic, obstacle.reason);
         let is_stopping = self.broker.node.stopping.get();
-        (if is_stopping { ErrorCode::BrokerNotAvailable } else { ErrorCode::LeaderNotAvailable }, message)
+        let code = if is_stopping { ErrorCode::BrokerNotAvailable } else { ErrorCode::LeaderNotAvailable };
+        ApiError::new(code, message)
     }
 
-    async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), Refusal>, Obstacle> {
+    async fn attempt(&mut self) -> Result<Result<(Arc<Topic>, RoundFinding), ApiError>, Obstacle> {
         let mut topic = self.topic();
         // Another broker can have created or changed the topic a moment ago.
         if topic.is_err() {
@@ -142,12 +140,12 @@ impl Lookup<'_> {
         if finding.obstacle.is_empty() { Ok(finding) } else { Err(Obstacle { reason: finding.obstacle, is_lasting }) }
     }
 
-    fn topic(&self) -> Result<Arc<Topic>, Refusal> {
+    fn topic(&self) -> Result<Arc<Topic>, ApiError> {
         let name = &self.request.topic;
         let newest = newest_metadata(&self.broker.node);
         let Some(topic) = newest.image.topics.by_name(name) else {
             let message = format!("The topic {name:.249} does not exist. `yeoul topics --list` shows the topics");
-            return Err((ErrorCode::UnknownTopicOrPartition, message));
+            return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
         };
         let message = match is_enabled(&newest.image, name) {
             true => return Ok(Arc::clone(topic)),
@@ -159,7 +157,7 @@ impl Lookup<'_> {
                 how_to_enable(&self.broker.node, &newest, topic)
             ),
         };
-        Err((ErrorCode::InvalidConfig, message))
+        Err(ApiError::new(ErrorCode::InvalidConfig, message))
     }
 }
 

@@ -85,7 +85,11 @@ pub(crate) async fn register(
     if let Some(refusal) = refusal
         && membership.controller.refusals.admit(node.host.clock.monotonic()).is_some()
     {
-        tracing::warn!(broker = request.broker_id, reason = refusal.message, "rejected the registration of a broker");
+        tracing::warn!(
+            broker = request.broker_id,
+            reason = refusal.message_or_default(),
+            "rejected the registration of a broker"
+        );
     }
     response
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use config::Listener;
 use controller::Decision;
+use protocol::ApiError;
 use protocol::messages::BrokerRegistrationRequest;
 
 use super::registration;
@@ -59,7 +60,7 @@ pub(crate) async fn register(
         futures::future::join5(controller, fenced, registered, reassigned, futures::future::join(cordoned, unfenced))
             .await;
     controller?;
-    let refused = |refusal: controller::Refusal| StartError::Registration(refusal.message);
+    let refused = |refusal: ApiError| StartError::Registration(refusal.into_message());
     fenced?.map_err(refused)?;
     let epoch = registered?.map_err(refused)?;
     let without_leader = reassigned?.map_err(refused)?;
@@ -88,7 +89,7 @@ pub(crate) async fn leave(node: &Node) {
     match left {
         Ok(Ok(())) => {}
         Ok(Err(refusal)) => {
-            tracing::warn!(reason = %refusal.message, "the controller did not fence the broker at shutdown")
+            tracing::warn!(reason = %refusal, "the controller did not fence the broker at shutdown")
         }
         Err(error) => tracing::warn!(%error, "the controller did not fence the broker at shutdown"),
     }

@@ -1,6 +1,6 @@
 //! The error of a metadata change.
 
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 use quorum::QuorumError;
 use thiserror::Error;
 
@@ -20,8 +20,8 @@ pub enum ChangeError {
     #[error("the active controller rejected the request with {}", .0.name())]
     Rejected(ErrorCode),
     /// The change as a whole exceeds a limit.
-    #[error("{}", .0.message)]
-    Refused(controller::Refusal),
+    #[error("{0}")]
+    Refused(ApiError),
 }
 
 impl ChangeError {
@@ -33,7 +33,7 @@ impl ChangeError {
             }
             ChangeError::Quorum(QuorumError::Voters(_)) => ErrorCode::InvalidUpdateVersion,
             ChangeError::Quorum(_) => ErrorCode::KafkaStorageError,
-            ChangeError::Refused(refusal) => refusal.error,
+            ChangeError::Refused(refusal) => refusal.code,
             ChangeError::Unanswered(_) => ErrorCode::RequestTimedOut,
             ChangeError::Rejected(ErrorCode::UnsupportedVersion) => ErrorCode::UnsupportedVersion,
             // Other codes describe this broker, not its client.

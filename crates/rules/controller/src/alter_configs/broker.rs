@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 
 use config::{BrokerConfig, Kind, Level, Overrides, Scope, setting, validate_dynamic};
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::change::{Change, Operation, RequestedResource, edited};
 use super::loggers;
-use crate::Refusal;
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 /// Checks one resource of a request.
-pub(super) fn check(image: &Image, config: &BrokerConfig, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+pub(super) fn check(image: &Image, config: &BrokerConfig, requested: &RequestedResource<'_>) -> Result<(), ApiError> {
     check_names(&requested.changes)?;
     check_nulls(&requested.changes)?;
     match requested.resource.resource_type {
@@ -26,12 +25,12 @@ pub(super) fn check(image: &Image, config: &BrokerConfig, requested: &RequestedR
     }
 }
 
-fn check_names(changes: &[Change<'_>]) -> Result<(), Refusal> {
+fn check_names(changes: &[Change<'_>]) -> Result<(), ApiError> {
     let names: BTreeSet<&str> = changes.iter().map(|change| change.name).collect();
     if names.len() < changes.len() { Err(invalid("Error due to duplicate config keys")) } else { Ok(()) }
 }
 
-fn check_nulls(changes: &[Change<'_>]) -> Result<(), Refusal> {
+fn check_nulls(changes: &[Change<'_>]) -> Result<(), ApiError> {
     let is_null = |change: &&Change<'_>| {
         change.value.is_none() && Operation::from_id(change.operation) != Some(Operation::Delete)
     };
@@ -48,7 +47,7 @@ pub(super) fn check_broker(
     image: &Image,
     config: &BrokerConfig,
     requested: &RequestedResource<'_>,
-) -> Result<BrokerConfig, Refusal> {
+) -> Result<BrokerConfig, ApiError> {
     let name = &requested.resource.name;
     let level = if name.is_empty() { Level::Cluster } else { Level::Node };
     if level == Level::Node {
@@ -74,7 +73,7 @@ pub(super) fn check_broker(
     })
 }
 
-fn check_node_id(own: i32, name: &str) -> Result<(), Refusal> {
+fn check_node_id(own: i32, name: &str) -> Result<(), ApiError> {
     match name.parse::<i32>() {
         Ok(id) if id == own => Ok(()),
         Ok(_) => Err(invalid(format!("Unexpected broker id, expected {own}, but received {name}"))),
@@ -87,7 +86,7 @@ fn of(image: &Image, resource: &ConfigResource) -> Overrides {
     settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-fn apply(proposed: &mut Overrides, change: &Change<'_>) -> Result<(), Refusal> {
+fn apply(proposed: &mut Overrides, change: &Change<'_>) -> Result<(), ApiError> {
     let value = change.value.unwrap_or_default();
     match change.operation()? {
         Operation::Set => {
@@ -107,14 +106,14 @@ fn apply(proposed: &mut Overrides, change: &Change<'_>) -> Result<(), Refusal> {
 }
 
 /// Returns the default of a setting, which must be a list.
-fn list_default(name: &str, operation: Operation) -> Result<&'static str, Refusal> {
+fn list_default(name: &str, operation: Operation) -> Result<&'static str, ApiError> {
     let Some(row) = setting(Scope::Broker, name).filter(|row| !row.internal) else {
-        return Err(Refusal::new(ErrorCode::InvalidConfig, format!("Unknown config name: {name}")));
+        return Err(ApiError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {name}")));
     };
     if row.kind == Kind::List {
         return Ok(row.default.value().unwrap_or_default());
     }
     let verb = format!("{operation:?}").to_lowercase();
     let message = format!("Config value {verb} is not allowed for config key: {name}");
-    Err(Refusal::new(ErrorCode::InvalidConfig, message))
+    Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }

@@ -3,10 +3,8 @@
 use config::keys::topic::YEOUL_DELETION_PROTECTION;
 use config::{Kind, Preset, Scope, Setting, setting};
 use metadata::{ConfigResource, Configs, ResourceType};
-use protocol::ErrorCode;
 use protocol::messages::{ConfigRecord, alter_configs_request, incremental_alter_configs_request};
-
-use crate::Refusal;
+use protocol::{ApiError, ErrorCode};
 
 /// The operation on a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +33,9 @@ pub(super) struct Change<'a> {
 }
 
 impl Change<'_> {
-    pub(super) fn operation(&self) -> Result<Operation, Refusal> {
+    pub(super) fn operation(&self) -> Result<Operation, ApiError> {
         Operation::from_id(self.operation).ok_or_else(|| {
-            Refusal::new(ErrorCode::InvalidRequest, format!("Unknown operations type {}", self.operation))
+            ApiError::new(ErrorCode::InvalidRequest, format!("Unknown operations type {}", self.operation))
         })
     }
 }
@@ -86,7 +84,7 @@ fn named(resource_type: i8, name: &str) -> ConfigResource {
 }
 
 /// Returns the records of the requested changes, followed by deletions of the omitted settings if `replaces` is set.
-pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> Result<Vec<ConfigRecord>, Refusal> {
+pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> Result<Vec<ConfigRecord>, ApiError> {
     let resource = &requested.resource;
     let mut records = Vec::with_capacity(requested.changes.len());
     for change in &requested.changes {
@@ -119,7 +117,11 @@ fn record(resource: &ConfigResource, name: &str, value: Option<String>) -> Confi
     }
 }
 
-fn new_value(resource: &ConfigResource, change: &Change<'_>, current: Option<&str>) -> Result<Option<String>, Refusal> {
+fn new_value(
+    resource: &ConfigResource,
+    change: &Change<'_>,
+    current: Option<&str>,
+) -> Result<Option<String>, ApiError> {
     let operation = change.operation()?;
     let requested = change.value.unwrap_or_default();
     match operation {
@@ -134,7 +136,7 @@ fn new_value(resource: &ConfigResource, change: &Change<'_>, current: Option<&st
 }
 
 /// Returns the setting, which must be a list.
-fn list_row(resource: &ConfigResource, name: &str, operation: Operation) -> Result<&'static Setting, Refusal> {
+fn list_row(resource: &ConfigResource, name: &str, operation: Operation) -> Result<&'static Setting, ApiError> {
     // Kafka's controller knows the types of only these two resources.
     let row = match resource.resource_type {
         ResourceType::TOPIC => setting(Scope::Topic, name),
@@ -144,7 +146,7 @@ fn list_row(resource: &ConfigResource, name: &str, operation: Operation) -> Resu
     row.filter(|row| row.kind == Kind::List).ok_or_else(|| {
         let verb = format!("{operation:?}").to_uppercase();
         let message = format!("Can't {verb} to key {name} because its type is not LIST.");
-        Refusal::new(ErrorCode::InvalidConfig, message)
+        ApiError::new(ErrorCode::InvalidConfig, message)
     })
 }
 

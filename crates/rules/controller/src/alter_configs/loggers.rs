@@ -1,13 +1,12 @@
 //! Checks changes of logger levels. The levels are not stored (KIP-412).
 
 use config::{LogLevel, ROOT_LOGGER, is_logger};
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::change::{Change, Operation, RequestedResource};
-use crate::Refusal;
 
 /// Checks the changes of the loggers of one node.
-pub(super) fn check(node_id: i32, requested: &RequestedResource<'_>) -> Result<(), Refusal> {
+pub(super) fn check(node_id: i32, requested: &RequestedResource<'_>) -> Result<(), ApiError> {
     check_node_id(node_id, &requested.resource.name)?;
     for change in &requested.changes {
         check_change(change)?;
@@ -15,41 +14,41 @@ pub(super) fn check(node_id: i32, requested: &RequestedResource<'_>) -> Result<(
     Ok(())
 }
 
-fn check_node_id(own: i32, name: &str) -> Result<(), Refusal> {
+fn check_node_id(own: i32, name: &str) -> Result<(), ApiError> {
     let why = match name.parse::<i32>() {
         Ok(id) if id == own => return Ok(()),
         Ok(id) => format!("Unexpected node id. Expected {own}, but received {id}"),
         Err(_) => format!("Node id must be an integer, but it is: {name}"),
     };
-    Err(Refusal::new(ErrorCode::InvalidRequest, why))
+    Err(ApiError::new(ErrorCode::InvalidRequest, why))
 }
 
-fn check_change(change: &Change<'_>) -> Result<(), Refusal> {
+fn check_change(change: &Change<'_>) -> Result<(), ApiError> {
     match change.operation()? {
         Operation::Set => {
             check_name(change.name)?;
             check_level(change.name, change.value.unwrap_or_default())
         }
         Operation::Delete if change.name == ROOT_LOGGER => {
-            Err(Refusal::new(ErrorCode::InvalidRequest, "Removing the log level of the root logger is not allowed"))
+            Err(ApiError::new(ErrorCode::InvalidRequest, "Removing the log level of the root logger is not allowed"))
         }
         Operation::Delete => check_name(change.name),
         other => {
             let verb = format!("{other:?}").to_uppercase();
             let why = format!("{verb} operation is not allowed for the BROKER_LOGGER resource");
-            Err(Refusal::new(ErrorCode::InvalidRequest, why))
+            Err(ApiError::new(ErrorCode::InvalidRequest, why))
         }
     }
 }
 
-fn check_name(logger: &str) -> Result<(), Refusal> {
+fn check_name(logger: &str) -> Result<(), ApiError> {
     if is_logger(logger) {
         return Ok(());
     }
-    Err(Refusal::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")))
+    Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")))
 }
 
-fn check_level(logger: &str, level: &str) -> Result<(), Refusal> {
+fn check_level(logger: &str, level: &str) -> Result<(), ApiError> {
     if LogLevel::from_name(level).is_some() {
         return Ok(());
     }
@@ -57,7 +56,7 @@ fn check_level(logger: &str, level: &str) -> Result<(), Refusal> {
     let why = format!(
         "Cannot set the log level of {logger} to {level} as it is not a supported log level. Valid log levels are {levels}"
     );
-    Err(Refusal::new(ErrorCode::InvalidConfig, why))
+    Err(ApiError::new(ErrorCode::InvalidConfig, why))
 }
 
 #[cfg(test)]
@@ -70,7 +69,7 @@ mod tests {
         let resource = ConfigResource { resource_type: ResourceType::BROKER_LOGGER, name: node.to_owned() };
         let changes = vec![Change { name, operation, value }];
         let checked = check(1, &RequestedResource { resource, changes, replaces: false });
-        checked.map_or_else(|refusal| format!("{}: {}", refusal.error.name(), refusal.message), |()| String::new())
+        checked.map_or_else(|refusal| format!("{}: {refusal}", refusal.code.name()), |()| String::new())
     }
 
     #[test]

@@ -6,12 +6,12 @@ use config::keys::group::{ERRORS_DEADLETTERQUEUE_TOPIC_NAME, YEOUL_GROUP_ALLOWED
 use config::keys::topic::YEOUL_GET_EXPIRED_MS;
 use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
-use protocol::ErrorCode;
 use protocol::messages::{ConfigRecord, MetadataRecord};
+use protocol::{ApiError, ErrorCode};
 
 use crate::create_topics::{config_record, frees_schema_ids};
 use crate::topic_name::validate_topic_name;
-use crate::{Context, Refusal, backups, tiers};
+use crate::{Context, backups, tiers};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
@@ -25,7 +25,7 @@ pub(super) fn check(
     resource: &ConfigResource,
     records: &[ConfigRecord],
     now_ms: i64,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     for record in records.iter() {
         check_record(context, resource, record)?;
     }
@@ -74,8 +74,8 @@ fn is_obsolete(resource: &ConfigResource, name: &str) -> bool {
     setting(scope, name).is_none()
 }
 
-fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &ConfigRecord) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &ConfigRecord) -> Result<(), ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidConfig, message));
     let of_broker = resource.resource_type == ResourceType::BROKER && record.name == MIN_INSYNC_REPLICAS.name;
     if of_broker && context.image.features.elr_enabled() {
         if !resource.name.is_empty() {
@@ -107,11 +107,11 @@ fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &Confi
     Ok(())
 }
 
-fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &Overrides) -> Result<(), Refusal> {
-    let invalid = |message: String| Refusal::new(ErrorCode::InvalidConfig, message);
+fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &Overrides) -> Result<(), ApiError> {
+    let invalid = |message: String| ApiError::new(ErrorCode::InvalidConfig, message);
     let default_refused = |kind: &str| {
         let message = format!("Default {kind} resources are not allowed.");
-        Err(Refusal::new(ErrorCode::InvalidRequest, message))
+        Err(ApiError::new(ErrorCode::InvalidRequest, message))
     };
     match resource.resource_type {
         ResourceType::TOPIC if resource.name.is_empty() => default_refused("topic"),
@@ -126,7 +126,7 @@ fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &O
             .and_then(|()| check_reservation(context, &resource.name, settings))
             .map_err(invalid),
         ResourceType::CLIENT_METRICS if resource.name.is_empty() => {
-            Err(Refusal::new(ErrorCode::InvalidRequest, "Subscription name can't be empty"))
+            Err(ApiError::new(ErrorCode::InvalidRequest, "Subscription name can't be empty"))
         }
         ResourceType::CLIENT_METRICS => validate_client_metrics(settings).map_err(refused),
         _ => check_broker_name(&resource.name),
@@ -134,15 +134,15 @@ fn check_settings(context: &Context<'_>, resource: &ConfigResource, settings: &O
 }
 
 /// Kafka rejects some invalid settings with INVALID_REQUEST instead of INVALID_CONFIG.
-fn refused(fault: config::Fault) -> Refusal {
+fn refused(fault: config::Fault) -> ApiError {
     match fault {
-        config::Fault::Config(message) => Refusal::new(ErrorCode::InvalidConfig, message),
-        config::Fault::Request(message) => Refusal::new(ErrorCode::InvalidRequest, message),
+        config::Fault::Config(message) => ApiError::new(ErrorCode::InvalidConfig, message),
+        config::Fault::Request(message) => ApiError::new(ErrorCode::InvalidRequest, message),
     }
 }
 
-fn check_broker_name(name: &str) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+fn check_broker_name(name: &str) -> Result<(), ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     match name.parse::<i32>() {
         _ if name.is_empty() => Ok(()),
         Ok(0..) => Ok(()),
@@ -151,26 +151,26 @@ fn check_broker_name(name: &str) -> Result<(), Refusal> {
     }
 }
 
-fn check_existence(context: &Context<'_>, resource: &ConfigResource) -> Result<(), Refusal> {
+fn check_existence(context: &Context<'_>, resource: &ConfigResource) -> Result<(), ApiError> {
     let name = &resource.name;
     match resource.resource_type {
         ResourceType::TOPIC if context.image.topics.by_name(name).is_none() => {
             let message = format!("The topic '{name}' does not exist.");
-            Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+            Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message))
         }
         ResourceType::BROKER if !name.is_empty() => check_node_exists(context, name),
         _ => Ok(()),
     }
 }
 
-fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
+fn check_node_exists(context: &Context<'_>, name: &str) -> Result<(), ApiError> {
     let id = name.parse().unwrap_or(-1);
     let cluster = &context.image.cluster;
     if cluster.broker(id).is_some() || cluster.controllers().any(|known| known.controller_id == id) {
         return Ok(());
     }
     let message = format!("No node with id {name} found.");
-    Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message))
+    Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message))
 }
 
 /// Two teams can reserve a name at the same time. The second must fail.

@@ -4,11 +4,11 @@
 //! Any other principal may use half of what the others leave of the rest.
 
 use metadata::{Erasure, Image, ResourceType};
-use protocol::ErrorCode;
 use protocol::messages::EraseRecordsRequest;
+use protocol::{ApiError, ErrorCode};
 
 use super::cut;
-use crate::{RECORDS_MAX, Refusal};
+use crate::RECORDS_MAX;
 
 /// One decision can change all erasures.
 const ERASURES_MAX: usize = RECORDS_MAX;
@@ -78,7 +78,7 @@ pub(super) fn check_erasure(
     image: &Image,
     requester: Requester<'_>,
     request: &EraseRecordsRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let new_erasures = usize::try_from(request.planned_erasures).unwrap_or(0).max(1);
     let new_entries = usize::try_from(request.planned_entries).unwrap_or(0).max(request.entries.len());
     let erasures = requester.room_in_erasures(image, ERASURES_MAX, |_| 1);
@@ -93,7 +93,7 @@ pub(super) fn check_erasure(
          completion. An administrator can drop those of one topic earlier, with their own login in `{DROP_COMMAND}`.",
         cut(requester.principal)
     );
-    Err(Refusal::new(ErrorCode::PolicyViolation, message))
+    Err(ApiError::new(ErrorCode::PolicyViolation, message))
 }
 
 pub(super) fn name_bytes(name: &str) -> usize {
@@ -120,7 +120,12 @@ pub(super) fn list_bytes_max<'a>(
     room.clamp(SHORT_LIST_BYTES, LIST_BYTES_MAX)
 }
 
-pub(super) fn check_table(image: &Image, requester: Requester<'_>, topic: &str, location: &str) -> Result<(), Refusal> {
+pub(super) fn check_table(
+    image: &Image,
+    requester: Requester<'_>,
+    topic: &str,
+    location: &str,
+) -> Result<(), ApiError> {
     let bytes = |texts: [&str; 3]| REGISTRATION_BYTES + texts.into_iter().map(str::len).sum::<usize>();
     let used = image.configs.of_type(ResourceType::TABLE).flat_map(|table| {
         image.configs.of(table).map(move |(location, principal)| (principal, bytes([&table.name, location, principal])))
@@ -134,5 +139,5 @@ pub(super) fn check_table(image: &Image, requester: Requester<'_>, topic: &str, 
          `{DROP_COMMAND} --forget-tables`.",
         cut(requester.principal)
     );
-    Err(Refusal::new(ErrorCode::PolicyViolation, message))
+    Err(ApiError::new(ErrorCode::PolicyViolation, message))
 }

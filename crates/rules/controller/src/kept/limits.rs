@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::{KeptTopic, MetadataRecord};
+use protocol::{ApiError, ErrorCode};
 
-use crate::{Refusal, Requester};
+use crate::Requester;
 
 /// The limit for the memory of all copies. The principals share it as they share the room for erasures.
 const BYTES_MAX: usize = 64 << 20;
@@ -25,7 +25,7 @@ const FOLDERS_OF_TOPIC_MAX: usize = 200;
 ///
 /// # Errors
 /// `POLICY_VIOLATION` if the copies exceed a limit. The caller must then drop the whole decision.
-pub fn charge_copies(image: &Image, records: &mut [MetadataRecord], requester: Requester<'_>) -> Result<(), Refusal> {
+pub fn charge_copies(image: &Image, records: &mut [MetadataRecord], requester: Requester<'_>) -> Result<(), ApiError> {
     let mut added = Vec::new();
     let mut switched = BTreeMap::new();
     for record in records {
@@ -47,12 +47,12 @@ pub fn charge_copies(image: &Image, records: &mut [MetadataRecord], requester: R
     }
     if switched.values().any(|folders| *folders >= FOLDERS_OF_TOPIC_MAX) {
         let message = "The backup or the tiering of a topic has ended too often. Try again in an hour.";
-        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     if added.is_empty() { Ok(()) } else { check_room(image, &added, requester) }
 }
 
-fn check_room(image: &Image, added: &[&KeptTopic], requester: Requester<'_>) -> Result<(), Refusal> {
+fn check_room(image: &Image, added: &[&KeptTopic], requester: Requester<'_>) -> Result<(), ApiError> {
     let mut counts = BTreeMap::from_iter(added.iter().map(|kept| (kept.name.as_str(), 0)));
     for (_, kept) in image.tiers.restorable() {
         counts.entry(kept.name.as_str()).and_modify(|count| *count += 1);
@@ -75,10 +75,10 @@ fn bytes(kept: &KeptTopic) -> usize {
     kept.name.len() + kept.principal.len() + texts + items * ITEM_BYTES
 }
 
-fn refusal(cause: &str, topic: &str) -> Refusal {
+fn refusal(cause: &str, topic: &str) -> ApiError {
     let message = format!(
         "{cause}, so nothing was changed. An administrator can run `yeoul storage purge --topic {topic}`. \
          To continue without a further copy, set the topic's `yeoul.backup.deleted.retention.ms=0`."
     );
-    Refusal::new(ErrorCode::PolicyViolation, message)
+    ApiError::new(ErrorCode::PolicyViolation, message)
 }

@@ -134,7 +134,7 @@ fn a_broker_is_fenced_when_it_registers_and_active_when_it_is_unfenced() {
     assert_eq!(register(&mut cluster, &registration(2), 60), Ok(50), "the same incarnation again");
     assert!(cluster.image().cluster.is_active(1));
     let other = register(&mut cluster, &registration(3), 70).unwrap_err();
-    assert_eq!(other.error, ErrorCode::DuplicateBrokerRegistration);
+    assert_eq!(other.code, ErrorCode::DuplicateBrokerRegistration);
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn an_incompatible_broker_is_rejected() {
     let refused = |cluster: &mut TestCluster, change: fn(&mut BrokerRegistrationRequest)| {
         let mut request = registration(1);
         change(&mut request);
-        register(cluster, &request, 1).unwrap_err().error
+        register(cluster, &request, 1).unwrap_err().code
     };
     assert_eq!(refused(&mut cluster, |r| r.cluster_id = "other".into()), ErrorCode::InconsistentClusterId);
     assert_eq!(refused(&mut cluster, |r| r.features.truncate(2)), ErrorCode::UnsupportedVersion);

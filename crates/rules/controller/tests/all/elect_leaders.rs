@@ -94,7 +94,7 @@ fn unknown_election_types_are_rejected() {
     let request = ElectLeadersRequest { election_type: 2, ..Default::default() };
     let decided = cluster.run(|context| controller::Decision::unchanged(elect_leaders(context, &request)));
     let refusal = decided.expect_err("the election type is unknown");
-    assert_eq!((refusal.error.code(), &*refusal.message), (42, "Unknown election type 2"));
+    assert_eq!((refusal.code.code(), refusal.message_or_default()), (42, "Unknown election type 2"));
 }
 
 #[test]

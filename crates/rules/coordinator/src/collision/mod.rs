@@ -202,7 +202,7 @@ fn is_mismatch(reply: &Reply) -> bool {
         Reply::JoinGroup(response) => (response.error_code.into(), None),
         Reply::ConsumerGroupHeartbeat(response, _) => (response.error_code.into(), None),
         Reply::StreamsGroupHeartbeat(response, _) => (response.error_code.into(), response.error_message.as_deref()),
-        Reply::Share(Err(rejection)) => (rejection.error, None),
+        Reply::Share(Err(rejection)) => (rejection.code, None),
         _ => return false,
     };
     matches!(error, ErrorCode::InconsistentGroupProtocol | ErrorCode::GroupIdNotFound)

@@ -106,7 +106,7 @@ impl ConsumerGroup {
             ..classic_member(subscription, request.session_timeout_ms, &joining.protocols())
         };
 
-        let is_resubscribed = self.admit(id, &Arc::new(member), context).map_err(|rejection| rejection.error)?;
+        let is_resubscribed = self.admit(id, &Arc::new(member), context).map_err(|rejection| rejection.code)?;
         self.update_target(context);
         self.reconcile(id, Some(&owned), is_resubscribed, context);
 
@@ -130,7 +130,7 @@ impl ConsumerGroup {
         if context.settings.consumer.migration_policy == MigrationPolicy::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        self.check_capacity(id, instance_id, context).map_err(|rejection| rejection.error)?;
+        self.check_capacity(id, instance_id, context).map_err(|rejection| rejection.code)?;
 
         // The classic members need a common protocol, so that the group can become classic again.
         let is_common = |name: &str| self.index.classic_protocols.of(name) == self.index.classic_members;
@@ -142,7 +142,7 @@ impl ConsumerGroup {
             return Err(ErrorCode::MemberIdRequired);
         }
         if instance_id.is_some() && !request.member_id.is_empty() {
-            self.find(id, instance_id).map_err(|rejection| rejection.error)?;
+            self.find(id, instance_id).map_err(|rejection| rejection.code)?;
         }
         Ok(())
     }
@@ -208,7 +208,7 @@ impl ConsumerGroup {
         instance_id: Option<&str>,
         generation: i32,
     ) -> Result<(Arc<str>, Arc<Member>), ErrorCode> {
-        let (id, member) = self.find(id, instance_id).map_err(|rejection| rejection.error)?;
+        let (id, member) = self.find(id, instance_id).map_err(|rejection| rejection.code)?;
         if !is_classic(&member) {
             Err(ErrorCode::UnknownMemberId)
         } else if self.assignment(&id).epoch != generation {
@@ -225,7 +225,7 @@ impl ConsumerGroup {
                 self.index.static_members.get(instance_id).cloned().ok_or(ErrorCode::UnknownMemberId)
             }
             instance_id => {
-                self.find(&identity.member_id, instance_id).map(|(id, _)| id).map_err(|rejection| rejection.error)
+                self.find(&identity.member_id, instance_id).map(|(id, _)| id).map_err(|rejection| rejection.code)
             }
         }
     }

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{
     ConsumerGroupTargetAssignmentMetadataValue, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
 };
+use protocol::{ApiError, ErrorCode};
 
 use super::classic::{classic_member, owned_partitions, protocols_of, with_ids};
 use super::members::{check_size, group_is_full};
 use super::reconcile::{Assignment, MemberState};
 use super::record::{ConsumerRecord, Member, Partitions};
-use super::{ConsumerGroup, Rejection, fits, is_classic};
+use super::{ConsumerGroup, fits, is_classic};
 use crate::context::Context;
 use crate::group::{self, Group, Phase};
 use crate::kind::AnyGroup;
@@ -43,7 +43,7 @@ impl LiveGroups {
         id: Arc<str>,
         instance_id: Option<&str>,
         context: &mut Context,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         let mut group = ConsumerGroup::new(id.clone(), context);
         if let Some(classic) = self.groups.get_mut(&id) {
             let members = upgraded_members(classic, instance_id, context)?;
@@ -90,14 +90,14 @@ impl LiveGroups {
 }
 
 /// Converts the members of a classic group, or explains why that is impossible.
-fn upgraded_members(classic: &Group, instance_id: Option<&str>, context: &Context) -> Result<Vec<Upgraded>, Rejection> {
+fn upgraded_members(classic: &Group, instance_id: Option<&str>, context: &Context) -> Result<Vec<Upgraded>, ApiError> {
     if classic.phase == Phase::Empty {
         return Ok(Vec::new());
     }
 
     let refusal = |reason: &str| {
         let message = format!("Cannot upgrade classic group {} to consumer group because {reason}", classic.id);
-        Rejection::new(ErrorCode::GroupIdNotFound, message)
+        ApiError::truncated(ErrorCode::GroupIdNotFound, message)
     };
     let settings = &context.settings.consumer;
     if !settings.migration_policy.allows_upgrade() {

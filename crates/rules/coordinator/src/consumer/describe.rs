@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
+use protocol::{ApiError, ErrorCode};
 
 use super::record::{Member, Partition, Partitions, by_topic};
-use super::{ConsumerGroup, Rejection, is_classic};
+use super::{ConsumerGroup, is_classic};
 use crate::catalog::Catalog;
 use crate::group::CONSUMER;
 use crate::kind::AnyGroup;
@@ -16,9 +16,9 @@ use crate::sessions::Presence;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary};
 
 /// Builds the description of a group that is not available.
-pub(crate) fn describe_error(group_id: String, rejection: impl Into<Rejection>) -> DescribedGroup {
-    let Rejection { error, message } = rejection.into();
-    DescribedGroup { group_id, error_code: error.code(), error_message: message, ..DescribedGroup::default() }
+pub(crate) fn describe_error(group_id: String, rejection: impl Into<ApiError>) -> DescribedGroup {
+    let ApiError { code, message } = rejection.into();
+    DescribedGroup { group_id, error_code: code.code(), error_message: message, ..DescribedGroup::default() }
 }
 
 impl GroupCoordinatorState {

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use config::keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use super::members::{check_size, new_member};
 use super::memory::member_bytes;
 use super::reconcile::Assignment;
 use super::record::{Member, Partition, Partitions, by_topic, of_topic, sorted};
-use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, is_classic};
+use super::{ConsumerGroup, JOIN_EPOCH, STATIC_LEAVE_EPOCH, is_classic};
 use crate::context::Context;
 use crate::kind::AnyGroup;
 use crate::memory::group_bytes;
-use crate::{Caller, Cause, GroupType, LiveGroups, Reply};
+use crate::{Caller, Cause, GroupType, LiveGroups, Reply, rejection};
 
 /// The decoded subscriptions of classic members can need this many times their memory.
 const CONVERSION_FACTOR: usize = 16;
@@ -36,12 +36,12 @@ impl LiveGroups {
         // The coordinator must not sort and copy a list that no record can hold.
         let names = request.subscribed_topic_names.iter().flatten();
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
-            return Reply::ConsumerGroupHeartbeat(Rejection::large_subscription().into(), None);
+            return Reply::ConsumerGroupHeartbeat(rejection::large_subscription().into(), None);
         }
         let owned_count: usize = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum();
         if owned_count > context.settings.batch_bytes_max / size_of::<i32>() {
             let message = "TopicPartitions contains more partitions than a member can own.";
-            return Reply::ConsumerGroupHeartbeat(Rejection::new(ErrorCode::InvalidRequest, message).into(), None);
+            return Reply::ConsumerGroupHeartbeat(ApiError::truncated(ErrorCode::InvalidRequest, message).into(), None);
         }
 
         request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
@@ -56,7 +56,7 @@ impl LiveGroups {
     }
 
     /// Finds a group. Kafka's messages call an unknown group by different nouns.
-    fn consumer_group(&mut self, group_id: &str, noun: &str) -> Result<&mut ConsumerGroup, Rejection> {
+    fn consumer_group(&mut self, group_id: &str, noun: &str) -> Result<&mut ConsumerGroup, ApiError> {
         if self.consumer_groups.contains_key(group_id) {
             return self.consumer_groups.get_mut(group_id).ok_or_else(|| ErrorCode::GroupIdNotFound.into());
         }
@@ -68,7 +68,7 @@ impl LiveGroups {
         caller: &Caller,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<Reply, Rejection> {
+    ) -> Result<Reply, ApiError> {
         if matches!(self.type_of(&request.group_id), None | Some(GroupType::Classic)) {
             // A member that the group would reject must not create or convert it.
             let group_id = request.group_id.as_str().into();
@@ -77,7 +77,7 @@ impl LiveGroups {
             let bytes = group_bytes(GroupType::Consumer, &request.group_id) + member_bytes(&request.member_id, &member);
             check_size(&group_id, &request.member_id.as_str().into(), &Arc::new(member), context)?;
             if !context.ask_for_room(bytes + converted) {
-                return Err(Rejection::no_room());
+                return Err(rejection::no_room());
             }
 
             self.create_consumer_group(group_id, request.instance_id.as_deref(), context)?;
@@ -91,7 +91,7 @@ impl LiveGroups {
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<Reply, Rejection> {
+    ) -> Result<Reply, ApiError> {
         let group = self.consumer_group(&request.group_id, "Group")?;
         let (id, _) = group.find(&request.member_id, request.instance_id.as_deref())?;
 
@@ -115,7 +115,7 @@ impl ConsumerGroup {
         caller: &Caller,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<Reply, Rejection> {
+    ) -> Result<Reply, ApiError> {
         let (id, known) = self.identify(request, context)?;
         // Only held partitions matter.
         let is_held = |partition: &Partition| self.index.holders.of(partition) > 0;
@@ -161,7 +161,7 @@ impl ConsumerGroup {
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         context: &Context,
-    ) -> Result<(Arc<str>, Arc<Member>), Rejection> {
+    ) -> Result<(Arc<str>, Arc<Member>), ApiError> {
         let member_id = request.member_id.as_str();
         let instance_id = request.instance_id.as_deref();
         self.check_capacity(member_id, instance_id, context)?;
@@ -175,7 +175,7 @@ impl ConsumerGroup {
         let (known_id, member) = self.predecessor(member_id, instance_id);
         // A classic member cannot announce that it will return (KAFKA-17228).
         if *known_id != *member_id && !is_classic(&member) && self.assignment(&known_id).epoch != STATIC_LEAVE_EPOCH {
-            return Err(Rejection::unreleased_instance(member_id, instance_id.unwrap_or_default(), &known_id));
+            return Err(rejection::unreleased_instance(member_id, instance_id.unwrap_or_default(), &known_id));
         }
         Ok((member_id.into(), member))
     }
@@ -197,7 +197,7 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<impl Iterator<Item =
 }
 
 /// Accepts the previous epoch too if the member owns only assigned partitions: then it has missed a response.
-fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Rejection> {
+fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest) -> Result<(), ApiError> {
     let is_assigned = |partition| assignment.assigned.contains_key(&partition);
     let epoch = request.member_epoch;
     let is_behind = request.member_epoch < assignment.epoch;
@@ -214,7 +214,7 @@ fn check_epoch(assignment: &Assignment, request: &ConsumerGroupHeartbeatRequest)
         if is_behind { "smaller" } else { "greater" },
         assignment.epoch
     );
-    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
+    Err(ApiError::truncated(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// Clients send all fields when they join, and after an error.

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::ConsumerGroupTargetAssignmentMetadataValue;
+use protocol::{ApiError, ErrorCode};
 
 use super::memory::member_bytes;
 use super::reconcile::{Assignment, MemberState, Step};
 use super::record::{ConsumerRecord, Member, Partition, Partitions, texts_of};
-use super::{ConsumerGroup, JOIN_EPOCH, Rejection, STATIC_LEAVE_EPOCH, fits, is_classic, regex_of};
+use super::{ConsumerGroup, JOIN_EPOCH, STATIC_LEAVE_EPOCH, fits, is_classic, regex_of};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
 use crate::kind::AnyGroup;
-use crate::{Cause, LiveGroups, Rebalance};
+use crate::{Cause, LiveGroups, Rebalance, rejection};
 
 /// Returns a member before its first request.
 pub(super) fn new_member() -> Member {
@@ -32,21 +32,21 @@ pub(super) fn check_size(
     member_id: &Arc<str>,
     member: &Arc<Member>,
     context: &Context,
-) -> Result<(), Rejection> {
+) -> Result<(), ApiError> {
     // The decoder replaces each invalid byte of a text with three bytes.
     let ids = [&**group_id, member_id].into_iter();
     if ids.chain(texts_of(member).map(String::as_str)).any(|text| text.len() > STRING_BYTES_MAX) {
-        return Err(Rejection::invalid_text());
+        return Err(rejection::invalid_text());
     }
     if !fits(group_id, &ConsumerRecord::Member(member_id.clone(), Some(member.clone())), context) {
-        return Err(Rejection::large_subscription());
+        return Err(rejection::large_subscription());
     }
     Ok(())
 }
 
-pub(super) fn group_is_full(members_max: usize) -> Rejection {
+pub(super) fn group_is_full(members_max: usize) -> ApiError {
     let message = format!("The consumer group has reached its maximum capacity of {members_max} members.");
-    Rejection::new(ErrorCode::GroupMaxSizeReached, message)
+    ApiError::truncated(ErrorCode::GroupMaxSizeReached, message)
 }
 
 impl LiveGroups {
@@ -88,7 +88,7 @@ impl ConsumerGroup {
         member_id: &str,
         instance_id: Option<&str>,
         context: &Context,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         let members_max = context.settings.consumer.members_max;
         let has_room = self.saved.members.len() < members_max
             || self.saved.members.contains_key(member_id)
@@ -125,7 +125,7 @@ impl ConsumerGroup {
         id: &Arc<str>,
         member: &Arc<Member>,
         context: &mut Context,
-    ) -> Result<bool, Rejection> {
+    ) -> Result<bool, ApiError> {
         if self.saved.members.get(id).is_some_and(|known| Arc::ptr_eq(known, member) || known == member) {
             return Ok(false);
         }
@@ -133,7 +133,7 @@ impl ConsumerGroup {
         check_size(&self.id, id, member, context)?;
         let (known_id, known) = self.predecessor(id, member.instance_id.as_deref());
         if !context.take_room(self.saved.member_bytes(&known_id), member_bytes(id, member)) {
-            return Err(Rejection::no_room());
+            return Err(rejection::no_room());
         }
 
         if self.saved.members.is_empty() {

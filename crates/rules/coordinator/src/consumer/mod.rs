@@ -29,8 +29,8 @@ mod withholding;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
+use protocol::{ApiError, ErrorCode};
 
 pub(crate) use describe::describe_error;
 pub use record::ConsumerRecord;
@@ -48,10 +48,10 @@ use crate::context::Context;
 use crate::counts::Sign;
 use crate::kind::AnyGroup;
 use crate::rebalance_timing::RebalanceTiming;
-use crate::rejection::check_static_member;
+use crate::rejection::{self, check_static_member};
 use crate::sessions::Sessions;
 use crate::withholding::Withholding;
-use crate::{GroupSummary, GroupType, Rebalance, Record, Rejection};
+use crate::{GroupSummary, GroupType, Rebalance, Record};
 
 /// A heartbeat with this epoch joins the group.
 const JOIN_EPOCH: i32 = 0;
@@ -142,12 +142,12 @@ impl ConsumerGroup {
     }
 
     /// Finds a member by its instance id if there is one, and checks its member id.
-    fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<(Arc<str>, Arc<Member>), Rejection> {
+    fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<(Arc<str>, Arc<Member>), ApiError> {
         if let Some(instance_id) = instance_id {
             check_static_member(self.index.static_members.get(instance_id).map(Arc::as_ref), member_id, instance_id)?;
         }
         let found = self.saved.members.get_key_value(member_id).map(|(id, member)| (id.clone(), member.clone()));
-        found.ok_or_else(|| Rejection::unknown_member(member_id, &self.id))
+        found.ok_or_else(|| rejection::unknown_member(member_id, &self.id))
     }
 }
 

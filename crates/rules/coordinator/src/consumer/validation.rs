@@ -1,20 +1,14 @@
 //! The checks of ConsumerGroupHeartbeat that need no group.
 
 use config::Assignor;
-use protocol::ErrorCode;
-use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use protocol::messages::ConsumerGroupHeartbeatRequest;
+use protocol::{ApiError, ErrorCode};
 
 use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH, TopicRegex};
-use crate::rejection::{Rejection, is_blank};
+use crate::rejection::is_blank;
 
 /// From this version on, clients generate their member ids (KIP-1082).
 const CLIENT_MEMBER_ID_FROM: i16 = 1;
-
-impl From<Rejection> for ConsumerGroupHeartbeatResponse {
-    fn from(Rejection { error, message }: Rejection) -> Self {
-        ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message: message, ..Default::default() }
-    }
-}
 
 /// Checks a heartbeat before it goes to the coordinator.
 /// A request with a regular expression can take several milliseconds.
@@ -25,16 +19,16 @@ pub fn validate_heartbeat(
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
     assignors: &[Assignor],
-) -> Result<(), Rejection> {
+) -> Result<(), ApiError> {
     if let Some(message) = invalid_id(version, request).or_else(|| invalid_for_epoch(request)) {
-        return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::truncated(ErrorCode::InvalidRequest, message));
     }
 
     let names = || assignors.iter().map(|assignor| assignor.name());
     if let Some(name) = request.server_assignor.as_deref().filter(|name| !names().any(|known| known == *name)) {
         let names = names().collect::<Vec<_>>().join(", ");
         let message = format!("ServerAssignor {name} is not supported. Supported assignors: {names}.");
-        return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
+        return Err(ApiError::truncated(ErrorCode::UnsupportedAssignor, message));
     }
 
     let regex = request.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty());
@@ -45,7 +39,7 @@ pub fn validate_heartbeat(
     }
     TopicRegex::new(regex).map(drop).map_err(|problem| {
         let message = format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {problem}.");
-        Rejection::new(ErrorCode::InvalidRegularExpression, message)
+        ApiError::truncated(ErrorCode::InvalidRegularExpression, message)
     })
 }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
+use protocol::{ApiError, ErrorCode};
 
 use super::record::Member;
 use super::{ShareGroup, assignor};
@@ -13,10 +13,10 @@ use crate::catalog::Catalog;
 use crate::consumer::by_topic;
 use crate::kind::AnyGroup;
 use crate::sessions::Presence;
-use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary, Rejection};
+use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary};
 
 impl GroupCoordinatorState {
-    pub(super) fn describe_share_group(&self, live: &LiveGroups, group_id: &str) -> Result<DescribedGroup, Rejection> {
+    pub(super) fn describe_share_group(&self, live: &LiveGroups, group_id: &str) -> Result<DescribedGroup, ApiError> {
         let group = live.share_groups.get(group_id).ok_or_else(|| match group_id {
             "" => ErrorCode::InvalidGroupId.into(),
             _ => live.no_such_group(group_id, GroupType::Share, "Group"),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use config::keys::group::{SHARE_HEARTBEAT_INTERVAL_MS, SHARE_SESSION_TIMEOUT_MS};
 use coordinator_runtime::Token;
-use protocol::ErrorCode;
 use protocol::messages::share_group_heartbeat_response::{Assignment as AssignmentMessage, TopicPartitions};
 use protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, ShareGroupTargetAssignmentMetadataValue,
 };
+use protocol::{ApiError, ErrorCode};
 
 use super::memory::member_bytes;
 use super::record::{Assignment, Member, texts_of};
@@ -17,8 +17,8 @@ use crate::consumer::{Partition, Partitions, by_topic, sorted};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
 use crate::kind::AnyGroup;
-use crate::rejection::is_blank;
-use crate::{Caller, Cause, LiveGroups, Rebalance, Rejection};
+use crate::rejection::{self, is_blank};
+use crate::{Caller, Cause, LiveGroups, Rebalance};
 
 /// A heartbeat with this epoch joins the group.
 const JOIN_EPOCH: i32 = 0;
@@ -31,7 +31,7 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 ///
 /// # Errors
 /// `INVALID_REQUEST`.
-pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), Rejection> {
+pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
     let has_topics = request.subscribed_topic_names.as_ref().is_some_and(|names| !names.is_empty());
     let checks = [
         (is_blank(&request.member_id), "MemberId can't be empty."),
@@ -42,7 +42,7 @@ pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<
         (request.member_epoch < LEAVE_EPOCH, "MemberEpoch is invalid."),
     ];
     match checks.into_iter().find(|(has_failed, _)| *has_failed) {
-        Some((_, message)) => Err(Rejection::new(ErrorCode::InvalidRequest, message)),
+        Some((_, message)) => Err(ApiError::truncated(ErrorCode::InvalidRequest, message)),
         None => Ok(()),
     }
 }
@@ -55,11 +55,11 @@ impl LiveGroups {
         caller: &Caller,
         mut request: ShareGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<ShareGroupHeartbeatResponse, Rejection> {
+    ) -> Result<ShareGroupHeartbeatResponse, ApiError> {
         // The coordinator must not sort and copy a list that no record can hold.
         let names = request.subscribed_topic_names.iter().flatten();
         if names.map(|name| name.len() + 1).sum::<usize>() > context.settings.batch_bytes_max {
-            return Err(Rejection::large_subscription());
+            return Err(rejection::large_subscription());
         }
 
         request.subscribed_topic_names = request.subscribed_topic_names.map(sorted);
@@ -90,7 +90,7 @@ impl ShareGroup {
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<ShareGroupHeartbeatResponse, Rejection> {
+    ) -> Result<ShareGroupHeartbeatResponse, ApiError> {
         let id = self.identify(request, context)?;
         // A member with the previous epoch has missed a response, which may have contained its partitions.
         let is_behind = request.member_epoch != self.saved.assignment(&id).epoch;
@@ -120,7 +120,7 @@ impl ShareGroup {
         &mut self,
         request: &ShareGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<ShareGroupHeartbeatResponse, Rejection> {
+    ) -> Result<ShareGroupHeartbeatResponse, ApiError> {
         let id = self.find(&request.member_id)?;
         self.remove(&id, Cause::MemberLeft, context);
         let member_id = Some(id.to_string());
@@ -128,21 +128,21 @@ impl ShareGroup {
         Ok(ShareGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() })
     }
 
-    fn find(&self, member_id: &str) -> Result<Arc<str>, Rejection> {
+    fn find(&self, member_id: &str) -> Result<Arc<str>, ApiError> {
         let found = self.saved.members.get_key_value(member_id).map(|(id, _)| id.clone());
         found.ok_or_else(|| {
             let message = format!("Member {member_id} is not a member of group {}.", self.id);
-            Rejection::new(ErrorCode::UnknownMemberId, message)
+            ApiError::truncated(ErrorCode::UnknownMemberId, message)
         })
     }
 
     /// Returns the id of a sender that may join or stay.
-    fn identify(&self, request: &ShareGroupHeartbeatRequest, context: &Context) -> Result<Arc<str>, Rejection> {
+    fn identify(&self, request: &ShareGroupHeartbeatRequest, context: &Context) -> Result<Arc<str>, ApiError> {
         let found = self.find(&request.member_id);
         let members_max = context.settings.share.members_max;
         if found.is_err() && self.saved.members.len() >= members_max {
             let message = format!("The share group has reached its maximum capacity of {members_max} members.");
-            return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
+            return Err(ApiError::truncated(ErrorCode::GroupMaxSizeReached, message));
         }
 
         if request.member_epoch == JOIN_EPOCH {
@@ -160,13 +160,13 @@ impl ShareGroup {
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         let known = self.saved.members.get(id).map(Arc::as_ref);
         let Some(member) = updated(known, caller, request) else { return Ok(()) };
 
         // The decoder replaces each invalid byte of a text with three bytes.
         if texts_of(&member).map(String::len).chain([self.id.len()]).any(|bytes| bytes > STRING_BYTES_MAX) {
-            return Err(Rejection::invalid_text());
+            return Err(rejection::invalid_text());
         }
 
         let cause = match known {
@@ -180,10 +180,10 @@ impl ShareGroup {
         let bytes = member_bytes(&member);
         let record = ShareRecord::Member(id.clone(), Some(Arc::new(member)));
         if !self.fits(&record, context) {
-            return Err(Rejection::large_subscription());
+            return Err(rejection::large_subscription());
         }
         if !self.take_room(&record, bytes, context) {
-            return Err(Rejection::no_room());
+            return Err(rejection::no_room());
         }
 
         self.write(record, context);
@@ -266,7 +266,7 @@ impl ShareGroup {
 }
 
 /// Accepts the previous epoch too: then the member has missed a response.
-fn check_epoch(assignment: &Assignment, epoch: i32) -> Result<(), Rejection> {
+fn check_epoch(assignment: &Assignment, epoch: i32) -> Result<(), ApiError> {
     let Assignment { epoch: known, previous_epoch: previous, .. } = *assignment;
     if epoch == known || (epoch < known && epoch == previous) {
         return Ok(());
@@ -281,7 +281,7 @@ fn check_epoch(assignment: &Assignment, epoch: i32) -> Result<(), Rejection> {
         "The share group member has a {size} member epoch ({epoch}) than the one known by the group coordinator \
          ({known}){addition}. The member must abandon all its partitions and rejoin."
     );
-    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
+    Err(ApiError::truncated(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// Applies the fields that a request contains. Returns `None` if the member stays the same, as after most heartbeats.

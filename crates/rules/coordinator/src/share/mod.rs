@@ -23,8 +23,8 @@ mod target;
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
+use protocol::{ApiError, ErrorCode};
 
 pub use heartbeat::validate_share_heartbeat;
 pub(crate) use record::SavedShareGroup;
@@ -40,7 +40,7 @@ use crate::counts::{Counts, Sign};
 use crate::kind::AnyGroup;
 use crate::rebalance_timing::RebalanceTiming;
 use crate::sessions::Sessions;
-use crate::{GroupSummary, GroupType, LiveGroups, Rebalance, Record, Rejection};
+use crate::{GroupSummary, GroupType, LiveGroups, Rebalance, Record};
 
 /// A share group in the memory of its coordinator.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(crate) struct ShareGroup {
 
 impl LiveGroups {
     /// Finds a group. Kafka's messages call an unknown group by different nouns.
-    fn share_group(&mut self, group_id: &str, noun: &str) -> Result<&mut ShareGroup, Rejection> {
+    fn share_group(&mut self, group_id: &str, noun: &str) -> Result<&mut ShareGroup, ApiError> {
         if self.share_groups.contains_key(group_id) {
             return self.share_groups.get_mut(group_id).ok_or_else(|| ErrorCode::GroupIdNotFound.into());
         }
@@ -81,8 +81,8 @@ impl LiveGroups {
         &mut self,
         group_id: &str,
         context: &mut Context,
-        decide: impl FnOnce(&mut ShareGroup, &mut Context) -> Result<T, Rejection>,
-    ) -> Result<T, Rejection> {
+        decide: impl FnOnce(&mut ShareGroup, &mut Context) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         if self.find(group_id).is_some() {
             return decide(self.share_group(group_id, "Group")?, context);
         }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use coordinator_runtime::Token;
 use protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use super::{ShareGroup, StateChange, TopicChange};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
 use crate::kind::AnyGroup;
-use crate::{LiveGroups, Rejection};
+use crate::{LiveGroups, rejection};
 
 impl LiveGroups {
     /// Starts to set the start offsets of partitions. Creates the group if it does not exist.
@@ -19,23 +19,23 @@ impl LiveGroups {
         token: Token,
         request: &AlterShareGroupOffsetsRequest,
         context: &mut Context,
-    ) -> Result<StateChange, Rejection> {
+    ) -> Result<StateChange, ApiError> {
         check_group_id(&request.group_id)?;
         self.with_share_group(&request.group_id, context, |group, context| {
             group.check_empty()?;
             let topics = existing_partitions(request, context);
             if topics.keys().any(|id| group.is_deleting(*id, context)) {
                 let message = "The broker is deleting the offsets of a topic. Repeat the request.";
-                return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
+                return Err(ApiError::truncated(ErrorCode::CoordinatorLoadInProgress, message));
             }
 
             group.start_initialization(token, topics, context).map_err(|_| {
                 if context.lacked_room.get() {
-                    return Rejection::no_room();
+                    return rejection::no_room();
                 }
                 let message =
                     "The partitions of the group exceed max.message.bytes of __consumer_offsets. Raise this setting.";
-                Rejection::new(ErrorCode::UnknownServerError, message)
+                ApiError::truncated(ErrorCode::UnknownServerError, message)
             })
         })
     }
@@ -46,7 +46,7 @@ impl LiveGroups {
         token: Token,
         request: &DeleteShareGroupOffsetsRequest,
         context: &mut Context,
-    ) -> Result<StateChange, Rejection> {
+    ) -> Result<StateChange, ApiError> {
         check_group_id(&request.group_id)?;
         let group = self.share_group(&request.group_id, "Group")?;
         group.check_empty()?;
@@ -71,13 +71,13 @@ impl LiveGroups {
 }
 
 impl ShareGroup {
-    fn check_empty(&self) -> Result<(), Rejection> {
-        if self.is_empty() { Ok(()) } else { Err(Rejection::new(ErrorCode::NonEmptyGroup, "The group is not empty.")) }
+    fn check_empty(&self) -> Result<(), ApiError> {
+        if self.is_empty() { Ok(()) } else { Err(ApiError::new(ErrorCode::NonEmptyGroup, "The group is not empty.")) }
     }
 }
 
 /// The decoder replaces each invalid byte of a text with three bytes, so an id can exceed the key of a record.
-fn check_group_id(group_id: &str) -> Result<(), Rejection> {
+fn check_group_id(group_id: &str) -> Result<(), ApiError> {
     if (1..=STRING_BYTES_MAX).contains(&group_id.len()) { Ok(()) } else { Err(ErrorCode::InvalidGroupId.into()) }
 }
 

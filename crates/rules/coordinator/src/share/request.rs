@@ -1,6 +1,7 @@
 //! The requests and replies of share groups.
 
 use coordinator_runtime::Token;
+use protocol::ApiError;
 use protocol::messages::share_group_describe_response::DescribedGroup;
 use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
@@ -10,7 +11,7 @@ use protocol::messages::{
 use super::StateChange;
 use crate::consumer::Partitions;
 use crate::context::Context;
-use crate::{Caller, GroupCoordinatorState, LiveGroups, Rejection};
+use crate::{Caller, GroupCoordinatorState, LiveGroups};
 
 /// A request for a share group.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,7 +69,7 @@ impl GroupCoordinatorState {
         token: Token,
         request: ShareRequest,
         context: &mut Context,
-    ) -> Result<ShareReply, Rejection> {
+    ) -> Result<ShareReply, ApiError> {
         Ok(match request {
             ShareRequest::Heartbeat(caller, request) => {
                 ShareReply::Heartbeat(live.share_heartbeat(token, &caller, request, context)?)
@@ -88,7 +89,7 @@ impl GroupCoordinatorState {
     }
 
     /// Answers a request that changes nothing.
-    pub(crate) fn read_share(&self, live: &LiveGroups, request: &ShareRequest) -> Result<ShareReply, Rejection> {
+    pub(crate) fn read_share(&self, live: &LiveGroups, request: &ShareRequest) -> Result<ShareReply, ApiError> {
         if let ShareRequest::Describe(group_id) = request {
             return self.describe_share_group(live, group_id).map(ShareReply::Description);
         }

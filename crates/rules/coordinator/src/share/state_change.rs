@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use coordinator_runtime::Token;
 use metadata::Topic;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use super::memory::state_bytes;
 use super::record::StatePartitions;
 use super::{ShareGroup, ShareRecord};
 use crate::consumer::Partitions;
 use crate::context::Context;
-use crate::{LiveGroups, Notice, Rejection};
+use crate::{LiveGroups, Notice};
 
 /// With this start offset, the partition's leader applies `share.auto.offset.reset`.
 const UNSET_OFFSET: i64 = -1;
@@ -222,7 +222,7 @@ impl ShareGroup {
         change: &StateChange,
         failed: &Partitions,
         context: &mut Context,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         if !self.attempts.end(change, failed, context) {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }

@@ -26,5 +26,5 @@ mod tests;
 pub use batches::StateBatch;
 pub use key::SharePartitionKey;
 pub use record::{Change, Record, Snapshot, Update};
-pub use request::{Operation, Outcome, Prune, Reply, Request, StateError, StateSummary, StateUpdate, StoredState};
+pub use request::{Operation, Outcome, Prune, Reply, Request, StateSummary, StateUpdate, StoredState};
 pub use state::{SavedPartition, ShareCoordinatorState, Timer};

@@ -1,6 +1,6 @@
 //! The requests, replies and messages of a share coordinator.
 
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use super::{SharePartitionKey, StateBatch};
 
@@ -108,26 +108,12 @@ pub enum Outcome {
     Summary(StateSummary),
 }
 
-/// The error of an operation, as a response contains it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateError {
-    /// The error code.
-    pub code: ErrorCode,
-    /// Kafka's message.
-    pub message: String,
-}
-
-impl From<ErrorCode> for StateError {
-    fn from(code: ErrorCode) -> StateError {
-        StateError { code, message: code.message().to_owned() }
-    }
-}
-
 /// A reply of a share coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The coordinator has accepted or rejected the request.
-    Decided(Result<Outcome, StateError>),
+    /// If an error has no message, the response contains the description of its code.
+    Decided(Result<Outcome, ApiError>),
     /// The coordinator is absent or loading, or it could not commit its decision.
     Failed(ErrorCode),
 }

@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::batches::merge;
 use super::state::SharePartition;
 use super::{
-    Change, Operation, Outcome, ShareCoordinatorState, SharePartitionKey, Snapshot, StateError, StateSummary,
-    StateUpdate, StoredState, Update,
+    Change, Operation, Outcome, ShareCoordinatorState, SharePartitionKey, Snapshot, StateSummary, StateUpdate,
+    StoredState, Update,
 };
 
 impl ShareCoordinatorState {
@@ -18,7 +18,7 @@ impl ShareCoordinatorState {
         key: &SharePartitionKey,
         operation: Operation,
         now_ms: i64,
-    ) -> Result<(Outcome, Option<Change>), StateError> {
+    ) -> Result<(Outcome, Option<Change>), ApiError> {
         check_sign(key.partition, "partition id")?;
         Ok(match operation {
             Operation::Initialize { state_epoch, start_offset } => {
@@ -34,7 +34,7 @@ impl ShareCoordinatorState {
         })
     }
 
-    pub(super) fn summarize(&self, key: &SharePartitionKey) -> Result<Outcome, StateError> {
+    pub(super) fn summarize(&self, key: &SharePartitionKey) -> Result<Outcome, ApiError> {
         self.check_exists(key)?;
         let summary = self.partitions.get(key).map(|partition| partition.current.summary());
         Ok(Outcome::Summary(summary.unwrap_or(StateSummary::UNINITIALIZED)))
@@ -46,7 +46,7 @@ impl ShareCoordinatorState {
         state_epoch: i32,
         start_offset: i64,
         now_ms: i64,
-    ) -> Result<Change, StateError> {
+    ) -> Result<Change, ApiError> {
         check_sign(state_epoch, "state epoch")?;
         let before = self.partitions.get(key).map(|partition| &partition.current);
         check_epoch(state_epoch, before.map_or(0, |before| before.state_epoch), ErrorCode::FencedStateEpoch)?;
@@ -74,7 +74,7 @@ impl ShareCoordinatorState {
         leader_epoch: i32,
         include_origin: bool,
         now_ms: i64,
-    ) -> Result<(Outcome, Option<Change>), StateError> {
+    ) -> Result<(Outcome, Option<Change>), ApiError> {
         check_sign(leader_epoch, "leader epoch")?;
         let partition = self.initialized(key, "Read")?;
         check_epoch(leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
@@ -99,7 +99,7 @@ impl ShareCoordinatorState {
         Ok((Outcome::State(state), Some(change)))
     }
 
-    fn write(&self, key: &SharePartitionKey, written: &StateUpdate, now_ms: i64) -> Result<Change, StateError> {
+    fn write(&self, key: &SharePartitionKey, written: &StateUpdate, now_ms: i64) -> Result<Change, ApiError> {
         check_sign(written.leader_epoch, "leader epoch")?;
         check_sign(written.state_epoch, "state epoch")?;
         let partition = self.initialized(key, "Write")?;
@@ -132,7 +132,7 @@ impl ShareCoordinatorState {
         partition: &SharePartition,
         update: Update,
         now_ms: i64,
-    ) -> Result<Change, StateError> {
+    ) -> Result<Change, ApiError> {
         let after = partition.current.with_update(&update);
         self.check_size(key, &after)?;
 
@@ -145,34 +145,34 @@ impl ShareCoordinatorState {
         })
     }
 
-    fn initialized(&self, key: &SharePartitionKey, operation: &str) -> Result<&SharePartition, StateError> {
+    fn initialized(&self, key: &SharePartitionKey, operation: &str) -> Result<&SharePartition, ApiError> {
         let error = || invalid(format!("{operation} operation on uninitialized share partition not allowed."));
         Ok(self.partitions.get(key).ok_or_else(error)?)
     }
 
-    fn check_exists(&self, key: &SharePartitionKey) -> Result<(), StateError> {
+    fn check_exists(&self, key: &SharePartitionKey) -> Result<(), ApiError> {
         let partition = self.image.topics.by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
         partition.map(drop).ok_or_else(|| ErrorCode::UnknownTopicOrPartition.into())
     }
 
     /// A failed append would make all share partitions of this coordinator load again.
-    fn check_size(&self, key: &SharePartitionKey, snapshot: &Snapshot) -> Result<(), StateError> {
+    fn check_size(&self, key: &SharePartitionKey, snapshot: &Snapshot) -> Result<(), ApiError> {
         if i16::try_from(key.group_id.len()).is_ok() && snapshot.batch_bytes_max(key) <= self.batch_bytes_max {
             return Ok(());
         }
         let message = "The state of the share partition exceeds max.message.bytes of __share_group_state.";
-        Err(StateError { code: ErrorCode::UnknownServerError, message: message.to_owned() })
+        Err(ApiError::new(ErrorCode::UnknownServerError, message))
     }
 }
 
-fn check_sign(number: i32, name: &str) -> Result<(), StateError> {
+fn check_sign(number: i32, name: &str) -> Result<(), ApiError> {
     if number < 0 { Err(invalid(format!("The {name} cannot be a negative number."))) } else { Ok(()) }
 }
 
-fn check_epoch(requested: i32, stored: i32, error: ErrorCode) -> Result<(), StateError> {
+fn check_epoch(requested: i32, stored: i32, error: ErrorCode) -> Result<(), ApiError> {
     if requested < stored { Err(error.into()) } else { Ok(()) }
 }
 
-fn invalid(message: String) -> StateError {
-    StateError { code: ErrorCode::InvalidRequest, message }
+fn invalid(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }

@@ -1,6 +1,5 @@
 //! Error codes for decisions that fail or cannot be made.
 
-use protocol::ErrorCode;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
@@ -8,11 +7,12 @@ use protocol::messages::{
     HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, ListGroupsResponse, OffsetCommitResponse,
     OffsetDeleteResponse, SyncGroupResponse,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::consumer::describe_error;
 use crate::group::{join_error, sync_error};
 use crate::offsets::{commit_error, fetch_error};
-use crate::{Denial, Rejection, Reply, Request, streams};
+use crate::{Denial, Reply, Request, streams};
 
 /// From this version on, DescribeGroups returns an error for an unknown group.
 /// Older versions return the state Dead (KIP-1043).
@@ -54,10 +54,10 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
         Request::LeaveGroup { .. } => {
             Reply::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
         }
-        Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(Rejection::from(error).into(), None),
+        Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(ApiError::from(error).into(), None),
         Request::DescribeConsumerGroup { group_id } => Reply::DescribeConsumerGroup(describe_error(group_id, error)),
         Request::RegexResolved { .. } => Reply::RegexResolved,
-        Request::StreamsGroupHeartbeat { .. } => Reply::StreamsGroupHeartbeat(Rejection::from(error).into(), None),
+        Request::StreamsGroupHeartbeat { .. } => Reply::StreamsGroupHeartbeat(ApiError::from(error).into(), None),
         Request::DescribeStreamsGroup { group_id } => {
             Reply::DescribeStreamsGroup(streams::describe_error(group_id, error))
         }
@@ -83,12 +83,12 @@ pub(super) fn refusal(request: Request, error: ErrorCode) -> Reply {
 
 /// Builds the reply to a client that may not use the group. Only the newer protocols have a field for the reason.
 pub(super) fn denied(request: Request, denial: &Denial) -> Reply {
-    let rejection = Rejection::new(ErrorCode::GroupAuthorizationFailed, format!("Not authorized: {denial}."));
+    let rejection = ApiError::truncated(ErrorCode::GroupAuthorizationFailed, format!("Not authorized: {denial}."));
     match request {
         Request::ConsumerGroupHeartbeat { .. } => Reply::ConsumerGroupHeartbeat(rejection.into(), None),
         Request::StreamsGroupHeartbeat { .. } => Reply::StreamsGroupHeartbeat(rejection.into(), None),
         Request::Share(_) => Reply::Share(Err(rejection)),
-        other => refusal(other, rejection.error),
+        other => refusal(other, rejection.code),
     }
 }
 
@@ -107,15 +107,13 @@ pub(super) fn failed(reply: Reply, error: ErrorCode) -> Reply {
         Reply::Heartbeat(_) => Reply::Heartbeat(HeartbeatResponse { error_code: code, ..Default::default() }),
         Reply::LeaveGroup(_) => Reply::LeaveGroup(LeaveGroupResponse { error_code: code, ..Default::default() }),
         Reply::ConsumerGroupHeartbeat(_, regex) => {
-            Reply::ConsumerGroupHeartbeat(Rejection::from(of_append(error)).into(), regex)
+            Reply::ConsumerGroupHeartbeat(ApiError::from(of_append(error)).into(), regex)
         }
         Reply::DescribeConsumerGroup(reply) => {
             Reply::DescribeConsumerGroup(describe_error(reply.group_id, of_append(error)))
         }
         Reply::RegexResolved => Reply::RegexResolved,
-        Reply::StreamsGroupHeartbeat(..) => {
-            Reply::StreamsGroupHeartbeat(Rejection::from(of_append(error)).into(), None)
-        }
+        Reply::StreamsGroupHeartbeat(..) => Reply::StreamsGroupHeartbeat(ApiError::from(of_append(error)).into(), None),
         Reply::DescribeStreamsGroup(reply) => {
             Reply::DescribeStreamsGroup(streams::describe_error(reply.group_id, of_append(error)))
         }

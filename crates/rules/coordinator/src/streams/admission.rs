@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::StreamsGroupHeartbeatRequest;
 use protocol::messages::streams_group_heartbeat_request::{self as request, TaskOffset};
 use protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
+use protocol::{ApiError, ErrorCode};
 
 use super::layout::Layout;
 use super::reconcile::Assignment;
@@ -16,7 +16,7 @@ use super::topology::Topology;
 use super::{JOIN_EPOCH, StreamsGroup, StreamsRecord};
 use crate::context::Context;
 use crate::group::STRING_BYTES_MAX;
-use crate::{Caller, Rejection};
+use crate::{Caller, rejection};
 
 /// Kafka's message for a member whose topology differs from that of its group.
 pub(crate) const OTHER_TOPOLOGY: &str = "Topology updates are not supported yet.";
@@ -41,7 +41,7 @@ impl StreamsGroup {
         caller: &Caller,
         request: &mut StreamsGroupHeartbeatRequest,
         context: &Context,
-    ) -> Result<Admission, Rejection> {
+    ) -> Result<Admission, ApiError> {
         check_list_sizes(request, context.settings.batch_bytes_max)?;
 
         let id: Arc<str> = request.member_id.as_str().into();
@@ -73,14 +73,14 @@ impl StreamsGroup {
     }
 
     /// Returns the topology of the group. The first member fixes it.
-    fn check_topology(
-        &self,
-        offered: Option<request::Topology>,
-        context: &Context,
-    ) -> Result<Arc<Topology>, Rejection> {
+    fn check_topology(&self, offered: Option<request::Topology>, context: &Context) -> Result<Arc<Topology>, ApiError> {
         let Some(offered) = offered else {
             let message = "The streams group has no topology. The member must abandon all its tasks and rejoin.";
-            return self.saved.topology.clone().ok_or_else(|| Rejection::new(ErrorCode::FencedMemberEpoch, message));
+            return self
+                .saved
+                .topology
+                .clone()
+                .ok_or_else(|| ApiError::truncated(ErrorCode::FencedMemberEpoch, message));
         };
 
         // The coordinator must not index a topology that no record can hold.
@@ -93,19 +93,19 @@ impl StreamsGroup {
         let offered = Arc::new(Topology::new(offered));
         match &self.saved.topology {
             Some(stored) if stored.epoch() > offered.epoch() || stored.is_same_as(&offered) => Ok(stored.clone()),
-            Some(_) => Err(Rejection::new(ErrorCode::InvalidRequest, OTHER_TOPOLOGY)),
+            Some(_) => Err(ApiError::new(ErrorCode::InvalidRequest, OTHER_TOPOLOGY)),
             None if self.fits(&StreamsRecord::Topology(Some(offered.clone())), context) => Ok(offered),
             None => Err(too_large(ErrorCode::StreamsInvalidTopology, "The topology exceeds")),
         }
     }
 }
 
-fn too_large(error: ErrorCode, subject: &str) -> Rejection {
-    Rejection::new(error, format!("{subject} max.message.bytes of __consumer_offsets. Raise this setting."))
+fn too_large(error: ErrorCode, subject: &str) -> ApiError {
+    ApiError::truncated(error, format!("{subject} max.message.bytes of __consumer_offsets. Raise this setting."))
 }
 
 /// The coordinator must not sort or keep a list that is larger than any assignment.
-fn check_list_sizes(request: &StreamsGroupHeartbeatRequest, bytes_max: usize) -> Result<(), Rejection> {
+fn check_list_sizes(request: &StreamsGroupHeartbeatRequest, bytes_max: usize) -> Result<(), ApiError> {
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].into_iter().flatten().flatten();
     let task_bytes = tasks.map(|entry| entry.subtopology_id.len() + (1 + entry.partitions.len()) * size_of::<i32>());
     let offset_bytes = |offsets: &Option<Vec<TaskOffset>>| {
@@ -125,15 +125,15 @@ fn check_list_sizes(request: &StreamsGroupHeartbeatRequest, bytes_max: usize) ->
 }
 
 /// The decoder replaces each invalid byte of a text with three bytes, and a record cannot hold the result.
-fn check_texts<'a>(mut texts: impl Iterator<Item = &'a String>) -> Result<(), Rejection> {
+fn check_texts<'a>(mut texts: impl Iterator<Item = &'a String>) -> Result<(), ApiError> {
     if texts.any(|text| text.len() > STRING_BYTES_MAX) {
-        return Err(Rejection::invalid_text());
+        return Err(rejection::invalid_text());
     }
     Ok(())
 }
 
 /// Accepts the previous epoch too if the member owns only assigned tasks: then it has missed a response.
-fn check_epoch(assignment: &Assignment, epoch: i32, owned: Option<&OwnedTasks>) -> Result<(), Rejection> {
+fn check_epoch(assignment: &Assignment, epoch: i32, owned: Option<&OwnedTasks>) -> Result<(), ApiError> {
     let is_behind = epoch < assignment.epoch;
     let owns_only_assigned = || owned.is_some_and(|owned| assignment.count_reported(owned) == owned.count());
     if epoch == JOIN_EPOCH
@@ -149,14 +149,14 @@ fn check_epoch(assignment: &Assignment, epoch: i32, owned: Option<&OwnedTasks>) 
         if is_behind { "smaller" } else { "greater" },
         assignment.epoch
     );
-    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
+    Err(ApiError::truncated(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// A member can still hold a task of a topic that was created again with fewer partitions.
 /// It must be able to revoke that task.
-fn check_tasks(owned: &OwnedTasks, layout: &Layout, assignment: &Assignment) -> Result<(), Rejection> {
+fn check_tasks(owned: &OwnedTasks, layout: &Layout, assignment: &Assignment) -> Result<(), ApiError> {
     let Some(task_counts) = layout.task_counts() else { return Ok(()) };
-    let invalid = |message| Err(Rejection::new(ErrorCode::InvalidRequest, message));
+    let invalid = |message| Err(ApiError::truncated(ErrorCode::InvalidRequest, message));
     for (id, partitions) in owned.by_subtopology() {
         let Some((id, count)) = task_counts.get_key_value(id.as_str()) else {
             return invalid(format!("Subtopology {id} does not exist in the topology."));
@@ -172,7 +172,7 @@ fn check_tasks(owned: &OwnedTasks, layout: &Layout, assignment: &Assignment) -> 
     Ok(())
 }
 
-fn sort_offsets(offsets: &mut [TaskOffset]) -> Result<(), Rejection> {
+fn sort_offsets(offsets: &mut [TaskOffset]) -> Result<(), ApiError> {
     fn task(entry: &TaskOffset) -> (&str, i32) {
         (&entry.subtopology_id, entry.partition)
     }
@@ -181,7 +181,7 @@ fn sort_offsets(offsets: &mut [TaskOffset]) -> Result<(), Rejection> {
     let Some(pair) = offsets.windows(2).find(|pair| task(&pair[0]) == task(&pair[1])) else { return Ok(()) };
     let (id, partition) = task(&pair[0]);
     let message = format!("Task offsets contain a duplicate entry for subtopology {id} and partition {partition}.");
-    Err(Rejection::new(ErrorCode::InvalidRequest, message))
+    Err(ApiError::truncated(ErrorCode::InvalidRequest, message))
 }
 
 /// Applies the fields that a request contains. A join without an endpoint removes the old endpoint.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
 use protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member as DescribedMember, Subtopology, TaskIds, TaskOffset,
     TopicInfo, Topology as DescribedTopology,
 };
 use protocol::messages::{streams_group_heartbeat_request as request, streams_group_topology_value as stored};
+use protocol::{ApiError, ErrorCode};
 
 use super::reconcile::roles;
 use super::record::Member;
@@ -18,12 +18,12 @@ use crate::catalog::Catalog;
 use crate::consumer::sorted;
 use crate::kind::AnyGroup;
 use crate::sessions::Presence;
-use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary, Rejection};
+use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, MemberSummary};
 
 /// Builds the description of a group that is not available.
-pub(crate) fn describe_error(group_id: String, rejection: impl Into<Rejection>) -> DescribedGroup {
-    let Rejection { error, message } = rejection.into();
-    DescribedGroup { group_id, error_code: error.code(), error_message: message, ..DescribedGroup::default() }
+pub(crate) fn describe_error(group_id: String, rejection: impl Into<ApiError>) -> DescribedGroup {
+    let ApiError { code, message } = rejection.into();
+    DescribedGroup { group_id, error_code: code.code(), error_message: message, ..DescribedGroup::default() }
 }
 
 impl GroupCoordinatorState {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol::ApiError;
 use protocol::messages::streams_group_heartbeat_response::{Status, TaskIds};
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
@@ -13,7 +14,7 @@ use super::task::to_lists;
 use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH, StreamsGroup, StreamsRecord, StreamsStatus};
 use crate::context::Context;
 use crate::kind::AnyGroup;
-use crate::{Caller, Cause, GroupType, LiveGroups, MissingTopics, Rejection, Reply};
+use crate::{Caller, Cause, GroupType, LiveGroups, MissingTopics, Reply};
 
 /// From this version on, clients know the status for missing client tags.
 const MISSING_TAGS_FROM: i16 = 1;
@@ -49,7 +50,7 @@ impl LiveGroups {
     }
 
     /// Creates a group for its first member. It replaces an empty classic group, whose offsets stay.
-    fn create_streams_group(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, Rejection> {
+    fn create_streams_group(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, ApiError> {
         let id: Arc<str> = heartbeat.request.group_id.as_str().into();
         let mut group = StreamsGroup::new(id.clone(), context);
         let admission = group.prepare_admission(&heartbeat.caller, &mut heartbeat.request, context)?;
@@ -70,7 +71,7 @@ impl StreamsGroup {
         &mut self,
         request: StreamsGroupHeartbeatRequest,
         context: &mut Context,
-    ) -> Result<StreamsGroupHeartbeatResponse, Rejection> {
+    ) -> Result<StreamsGroupHeartbeatResponse, ApiError> {
         let id = self.find(&request.member_id, request.instance_id.as_deref())?;
         if request.shutdown_application {
             self.shutdown_requester.get_or_insert_with(|| id.clone());
@@ -88,7 +89,7 @@ impl StreamsGroup {
         })
     }
 
-    fn heartbeat(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, Rejection> {
+    fn heartbeat(&mut self, mut heartbeat: Heartbeat, context: &mut Context) -> Result<Answer, ApiError> {
         let admission = self.prepare_admission(&heartbeat.caller, &mut heartbeat.request, context)?;
         Ok(self.accept(heartbeat, admission, context))
     }

@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::streams_group_heartbeat_response::Status;
 use protocol::messages::streams_group_topology_value::{CopartitionGroup, Subtopology, TopicInfo};
+use protocol::{ApiError, ErrorCode};
 
 use super::StreamsStatus;
 use super::topology::{Topology, inputs, internal_topics};
-use crate::Rejection;
 use crate::partition::java_hash;
 
 /// The limit for the partitions that all subtopologies read together. It also limits the tasks.
@@ -48,7 +47,7 @@ impl Layout {
     /// # Errors
     /// `STREAMS_INVALID_TOPOLOGY` if the size of a repartition topic cannot be derived, or the topology reads too many
     /// partitions.
-    pub fn of(topology: &Topology, image: &Image) -> Result<Layout, Rejection> {
+    pub fn of(topology: &Topology, image: &Image) -> Result<Layout, ApiError> {
         let sources = topology.subtopologies().flat_map(|(_, subtopology)| &subtopology.source_topics);
         let missing: BTreeSet<_> = sources.filter(|topic| image.topics.by_name(topic).is_none()).collect();
         if !missing.is_empty() {
@@ -58,7 +57,7 @@ impl Layout {
 
         match Sizes::derive(topology, image).and_then(|sizes| sizes.layout(topology)) {
             Ok(layout) => Ok(layout),
-            Err(Problem::Invalid(message)) => Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message)),
+            Err(Problem::Invalid(message)) => Err(ApiError::truncated(ErrorCode::StreamsInvalidTopology, message)),
             Err(Problem::IncorrectlyPartitioned(detail)) => {
                 Ok(Layout::NotReady(StreamsStatus::IncorrectlyPartitionedTopics.with_detail(detail), Arc::default()))
             }

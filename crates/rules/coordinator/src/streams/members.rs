@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::memory::ReportedOffsets;
 use super::reconcile::{Assignment, Grant, MemberState, Step};
@@ -12,8 +12,8 @@ use super::task::{OwnedTasks, Role, Task};
 use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH, StreamsGroup, StreamsRecord};
 use crate::context::Context;
 use crate::kind::AnyGroup;
-use crate::rejection::check_static_member;
-use crate::{Cause, LiveGroups, Rebalance, Rejection};
+use crate::rejection::{self, check_static_member};
+use crate::{Cause, LiveGroups, Rebalance};
 
 /// The changelog offsets that a member has last reported, sorted by their tasks.
 #[derive(Debug, Default)]
@@ -35,12 +35,12 @@ impl LiveGroups {
 
 impl StreamsGroup {
     /// Finds a member by its instance id if there is one, and checks its member id.
-    pub(super) fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<Arc<str>, Rejection> {
+    pub(super) fn find(&self, member_id: &str, instance_id: Option<&str>) -> Result<Arc<str>, ApiError> {
         if let Some(instance_id) = instance_id {
             check_static_member(self.index.static_members.get(instance_id).map(Arc::as_ref), member_id, instance_id)?;
         }
         let found = self.saved.members.get_key_value(member_id).map(|(id, _)| id.clone());
-        found.ok_or_else(|| Rejection::unknown_member(member_id, &self.id))
+        found.ok_or_else(|| rejection::unknown_member(member_id, &self.id))
     }
 
     /// Returns the id of the member that a joining client continues: the owner of its instance id, or else its own id.
@@ -49,17 +49,17 @@ impl StreamsGroup {
         member_id: &str,
         instance_id: Option<&str>,
         context: &Context,
-    ) -> Result<Arc<str>, Rejection> {
+    ) -> Result<Arc<str>, ApiError> {
         let owner = instance_id.and_then(|instance_id| self.index.static_members.get(instance_id));
         let id = owner.cloned().unwrap_or_else(|| member_id.into());
 
         let members_max = context.settings.streams.members_max;
         if self.saved.members.len() >= members_max && !self.saved.members.contains_key(&id) {
             let message = format!("The streams group has reached its maximum capacity of {members_max} members.");
-            return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
+            return Err(ApiError::truncated(ErrorCode::GroupMaxSizeReached, message));
         }
         if *id != *member_id && self.saved.assignment(&id).epoch != STATIC_LEAVE_EPOCH {
-            return Err(Rejection::unreleased_instance(member_id, instance_id.unwrap_or_default(), &id));
+            return Err(rejection::unreleased_instance(member_id, instance_id.unwrap_or_default(), &id));
         }
         Ok(id)
     }

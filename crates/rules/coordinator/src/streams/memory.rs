@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol::ApiError;
 use protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::StreamsGroup;
@@ -9,7 +10,7 @@ use super::record::{Member, SavedStreamsGroup, StreamsRecord, texts_of};
 use super::topology::Topology;
 use crate::context::Context;
 use crate::memory::{MEMBER_BYTES, TEXT_BYTES, group_bytes, texts_bytes};
-use crate::{GroupType, Rejection};
+use crate::{GroupType, rejection};
 
 /// A task in the target of a member, with the assignment that follows from it.
 pub(super) const TASK_BYTES: usize = 256;
@@ -72,13 +73,13 @@ impl StreamsGroup {
         member: &Member,
         topology: &Topology,
         context: &Context,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), ApiError> {
         let of_group = match self.saved.topology {
             Some(_) => 0,
             None => group_bytes(GroupType::Streams, &self.id) + topology_bytes(topology),
         };
         if !context.take_room(self.saved.member_bytes(old_id), of_group + member_bytes(id, member)) {
-            return Err(Rejection::no_room());
+            return Err(rejection::no_room());
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::ApiError;
 use protocol::messages::{StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue};
 
 use super::assignor::{self, Worker, Workload};
@@ -13,7 +14,7 @@ use super::topology::Topology;
 use super::{StreamsGroup, StreamsRecord};
 use crate::catalog::Catalog;
 use crate::context::Context;
-use crate::{Cause, GroupType, LiveGroups, Notice, Rebalance, Rejection};
+use crate::{Cause, GroupType, LiveGroups, Notice, Rebalance};
 
 /// The validated topology epoch of a group whose topics are missing or have wrong sizes.
 const NOT_VALIDATED: i32 = -1;
@@ -23,7 +24,7 @@ const NOT_VALIDATED: i32 = -1;
 pub(super) struct Plan {
     catalog_version: u64,
     metadata_hash: i64,
-    pub layout: Result<Arc<Layout>, Rejection>,
+    pub layout: Result<Arc<Layout>, ApiError>,
 }
 
 impl LiveGroups {
@@ -39,7 +40,7 @@ impl LiveGroups {
 
 impl StreamsGroup {
     /// Returns the layout for the current topics. A group without a stored topology gets a new plan for each topology.
-    pub(super) fn update_plan(&mut self, topology: &Topology, catalog: &Catalog) -> Result<Arc<Layout>, Rejection> {
+    pub(super) fn update_plan(&mut self, topology: &Topology, catalog: &Catalog) -> Result<Arc<Layout>, ApiError> {
         let previous = self.plan.take();
         let known = if self.saved.topology.is_some() { previous } else { None };
         let metadata_hash = match &known {

@@ -2,29 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use protocol::ErrorCode;
+use protocol::messages::StreamsGroupHeartbeatRequest;
 use protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
-use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use protocol::{ApiError, ErrorCode};
 
 use super::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::Rejection;
 use crate::rejection::is_blank;
 
 /// Kafka Streams numbers its subtopologies. The coordinator compares the id for each task, so it must be short.
 const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 
-impl From<Rejection> for StreamsGroupHeartbeatResponse {
-    fn from(Rejection { error, message }: Rejection) -> Self {
-        let status = Some(Vec::new());
-        StreamsGroupHeartbeatResponse { error_code: error.code(), error_message: message, status, ..Default::default() }
-    }
-}
-
 /// Checks a heartbeat before it goes to the coordinator.
 ///
 /// # Errors
 /// `INVALID_REQUEST` or `STREAMS_INVALID_TOPOLOGY`.
-pub fn validate_streams_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
+pub fn validate_streams_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let mut subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let has_regex = subtopologies.any(|subtopology| !subtopology.source_topic_regex.is_empty());
     reject_if(has_regex, "Regular expressions for source topics are not supported yet.")?;
@@ -39,7 +31,7 @@ pub fn validate_streams_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Res
         STATIC_LEAVE_EPOCH => reject_if(request.instance_id.is_none(), "InstanceId can't be null.")?,
         epoch @ ..STATIC_LEAVE_EPOCH => {
             let message = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
-            return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+            return Err(ApiError::truncated(ErrorCode::InvalidRequest, message));
         }
         _ => {}
     }
@@ -54,11 +46,11 @@ pub fn validate_streams_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Res
     reject_if(duplicate(tags).is_some(), "ClientTags can't contain a key twice.")
 }
 
-fn reject_if(is_invalid: bool, message: &str) -> Result<(), Rejection> {
-    if is_invalid { Err(Rejection::new(ErrorCode::InvalidRequest, message)) } else { Ok(()) }
+fn reject_if(is_invalid: bool, message: &str) -> Result<(), ApiError> {
+    if is_invalid { Err(ApiError::truncated(ErrorCode::InvalidRequest, message)) } else { Ok(()) }
 }
 
-fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
+fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     reject_if(request.rebalance_timeout_ms == -1, "RebalanceTimeoutMs must be provided in first request.")?;
 
     let lists =
@@ -70,7 +62,7 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection
 
     reject_if(request.topology.is_none(), "Topology must be non-null when (re-)joining.")?;
     match request.topology.as_ref().and_then(topology_defect) {
-        Some(message) => Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message)),
+        Some(message) => Err(ApiError::truncated(ErrorCode::StreamsInvalidTopology, message)),
         None => Ok(()),
     }
 }

@@ -2,40 +2,27 @@
 
 use std::ops::Range;
 
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::{Cause, Lock, Run, SharePartition, State, discarded};
 use crate::{AcknowledgeType, AcknowledgementBatch, Acknowledgements, Settings};
 
-/// The reason why a partition rejects acknowledgements.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AcknowledgeError {
-    /// INVALID_RECORD_STATE or INVALID_REQUEST.
-    pub code: ErrorCode,
-    /// Kafka's text.
-    pub message: &'static str,
+// Kafka's messages.
+const NOT_IN_FLIGHT: &str = "Batch record not found. The request batch offsets are not found in the cache.";
+const FIRST_NOT_DELIVERED: &str = "Batch record not found. The first offset in request is past acquired records.";
+const LAST_NOT_DELIVERED: &str = "Batch record not found. The last offset in request is past acquired records.";
+const BATCH_NOT_ACQUIRED: &str = "The batch cannot be acknowledged. The batch is not in the acquired state.";
+const OFFSET_NOT_ACQUIRED: &str = "The offset cannot be acknowledged. The offset is not acquired.";
+const BATCH_OF_OTHER: &str = "Member is not the owner of batch record";
+const OFFSET_OF_OTHER: &str = "Member is not the owner of offset";
+const RENEWAL_DISABLED: &str = "Renewing acquisition locks is not enabled for the group.";
+
+fn invalid_state(message: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRecordState, message)
 }
 
-const NOT_IN_FLIGHT: AcknowledgeError =
-    invalid_state("Batch record not found. The request batch offsets are not found in the cache.");
-const FIRST_NOT_DELIVERED: AcknowledgeError =
-    invalid_request("Batch record not found. The first offset in request is past acquired records.");
-const LAST_NOT_DELIVERED: AcknowledgeError =
-    invalid_request("Batch record not found. The last offset in request is past acquired records.");
-const BATCH_NOT_ACQUIRED: AcknowledgeError =
-    invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state.");
-const OFFSET_NOT_ACQUIRED: AcknowledgeError =
-    invalid_state("The offset cannot be acknowledged. The offset is not acquired.");
-const BATCH_OF_OTHER: AcknowledgeError = invalid_state("Member is not the owner of batch record");
-const OFFSET_OF_OTHER: AcknowledgeError = invalid_state("Member is not the owner of offset");
-const RENEWAL_DISABLED: AcknowledgeError = invalid_state("Renewing acquisition locks is not enabled for the group.");
-
-const fn invalid_state(message: &'static str) -> AcknowledgeError {
-    AcknowledgeError { code: ErrorCode::InvalidRecordState, message }
-}
-
-const fn invalid_request(message: &'static str) -> AcknowledgeError {
-    AcknowledgeError { code: ErrorCode::InvalidRequest, message }
+fn invalid_request(message: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
 }
 
 type Verdict = (Range<i64>, AcknowledgeType);
@@ -49,13 +36,14 @@ impl SharePartition {
     /// # Errors
     /// If the member does not hold the lock of one of the records, acknowledges one twice, or renews one although the
     /// group forbids that. None of the acknowledgements applies then, but locks may have expired.
+    /// The code is INVALID_RECORD_STATE, or INVALID_REQUEST for an offset that was never delivered.
     pub fn acknowledge(
         &mut self,
         member_id: &str,
         acknowledgements: &Acknowledgements,
         settings: &Settings,
         uptime_ms: i64,
-    ) -> Result<[u64; 5], AcknowledgeError> {
+    ) -> Result<[u64; 5], ApiError> {
         self.expire_locks(settings, uptime_ms);
         let verdicts = self.verdicts(member_id, acknowledgements, settings)?;
 
@@ -74,7 +62,7 @@ impl SharePartition {
         member_id: &str,
         acknowledgements: &Acknowledgements,
         settings: &Settings,
-    ) -> Result<Vec<Verdict>, AcknowledgeError> {
+    ) -> Result<Vec<Verdict>, ApiError> {
         let start_offset = self.start_offset();
         let mut verdicts = Vec::<Verdict>::new();
         for batch in acknowledgements.0.iter().filter(|batch| batch.last_offset >= start_offset) {
@@ -85,10 +73,10 @@ impl SharePartition {
                     check_owner(run, member_id)?;
                 }
                 if verdicts.last().is_some_and(|(previous, _)| previous.end > offsets.start) {
-                    return Err(OFFSET_NOT_ACQUIRED);
+                    return Err(invalid_state(OFFSET_NOT_ACQUIRED));
                 }
                 if kind == AcknowledgeType::Renew && !settings.allows_renewal {
-                    return Err(RENEWAL_DISABLED);
+                    return Err(invalid_state(RENEWAL_DISABLED));
                 }
                 verdicts.push((offsets, kind));
             }
@@ -96,29 +84,29 @@ impl SharePartition {
         Ok(verdicts)
     }
 
-    fn check_delivered(&self, batch: &AcknowledgementBatch) -> Result<(), AcknowledgeError> {
+    fn check_delivered(&self, batch: &AcknowledgementBatch) -> Result<(), ApiError> {
         if self.in_flight() == 0 {
-            return Err(NOT_IN_FLIGHT);
+            return Err(invalid_state(NOT_IN_FLIGHT));
         }
 
         let end_offset = self.runs.end_offset();
         if batch.first_offset >= end_offset {
-            return Err(FIRST_NOT_DELIVERED);
+            return Err(invalid_request(FIRST_NOT_DELIVERED));
         }
         if batch.last_offset >= end_offset {
-            return Err(LAST_NOT_DELIVERED);
+            return Err(invalid_request(LAST_NOT_DELIVERED));
         }
         Ok(())
     }
 }
 
-fn check_owner(run: &Run, member_id: &str) -> Result<(), AcknowledgeError> {
+fn check_owner(run: &Run, member_id: &str) -> Result<(), ApiError> {
     match (run.lock(), run.offsets == run.batch) {
         (Some(lock), _) if *lock.member_id == *member_id => Ok(()),
-        (Some(_), true) => Err(BATCH_OF_OTHER),
-        (Some(_), false) => Err(OFFSET_OF_OTHER),
-        (None, true) => Err(BATCH_NOT_ACQUIRED),
-        (None, false) => Err(OFFSET_NOT_ACQUIRED),
+        (Some(_), true) => Err(invalid_state(BATCH_OF_OTHER)),
+        (Some(_), false) => Err(invalid_state(OFFSET_OF_OTHER)),
+        (None, true) => Err(invalid_state(BATCH_NOT_ACQUIRED)),
+        (None, false) => Err(invalid_state(OFFSET_NOT_ACQUIRED)),
     }
 }
 

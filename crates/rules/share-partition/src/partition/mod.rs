@@ -23,7 +23,6 @@ mod scenarios;
 mod schedules;
 mod store;
 
-pub use acknowledge::AcknowledgeError;
 pub use acquire::{AcquireMode, Acquired, Acquisition, Demand, LogBatch};
 use order::Keys;
 pub use order::{Key, LogKeys};

@@ -94,11 +94,10 @@ fn not_started(error: TransactionError, id: &str, timeout: Duration) -> Failure 
     Failure::Failed(match error {
         // Only FindCoordinator returns this error.
         TransactionError::Fatal(refusal) if refusal.code == ErrorCode::UnsupportedVersion => format!(
-            "Could not find a coordinator with type TRANSACTION with key {id} due to unexpected error: {}",
-            refusal.message
+            "Could not find a coordinator with type TRANSACTION with key {id} due to unexpected error: {refusal}"
         ),
         TransactionError::Fatal(refusal) if !refusal.code.is_retriable() => {
-            format!("Unexpected error in InitProducerIdResponse; {}", refusal.message)
+            format!("Unexpected error in InitProducerIdResponse; {refusal}")
         }
         _ => format!(
             "Timeout expired after {}ms while awaiting InitProducerId. InitTransactions timed out - did not complete \
@@ -111,7 +110,7 @@ fn not_started(error: TransactionError, id: &str, timeout: Duration) -> Failure 
 fn failure(error: TransactionError) -> Failure {
     Failure::Failed(match error {
         TransactionError::Fatal(refusal) | TransactionError::Abortable(refusal) if is_fenced(refusal.code) => {
-            refusal.message
+            refusal.into_message()
         }
         // The message of Kafka's producer.
         error => format!("Cannot execute transactional method because we are in an error state: {error}"),
@@ -125,13 +124,13 @@ fn is_fenced(code: ErrorCode) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use client::TransactionRefusal;
+    use protocol::ApiError;
 
     use super::*;
 
     #[test]
     fn a_fenced_producer_and_a_lost_record_have_kafkas_messages() {
-        let refusal = |code| TransactionRefusal { code, message: "why".to_owned() };
+        let refusal = |code| ApiError::new(code, "why");
         let message = |error| match failure(error) {
             Failure::Failed(words) => words,
             other => format!("{other:?}"),
@@ -145,7 +144,7 @@ mod tests {
     #[test]
     fn a_timeout_without_a_coordinator_is_reported_with_its_duration() {
         let failure = |code| {
-            let refusal = TransactionRefusal { code, message: "why".to_owned() };
+            let refusal = ApiError::new(code, "why");
             not_started(TransactionError::Fatal(refusal), "t", Duration::from_secs(1))
         };
         let refused = Failure::failed("Unexpected error in InitProducerIdResponse; why");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{ClientError, Cluster, Replica, TopicPartition};
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 
 use super::exception;
 use crate::reassignment::plan::{Replicas, joined, named};
@@ -91,5 +91,5 @@ impl Current {
 
 fn not_found(message: String) -> Failure {
     let code = ErrorCode::UnknownTopicOrPartition;
-    exception(ClientError::Refused { code, message: Some(message) })
+    exception(ClientError::Refused(ApiError::new(code, message)))
 }

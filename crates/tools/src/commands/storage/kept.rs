@@ -95,7 +95,7 @@ async fn await_deletion(cluster: &Cluster, purged: &[Listed]) -> Result<(), Fail
     let deleted = retry(cluster, async |cluster| {
         // `retry` repeats the request after this error.
         if list(cluster).await?.iter().any(is_purged) {
-            return Err(ClientError::Refused { code: ErrorCode::RequestTimedOut, message: None });
+            return Err(ClientError::refused(ErrorCode::RequestTimedOut));
         }
         Ok(())
     });

@@ -93,6 +93,8 @@ pub fn of_fence(id: &str, error: &ClientError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use protocol::ApiError;
+
     use super::*;
 
     fn spec() -> AbortSpec {
@@ -124,7 +126,7 @@ mod tests {
     #[test]
     fn a_missing_coordinator_is_reported_with_the_message_of_the_broker() {
         let message = Some("this broker serves no transactions".to_owned());
-        let none = ClientError::Refused { code: ErrorCode::UnsupportedVersion, message };
+        let none = ClientError::Refused(ApiError { code: ErrorCode::UnsupportedVersion, message });
         for message in [of_describe("t", &none), of_fence("t", &none)] {
             assert_eq!(message, "this broker serves no transactions");
         }

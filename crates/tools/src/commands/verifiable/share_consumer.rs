@@ -231,7 +231,7 @@ fn acknowledged(outcome: &AcknowledgeOutcome, counts_types: bool) -> Acknowledge
 #[cfg(test)]
 mod tests {
     use client::AcknowledgedRange;
-    use protocol::ErrorCode;
+    use protocol::{ApiError, ErrorCode};
 
     use super::*;
 
@@ -245,7 +245,7 @@ mod tests {
         };
         let begin = r#"{"count":3,"partitions":[{"topic":"t","partition":4,"count":3,"offsets":[0,1,2]}]"#;
         assert_eq!(line(Ok(())), format!(r#"{begin},"success":true,"ackTypeCounts":{{"ACCEPT":2}}}}"#));
-        let late = ClientError::Refused { code: ErrorCode::InvalidRecordState, message: Some("late".to_owned()) };
+        let late = ClientError::Refused(ApiError::new(ErrorCode::InvalidRecordState, "late"));
         assert_eq!(line(Err(late)), format!(r#"{begin},"success":false,"error":"late"}}"#));
     }
 }

@@ -9,7 +9,7 @@ use protocol::messages::{
     ConfirmErasureRequest, DescribeErasuresRequest, DescribedErasure, EraseRecordsRequest, EraseRecordsResponse,
     ErasureEntry, ErasurePlace,
 };
-use protocol::{ApiKey, ErrorCode, Request, Uuid};
+use protocol::{ApiError, ApiKey, ErrorCode, Request, Uuid};
 use tokio::time::{Instant, sleep, timeout};
 use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::schema_registry::RegistryFlag;
@@ -74,9 +74,10 @@ impl Client {
         loop {
             let failure = match self.call_once(request).await.map(|response| (error(&response), response)) {
                 Ok(((0, _), response)) => return Ok(response),
-                Ok(((code, message), _)) => {
-                    ClientError::Refused { code: code.into(), message: message.filter(|text| !text.is_empty()) }
-                }
+                Ok(((code, message), _)) => ClientError::Refused(ApiError {
+                    code: code.into(),
+                    message: message.filter(|text| !text.is_empty()),
+                }),
                 Err(failure) => failure,
             };
 

@@ -10,7 +10,7 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use protocol::{EncodeError, ErrorCode};
+use protocol::{ApiError, EncodeError, ErrorCode};
 use tokio::time::Instant;
 
 use super::embedded::{MemberSubscription, assigned_partitions, assignment, decode_subscription};
@@ -219,7 +219,7 @@ impl ClassicMember {
             Some(code @ ErrorCode::InconsistentGroupProtocol) => {
                 let message = "The group has another type, or its members use other assignors. `yeoul groups --list` shows its type. \
                                Read a share group with `yeoul console-share-consumer`.";
-                return Err(ClientError::Refused { code, message: Some(message.to_owned()) });
+                return Err(ClientError::Refused(ApiError::new(code, message)));
             }
             _ => return Err(error),
         }

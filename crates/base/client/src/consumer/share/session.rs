@@ -7,7 +7,7 @@ use protocol::messages::share_acknowledge_request::{self, AcknowledgePartition, 
 use protocol::messages::share_fetch_request::{self, FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::share_fetch_response::PartitionData;
 use protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use super::IdPartition;
 use super::acknowledgements::{AcknowledgedRange, Acknowledgements};
@@ -246,7 +246,7 @@ fn acknowledge_result(
     partitions: &Result<Partitions, ClientError>,
     partition: &IdPartition,
 ) -> Result<(), ClientError> {
-    let failed = |code, message| Err(ClientError::Refused { code, message: Some(message) });
+    let failed = |code, message| Err(ClientError::Refused(ApiError::new(code, message)));
     match partitions.as_ref().map(|partitions| partitions.get(partition)) {
         Ok(Some(data)) => check(data.acknowledge_error_code, data.acknowledge_error_message.as_deref()),
         Ok(None) => failed(ErrorCode::InvalidRecordState, "the response has no result for this partition".to_owned()),

@@ -15,8 +15,8 @@ fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("flights", partition)
 }
 
-fn refusal(code: ErrorCode) -> TransactionRefusal {
-    TransactionRefusal::of(&ClientError::refused(code))
+fn refusal(code: ErrorCode) -> ApiError {
+    to_api_error(&ClientError::refused(code))
 }
 
 #[test]
@@ -61,8 +61,7 @@ fn after_a_failed_batch_the_producer_needs_a_new_epoch() {
 fn a_fenced_producer_rejects_all_calls() {
     let mut transaction = begun();
     transaction.on_batch_failed(&ClientError::refused(ErrorCode::ProducerFenced));
-    let fenced =
-        TransactionError::Fatal(TransactionRefusal { code: ErrorCode::ProducerFenced, message: FENCED.to_owned() });
+    let fenced = TransactionError::Fatal(ApiError::new(ErrorCode::ProducerFenced, FENCED));
     assert_eq!(transaction.begin_abort(), Err(fenced.clone()));
     assert_eq!(transaction.begin_commit(), Err(fenced.clone()));
     transaction.fail(Severity::Abortable, refusal(ErrorCode::TopicAuthorizationFailed));

@@ -8,7 +8,7 @@ use protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest,
     InitProducerIdRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use protocol::{ErrorCode, TopicPartition};
+use protocol::{ApiError, ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::{Identity, Member, TransactionOptions};
@@ -192,7 +192,7 @@ pub(super) async fn end(cluster: &mut Cluster, member: &Member, outcome: Outcome
 fn check_fenced(code: i16) -> Result<(), ClientError> {
     match ErrorCode::from(code) {
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => {
-            Err(ClientError::Refused { code: ErrorCode::ProducerFenced, message: Some(FENCED.to_owned()) })
+            Err(ClientError::Refused(ApiError::new(ErrorCode::ProducerFenced, FENCED)))
         }
         _ => check(code, None),
     }

@@ -7,10 +7,10 @@ use authorizer::{Check, checks};
 use config::{Scope, setting};
 use controller::{Precheck, SecurityChange};
 use metadata::ResourceType;
-use protocol::ErrorCode;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::Call;
@@ -18,12 +18,6 @@ use crate::api::forwarding::{Forwardable, forward_change};
 use crate::api::guards::check_highest_id;
 use crate::node::ChangeError;
 use crate::security::access::Access;
-
-/// The error code and message for a resource.
-pub(super) type Outcome = (i16, Option<String>);
-/// The outcomes from the active controller, by the type and name of the resource.
-/// Kafka's controller responds in any order.
-pub(super) type RemoteOutcomes = BTreeMap<(i8, String), Outcome>;
 
 impl Forwardable for AlterConfigsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterConfigsResponse, ChangeError> {
@@ -45,14 +39,18 @@ impl Forwardable for AlterConfigsRequest {
             call.listener,
         );
         let rest = Self { resources: undecided(&self.resources, &local), ..*self };
-        let mut remote = RemoteOutcomes::new();
+
+        // Kafka's controller responds in any order.
+        let mut remote = BTreeMap::new();
         if !rest.resources.is_empty() {
             for result in forward_change(&rest, broker, call).await.responses {
-                remote.insert((result.resource_type, result.resource_name), (result.error_code, result.error_message));
+                remote.insert((result.resource_type, result.resource_name.clone()), result);
             }
         }
+
         let merged = self.resources.iter().zip(local).map(|(resource, local)| {
-            result(resource, outcome(local, remote.remove(&(resource.resource_type, resource.resource_name.clone()))))
+            let remote = remote.remove(&(resource.resource_type, resource.resource_name.clone()));
+            merge(local, remote, |error| result(resource, error))
         });
         let response = AlterConfigsResponse { responses: merged.collect(), ..Default::default() };
         warn_unsupported_in(self, &response);
@@ -66,7 +64,7 @@ impl Forwardable for AlterConfigsRequest {
             let checked = access.check(check_of(resource), &resource.resource_name);
             let settings = resource.configs.iter().map(|it| &it.name);
             let checked = checked.and_then(|()| check_highest_id(access, &resource.resource_name, settings));
-            checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
+            checked.inspect_err(|error| responses.push(result(resource, ApiError::from(*error)))).is_ok()
         });
         Some(AlterConfigsResponse { responses, ..Default::default() })
     }
@@ -80,12 +78,13 @@ impl Forwardable for AlterConfigsRequest {
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<AlterConfigsResponse> {
-        let invalid = result(&self.resources.remove(index), (ErrorCode::InvalidRequest.code(), Some(message)));
+        let invalid = result(&self.resources.remove(index), ApiError::new(ErrorCode::InvalidRequest, message));
         Some(AlterConfigsResponse { responses: vec![invalid], ..Default::default() })
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> AlterConfigsResponse {
-        let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
+        let error = ApiError { code: error, message: error_message };
+        let responses = self.resources.iter().map(|resource| result(resource, error.clone()));
         AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
     }
 }
@@ -104,12 +103,12 @@ pub(super) fn undecided<R: Clone>(resources: &[R], local: &[Precheck]) -> Vec<R>
     undecided.map(|(resource, _)| resource.clone()).collect()
 }
 
-/// Combines the results of this node and of the active controller for a resource.
-pub(super) fn outcome(local: Precheck, remote: Option<Outcome>) -> Outcome {
+/// Chooses between the results of this node and of the active controller. `result` builds the entry of the response.
+pub(super) fn merge<R>(local: Precheck, remote: Option<R>, result: impl FnOnce(ApiError) -> R) -> R {
     match local {
-        Precheck::Accepted => (ErrorCode::None.code(), None),
-        Precheck::Rejected(refusal) => (refusal.error.code(), Some(refusal.message)),
-        Precheck::Undecided => remote.unwrap_or((ErrorCode::UnknownServerError.code(), None)),
+        Precheck::Accepted => result(ErrorCode::None.into()),
+        Precheck::Rejected(error) => result(error),
+        Precheck::Undecided => remote.unwrap_or_else(|| result(ErrorCode::UnknownServerError.into())),
     }
 }
 
@@ -125,10 +124,15 @@ fn warn_unsupported_in(request: &AlterConfigsRequest, response: &AlterConfigsRes
     }
 }
 
-fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
+fn result(resource: &AlterConfigsResource, error: ApiError) -> AlterConfigsResourceResponse {
     let resource_type = resource.resource_type;
     let resource_name = resource.resource_name.clone();
-    AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+    AlterConfigsResourceResponse {
+        error_code: error.code.code(),
+        error_message: error.message,
+        resource_type,
+        resource_name,
+    }
 }
 
 /// Logs a warning for settings that were changed but have no effect yet.

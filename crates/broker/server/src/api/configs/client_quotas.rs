@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use controller::{Decision, Refusal};
-use protocol::ErrorCode;
+use controller::Decision;
 use protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     alter_client_quotas_request as requested,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::forwarding::Forwardable;
@@ -20,7 +20,7 @@ use crate::node::ChangeError;
 impl Forwardable for AlterClientQuotasRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterClientQuotasResponse, ChangeError> {
         let rejection =
-            |refusal: Refusal| Decision::unchanged(self.refused(call.version, refusal.error, Some(refusal.message)));
+            |refusal: ApiError| Decision::unchanged(self.refused(call.version, refusal.code, refusal.message));
         broker
             .node
             .change(|context, _| controller::alter_client_quotas(context.image, self).unwrap_or_else(rejection))
@@ -44,7 +44,7 @@ impl Forwardable for AlterClientQuotasRequest {
 impl Handle for DescribeClientQuotasRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let described = controller::describe_client_quotas(&broker.node.published().image, &self);
-        call.done(&described.unwrap_or_else(|refusal| undescribed(refusal.error, Some(refusal.message))))
+        call.done(&described.unwrap_or_else(|refusal| undescribed(refusal.code, refusal.message)))
     }
 }
 

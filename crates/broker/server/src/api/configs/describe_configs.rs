@@ -5,12 +5,12 @@ use std::sync::Arc;
 use authorizer::{Check, checks};
 use config::{ConfigRow, Overrides, Synonym};
 use metadata::{ConfigResource, ResourceType};
-use protocol::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
@@ -18,8 +18,6 @@ use crate::network::Started;
 use crate::node::internal_topics::describe_broker;
 use crate::node::loggers::Loggers;
 use crate::security::access::Access;
-
-type Refused = (ErrorCode, String);
 
 impl Handle for DescribeConfigsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -62,9 +60,9 @@ fn describe(
                 ..Default::default()
             }
         }
-        Err((error, message)) => DescribeConfigsResult {
-            error_code: error.code(),
-            error_message: Some(message),
+        Err(ApiError { code, message }) => DescribeConfigsResult {
+            error_code: code.code(),
+            error_message: message,
             resource_type,
             resource_name,
             ..Default::default()
@@ -80,7 +78,7 @@ fn check_of(resource: &DescribeConfigsResource) -> Check {
     }
 }
 
-fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<ConfigRow>, Refused> {
+fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<ConfigRow>, ApiError> {
     let config = broker.node.config();
     let name = &resource.resource_name;
     match ResourceType(resource.resource_type) {
@@ -96,17 +94,17 @@ fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Confi
             Ok(levels.map_or_else(Vec::new, |levels| config::describe_loggers(&levels)))
         }
         ResourceType::GROUP if name.is_empty() => {
-            Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()))
+            Err(ApiError::new(ErrorCode::InvalidRequest, "Group name must not be empty"))
         }
         ResourceType::GROUP => Ok(config::describe_group(&config, &overrides(broker, resource))),
         ResourceType::CLIENT_METRICS if name.is_empty() => {
             let message = "Client metrics subscription name must not be empty";
-            Err((ErrorCode::InvalidRequest, message.to_owned()))
+            Err(ApiError::new(ErrorCode::InvalidRequest, message))
         }
         ResourceType::CLIENT_METRICS => Ok(config::describe_client_metrics(&overrides(broker, resource))),
         other => {
             let message = format!("Unsupported resource type {}", other.0);
-            Err((ErrorCode::InvalidRequest, message))
+            Err(ApiError::new(ErrorCode::InvalidRequest, message))
         }
     }
 }
@@ -117,31 +115,31 @@ fn overrides(broker: &Broker, resource: &DescribeConfigsResource) -> Overrides {
     broker.node.overrides(&ConfigResource { resource_type, name })
 }
 
-fn topic_rows(broker: &Broker, name: &str) -> Result<Vec<ConfigRow>, Refused> {
-    if let Err(refusal) = controller::validate_topic_name(name) {
-        return Err((refusal.error, refusal.message));
-    }
+fn topic_rows(broker: &Broker, name: &str) -> Result<Vec<ConfigRow>, ApiError> {
+    controller::validate_topic_name(name)?;
     if broker.node.published().image.topics.by_name(name).is_none() {
         let unknown = ErrorCode::UnknownTopicOrPartition;
-        return Err((unknown, unknown.message().to_owned()));
+        return Err(ApiError::new(unknown, unknown.message()));
     }
     let overrides = broker.node.overrides(&ConfigResource::topic(name));
     Ok(config::describe_topic(&broker.node.config(), &overrides))
 }
 
-fn check_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
+fn check_broker_id(broker: &Broker, name: &str) -> Result<(), ApiError> {
     let own = broker.node.id;
     match name.parse::<i32>() {
         Ok(id) if id == own => Ok(()),
         Ok(_) => {
             let message = format!("Unexpected broker id, expected {own} or empty string, but received {name}");
-            Err((ErrorCode::InvalidRequest, message))
+            Err(ApiError::new(ErrorCode::InvalidRequest, message))
         }
-        Err(_) => Err((ErrorCode::InvalidRequest, format!("Broker id must be an integer, but it is: {name}"))),
+        Err(_) => {
+            Err(ApiError::new(ErrorCode::InvalidRequest, format!("Broker id must be an integer, but it is: {name}")))
+        }
     }
 }
 
-fn check_logger_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
+fn check_logger_broker_id(broker: &Broker, name: &str) -> Result<(), ApiError> {
     let own = broker.node.id;
     let why = match name.parse::<i32>() {
         Ok(id) if id == own => return Ok(()),
@@ -149,7 +147,7 @@ fn check_logger_broker_id(broker: &Broker, name: &str) -> Result<(), Refused> {
         Err(_) if name.is_empty() => "Broker id must not be empty".to_owned(),
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
-    Err((ErrorCode::InvalidRequest, why))
+    Err(ApiError::new(ErrorCode::InvalidRequest, why))
 }
 
 fn to_message(request: &DescribeConfigsRequest, row: ConfigRow) -> DescribeConfigsResourceResult {

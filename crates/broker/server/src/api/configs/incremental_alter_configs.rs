@@ -1,6 +1,8 @@
 //! IncrementalAlterConfigs (KIP-339): the controller decides, and the response is sent when this broker has applied the
 //! settings.
 
+use std::collections::BTreeMap;
+
 use authorizer::{Check, checks};
 use config::LogLevel;
 use controller::SecurityChange;
@@ -8,9 +10,9 @@ use metadata::ResourceType;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use protocol::{ErrorCode, Listener};
+use protocol::{ApiError, ErrorCode, Listener};
 
-use super::alter_configs::{Outcome, RemoteOutcomes, outcome, undecided, warn_unsupported};
+use super::alter_configs::{merge, undecided, warn_unsupported};
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
@@ -41,14 +43,18 @@ impl Forwardable for IncrementalAlterConfigsRequest {
             call.listener,
         );
         let rest = Self { resources: undecided(&self.resources, &local), ..*self };
-        let mut remote = RemoteOutcomes::new();
+
+        // Kafka's controller responds in any order.
+        let mut remote = BTreeMap::new();
         if !rest.resources.is_empty() {
             for result in forward_change(&rest, broker, call).await.responses {
-                remote.insert((result.resource_type, result.resource_name), (result.error_code, result.error_message));
+                remote.insert((result.resource_type, result.resource_name.clone()), result);
             }
         }
+
         let merged = self.resources.iter().zip(local).map(|(resource, local)| {
-            result(resource, outcome(local, remote.remove(&(resource.resource_type, resource.resource_name.clone()))))
+            let remote = remote.remove(&(resource.resource_type, resource.resource_name.clone()));
+            merge(local, remote, |error| result(resource, error))
         });
         let response = IncrementalAlterConfigsResponse { responses: merged.collect(), ..Default::default() };
         carry_out(broker, self, &response);
@@ -62,7 +68,7 @@ impl Forwardable for IncrementalAlterConfigsRequest {
             let checked = access.check(check_of(resource, call.listener), &resource.resource_name);
             let settings = resource.configs.iter().map(|it| &it.name);
             let checked = checked.and_then(|()| check_highest_id(access, &resource.resource_name, settings));
-            checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
+            checked.inspect_err(|error| responses.push(result(resource, ApiError::from(*error)))).is_ok()
         });
         Some(IncrementalAlterConfigsResponse { responses, ..Default::default() })
     }
@@ -76,12 +82,13 @@ impl Forwardable for IncrementalAlterConfigsRequest {
     }
 
     fn take_invalid(&mut self, index: usize, message: String) -> Option<IncrementalAlterConfigsResponse> {
-        let invalid = result(&self.resources.remove(index), (ErrorCode::InvalidRequest.code(), Some(message)));
+        let invalid = result(&self.resources.remove(index), ApiError::new(ErrorCode::InvalidRequest, message));
         Some(IncrementalAlterConfigsResponse { responses: vec![invalid], ..Default::default() })
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> IncrementalAlterConfigsResponse {
-        let responses = self.resources.iter().map(|resource| result(resource, (error.code(), error_message.clone())));
+        let error = ApiError { code: error, message: error_message };
+        let responses = self.resources.iter().map(|resource| result(resource, error.clone()));
         IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
     }
 }
@@ -127,8 +134,13 @@ fn set_levels(broker: &Broker, resource: &AlterConfigsResource) {
     }
 }
 
-fn result(resource: &AlterConfigsResource, (error_code, error_message): Outcome) -> AlterConfigsResourceResponse {
+fn result(resource: &AlterConfigsResource, error: ApiError) -> AlterConfigsResourceResponse {
     let resource_type = resource.resource_type;
     let resource_name = resource.resource_name.clone();
-    AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+    AlterConfigsResourceResponse {
+        error_code: error.code.code(),
+        error_message: error.message,
+        resource_type,
+        resource_name,
+    }
 }

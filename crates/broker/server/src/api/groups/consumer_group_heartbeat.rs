@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use authorizer::checks;
-use coordinator::{Rejection, Reply, Request, validate_heartbeat};
-use protocol::ErrorCode;
+use coordinator::{Reply, Request, validate_heartbeat};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::guards::Guard;
@@ -26,7 +26,7 @@ impl Guard for ConsumerGroupHeartbeatRequest {
         let checked = access.check(checks::consumer_group_heartbeat::GROUP, &self.group_id);
         let checked = checked
             .and_then(|()| topics.try_for_each(|topic| access.check(checks::consumer_group_heartbeat::TOPIC, topic)));
-        checked.err().map(|error| Rejection::from(error).into())
+        checked.err().map(|error| ApiError::from(error).into())
     }
 }
 
@@ -62,7 +62,7 @@ impl Handle for ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
+fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
     if let Err(remedy) = groups::check_consumer_protocol(broker) {
         let problem = "the consumer group protocol is disabled";
         let hint = format!("set group.protocol=classic on the consumer, or {remedy}");
@@ -71,7 +71,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, broker: &Broker, call: &Call) 
             let group = &request.group_id;
             tracing::warn!(%client, group, hint, "the broker rejected a consumer, because {problem}");
         }
-        return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
     }
     let validate = || validate_heartbeat(call.version, request, &broker.node.config().consumer_groups.assignors);
     match &request.subscribed_topic_regex {

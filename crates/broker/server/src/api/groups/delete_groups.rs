@@ -45,7 +45,7 @@ fn delete(
         };
         let error_code = match reply {
             Ok(Reply::DeleteGroup(result)) => return result,
-            Ok(Reply::Share(Err(rejection))) => rejection.error.code(),
+            Ok(Reply::Share(Err(rejection))) => rejection.code.code(),
             other => error_code_of(&other),
         };
         DeletableGroupResult { group_id, error_code, ..Default::default() }
@@ -66,6 +66,6 @@ async fn delete_share_group(broker: &Arc<Broker>, change: StateChange) -> Result
 }
 
 async fn delete_share_state(broker: &Arc<Broker>, change: StateChange) -> Result<(), ErrorCode> {
-    let failures = share_state::start(broker, change).await.map_err(|rejection| rejection.error)?;
+    let failures = share_state::start(broker, change).await.map_err(|rejection| rejection.code)?;
     failures.values().next().map_or(Ok(()), |error| Err(error.code))
 }

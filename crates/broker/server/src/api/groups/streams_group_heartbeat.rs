@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use authorizer::checks;
-use coordinator::{MissingTopics, Rejection, Reply, Request, StreamsStatus, validate_streams_heartbeat};
-use protocol::ErrorCode;
+use coordinator::{MissingTopics, Reply, Request, StreamsStatus, validate_streams_heartbeat};
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::guards::Guard;
@@ -26,7 +26,7 @@ const NAMED_FAILURES_MAX: usize = 3;
 impl Guard for StreamsGroupHeartbeatRequest {
     fn denial(&self, access: &Access, _: &Call) -> Option<StreamsGroupHeartbeatResponse> {
         let error = access.check(checks::streams_group_heartbeat::GROUP, &self.group_id).err()?;
-        Some(Rejection::from(error).into())
+        Some(ApiError::from(error).into())
     }
 }
 
@@ -55,13 +55,13 @@ impl Handle for StreamsGroupHeartbeatRequest {
                     }
                     response
                 }
-                other => Rejection::from(ErrorCode::from(error_code_of(&other))).into(),
+                other => ApiError::from(ErrorCode::from(error_code_of(&other))).into(),
             }
         })
     }
 }
 
-fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
+fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
     if let Err(remedy) = groups::check_streams_protocol(broker) {
         let problem = "the streams group protocol is disabled";
         let hint = format!("set group.protocol=classic in the application, or {remedy}");
@@ -70,7 +70,7 @@ fn check(request: &StreamsGroupHeartbeatRequest, broker: &Broker, call: &Call) -
             let group = &request.group_id;
             tracing::warn!(%client, group, hint, "the broker rejected a Kafka Streams application, because {problem}");
         }
-        return Err(Rejection::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("{problem}: {hint}")));
     }
     if request.topology.is_some() {
         check_topics(&topics(request), &call.access(broker))?;
@@ -90,7 +90,7 @@ fn topics(request: &StreamsGroupHeartbeatRequest) -> Vec<&str> {
     names.map(String::as_str).filter(|name| known.insert(*name)).collect()
 }
 
-fn check_topics(topics: &[&str], access: &Access) -> Result<(), Rejection> {
+fn check_topics(topics: &[&str], access: &Access) -> Result<(), ApiError> {
     let listed = |is_wrong: fn(&str) -> bool| {
         let wrong: Vec<&str> = topics.iter().copied().filter(|name| is_wrong(name)).collect();
         (!wrong.is_empty()).then(|| wrong.join(","))
@@ -102,7 +102,7 @@ fn check_topics(topics: &[&str], access: &Access) -> Result<(), Rejection> {
     } else {
         return Ok(topics.iter().try_for_each(|name| access.check(checks::streams_group_heartbeat::TOPIC, name))?);
     };
-    Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message))
+    Err(ApiError::truncated(ErrorCode::StreamsInvalidTopology, message))
 }
 
 /// Starts the creation of the internal topics. Returns a sentence if the client lacks permissions, or if an earlier

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use authorizer::checks;
-use protocol::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use protocol::{ApiError, ErrorCode};
 use storage::ProducerEntry;
 
 use crate::Broker;
@@ -26,11 +26,12 @@ impl Handle for DescribeProducersRequest {
 }
 
 fn describe(broker: &Broker, call: &Call, access: &Access, topic: &TopicRequest) -> TopicResponse {
-    let refusal = refusal(broker, access, &topic.name).map(|(error, message)| (error, call.message_for_items(message)));
+    let refusal = refusal(broker, access, &topic.name)
+        .map(|error| ApiError { code: error.code, message: call.message_for_items(error.into_message()) });
     let describe = |number: &i32| match &refusal {
-        Some((error, message)) => PartitionResponse {
+        Some(ApiError { code, message }) => PartitionResponse {
             partition_index: *number,
-            error_code: error.code(),
+            error_code: code.code(),
             error_message: message.clone(),
             ..Default::default()
         },
@@ -40,18 +41,18 @@ fn describe(broker: &Broker, call: &Call, access: &Access, topic: &TopicRequest)
 }
 
 /// Returns the error for a topic that cannot be described.
-fn refusal(broker: &Broker, access: &Access, topic: &str) -> Option<(ErrorCode, String)> {
+fn refusal(broker: &Broker, access: &Access, topic: &str) -> Option<ApiError> {
     if let Err(refusal) = controller::validate_topic_name(topic) {
         // Each partition repeats the message, which contains the name.
         let is_long = topic.len() > QUOTED_NAME_BYTES_MAX;
-        return Some((refusal.error, if is_long { "Topic name is invalid.".to_owned() } else { refusal.message }));
+        return Some(if is_long { ApiError::new(refusal.code, "Topic name is invalid.") } else { refusal });
     }
     if let Err(error) = access.check(checks::describe_producers::TOPIC, topic) {
-        return Some((error, "Topic authorization failed.".to_owned()));
+        return Some(ApiError::new(error, "Topic authorization failed."));
     }
     let message = "This server does not host this topic-partition.";
     let is_missing = broker.node.published().image.topics.by_name(topic).is_none();
-    is_missing.then(|| (ErrorCode::UnknownTopicOrPartition, message.to_owned()))
+    is_missing.then(|| ApiError::new(ErrorCode::UnknownTopicOrPartition, message))
 }
 
 fn describe_partition(broker: &Broker, topic: &str, partition_index: i32) -> PartitionResponse {

@@ -71,7 +71,7 @@ impl Forwardable for EraseRecordsRequest {
             return None;
         }
         let refusal = log_ends::check(broker, self).await.err()?;
-        Some(self.refused(call.version, refusal.error, Some(refusal.message)))
+        Some(self.refused(call.version, refusal.code, refusal.message))
     }
 
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<EraseRecordsResponse, ChangeError> {

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller::{Decision, Refusal};
-use protocol::ErrorCode;
+use controller::Decision;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::forwarding::Forwardable;
@@ -20,7 +20,7 @@ use crate::node::ChangeError;
 impl Forwardable for AlterUserScramCredentialsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<AlterUserScramCredentialsResponse, ChangeError> {
         let rejection =
-            |refusal: Refusal| Decision::unchanged(self.refused(call.version, refusal.error, Some(refusal.message)));
+            |refusal: ApiError| Decision::unchanged(self.refused(call.version, refusal.code, refusal.message));
         broker
             .node
             .change(|context, _| controller::alter_scram_credentials(context.image, self).unwrap_or_else(rejection))

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use authorizer::checks::alter_share_group_offsets::TOPIC;
-use coordinator::share_state::StateError;
-use coordinator::{Rejection, ShareRequest, StateChange};
+use coordinator::{ShareRequest, StateChange};
 use protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic as RequestedTopic;
 use protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
 use protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 use quota::Holder;
 
 use crate::Broker;
@@ -30,7 +29,7 @@ impl Handle for AlterShareGroupOffsetsRequest {
             match alter(&broker, &access, &holder, self).await {
                 Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
                 Err(rejection) => AlterShareGroupOffsetsResponse {
-                    error_code: rejection.error.code(),
+                    error_code: rejection.code.code(),
                     error_message: Some(rejection.into_message()),
                     ..Default::default()
                 },
@@ -45,7 +44,7 @@ async fn alter(
     access: &Access,
     holder: &Holder,
     mut request: AlterShareGroupOffsetsRequest,
-) -> Result<Vec<TopicResult>, Rejection> {
+) -> Result<Vec<TopicResult>, ApiError> {
     groups::check_share_groups(broker)?;
     let published = broker.node.published();
     let mut results = Vec::new();
@@ -65,19 +64,19 @@ async fn alter(
     Ok(results)
 }
 
-fn error_of(change: &StateChange, failures: &Failures, topic_id: Uuid, number: i32) -> Option<StateError> {
+fn error_of(change: &StateChange, failures: &Failures, topic_id: Uuid, number: i32) -> Option<ApiError> {
     match change.topics.get(&topic_id).is_some_and(|topic| topic.start_offsets.contains_key(&number)) {
         true => failures.get(&(topic_id, number)).cloned(),
         false => Some(ErrorCode::UnknownTopicOrPartition.into()),
     }
 }
 
-fn topic_result(topic_id: Uuid, topic: RequestedTopic, error_of: impl Fn(i32) -> Option<StateError>) -> TopicResult {
+fn topic_result(topic_id: Uuid, topic: RequestedTopic, error_of: impl Fn(i32) -> Option<ApiError>) -> TopicResult {
     let partitions = topic.partitions.iter().map(|partition| {
         let partition_index = partition.partition_index;
         let error = error_of(partition.partition_index);
         let error_code = error.as_ref().map_or(0, |error| error.code.code());
-        PartitionResult { partition_index, error_code, error_message: error.map(|error| error.message) }
+        PartitionResult { partition_index, error_code, error_message: error.map(ApiError::into_message) }
     });
     TopicResult { partitions: partitions.collect(), topic_name: topic.topic_name, topic_id }
 }

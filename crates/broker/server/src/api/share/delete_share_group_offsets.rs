@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use authorizer::checks::delete_share_group_offsets::TOPIC;
-use coordinator::{Rejection, ShareRequest};
+use coordinator::ShareRequest;
 use protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
@@ -23,7 +23,7 @@ impl Handle for DeleteShareGroupOffsetsRequest {
             match delete(&broker, &access, self).await {
                 Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
                 Err(rejection) => DeleteShareGroupOffsetsResponse {
-                    error_code: rejection.error.code(),
+                    error_code: rejection.code.code(),
                     error_message: Some(rejection.into_message()),
                     ..Default::default()
                 },
@@ -37,7 +37,7 @@ async fn delete(
     broker: &Arc<Broker>,
     access: &Access,
     mut request: DeleteShareGroupOffsetsRequest,
-) -> Result<Vec<TopicResult>, Rejection> {
+) -> Result<Vec<TopicResult>, ApiError> {
     groups::check_share_groups(broker)?;
     let denied = request.topics.extract_if(.., |topic| access.check(TOPIC, &topic.topic_name).is_err());
     let mut results: Vec<_> = denied.map(|topic| failed(topic.topic_name, Uuid::ZERO, TOPIC.error.into())).collect();
@@ -56,17 +56,17 @@ async fn delete(
 
 fn without_state(broker: &Broker, topic_name: String) -> TopicResult {
     let rejection = match broker.node.published().image.topics.by_name(&topic_name) {
-        Some(_) => Rejection::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."),
+        Some(_) => ApiError::new(ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete."),
         None => ErrorCode::UnknownTopicOrPartition.into(),
     };
     failed(topic_name, Uuid::ZERO, rejection)
 }
 
-fn failed(topic_name: String, topic_id: Uuid, rejection: Rejection) -> TopicResult {
+fn failed(topic_name: String, topic_id: Uuid, rejection: ApiError) -> TopicResult {
     TopicResult {
         topic_name,
         topic_id,
-        error_code: rejection.error.code(),
+        error_code: rejection.code.code(),
         error_message: Some(rejection.into_message()),
     }
 }

@@ -30,7 +30,7 @@ impl Handle for DescribeShareGroupOffsetsRequest {
 }
 
 async fn describe(broker: &Arc<Broker>, access: &Access, group: RequestedGroup) -> DescribedGroup {
-    let checked = groups::check_share_groups(broker).map_err(|rejection| rejection.error);
+    let checked = groups::check_share_groups(broker).map_err(|rejection| rejection.code);
     if let Err(error) = checked.and_then(|()| access.check(GROUP, &group.group_id)) {
         return share_offsets::failed_group(&group.group_id, error);
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use authorizer::{Check, checks};
 use protocol::messages::share_acknowledge_response::{PartitionData, ShareAcknowledgeTopicResponse};
 use protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use protocol::{ErrorCode, PartitionId, Uuid};
+use protocol::{ApiError, ErrorCode, PartitionId, Uuid};
 use share_partition::{AcknowledgementBatch, Acknowledgements, FINAL_EPOCH, Member, Settings};
 
 use crate::Broker;
@@ -16,7 +16,7 @@ use crate::api::guards::Guard;
 use crate::api::{Call, Handle, new_leaders};
 use crate::coordinators::groups::check_share_groups;
 use crate::coordinators::share::deliveries::{self, Deliveries};
-use crate::coordinators::share::delivery::{Failure, Stored};
+use crate::coordinators::share::delivery::Stored;
 use crate::network::Started;
 use crate::partitions::Partition;
 use crate::security::access::Access;
@@ -84,7 +84,7 @@ fn requested(request: ShareAcknowledgeRequest) -> Requested {
     requested
 }
 
-fn response(results: Vec<(PartitionId, Result<(), Failure>)>, settings: &Settings) -> ShareAcknowledgeResponse {
+fn response(results: Vec<(PartitionId, Result<(), ApiError>)>, settings: &Settings) -> ShareAcknowledgeResponse {
     let partitions = results.into_iter().map(|(id, result)| {
         let (error_code, error_message) = code_and_message(result);
         (id, PartitionData { partition_index: id.partition, error_code, error_message, ..Default::default() })
@@ -94,7 +94,7 @@ fn response(results: Vec<(PartitionId, Result<(), Failure>)>, settings: &Setting
     ShareAcknowledgeResponse { acquisition_lock_timeout_ms: settings.lock_duration_ms, responses, ..Default::default() }
 }
 
-pub(super) fn code_and_message(result: Result<(), Failure>) -> (i16, Option<String>) {
+pub(super) fn code_and_message(result: Result<(), ApiError>) -> (i16, Option<String>) {
     result.err().map_or((0, None), |failure| (failure.code.code(), failure.message))
 }
 
@@ -150,7 +150,7 @@ impl Acknowledger<'_> {
         Applied(results.filter(|(_, result)| has_batches || result.is_err()).collect())
     }
 
-    fn apply_to(&self, id: PartitionId, batches: Vec<AcknowledgementBatch>) -> Result<Accepted, Failure> {
+    fn apply_to(&self, id: PartitionId, batches: Vec<AcknowledgementBatch>) -> Result<Accepted, ApiError> {
         let found = find(self.broker, self.access, self.check, id);
         let (acknowledgements, partition) = match (Acknowledgements::new(batches, self.is_renewal), found) {
             (_, Err(error @ ErrorCode::UnknownTopicId)) => return Err(error.into()),
@@ -160,8 +160,7 @@ impl Acknowledger<'_> {
             }
             (Some(acknowledgements), found) => (acknowledgements, found?),
         };
-        let not_fetched =
-            || Failure { code: ErrorCode::UnknownTopicOrPartition, message: Some(NOT_FETCHED.to_owned()) };
+        let not_fetched = || ApiError::new(ErrorCode::UnknownTopicOrPartition, NOT_FETCHED);
         let delivery =
             self.broker.coordinators.deliveries.get(&self.member.group_id, &partition).ok_or_else(not_fetched)?;
         delivery.acknowledge(
@@ -175,11 +174,11 @@ impl Acknowledger<'_> {
 
 /// Acknowledgements that wait for their writes.
 #[derive(Default)]
-pub(super) struct Applied(Vec<(PartitionId, Result<Accepted, Failure>)>);
+pub(super) struct Applied(Vec<(PartitionId, Result<Accepted, ApiError>)>);
 
 impl Applied {
     /// Waits for all writes, and returns the result of each partition.
-    pub(super) async fn results(self, broker: &Broker) -> Vec<(PartitionId, Result<(), Failure>)> {
+    pub(super) async fn results(self, broker: &Broker) -> Vec<(PartitionId, Result<(), ApiError>)> {
         let meters = &broker.coordinators.deliveries.meters;
         let mut results = Vec::with_capacity(self.0.len());
         for (id, applied) in self.0 {
@@ -195,7 +194,7 @@ impl Applied {
     }
 }
 
-async fn stored(applied: Result<Accepted, Failure>) -> Result<[u64; 5], Failure> {
+async fn stored(applied: Result<Accepted, ApiError>) -> Result<[u64; 5], ApiError> {
     let (counts, write) = applied?;
     if let Some(write) = write {
         write.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;

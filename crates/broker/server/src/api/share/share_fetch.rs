@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::{pending, select_all};
 use protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
-use protocol::{ErrorCode, PartitionId, Records};
+use protocol::{ApiError, ErrorCode, PartitionId, Records};
 use quota::Holder;
 use share_partition::{
     AcknowledgementBatch, AcquireMode, Acquired, Demand, FINAL_EPOCH, INITIAL_EPOCH, Member, Outcome, Settings,
@@ -22,7 +22,7 @@ use crate::Broker;
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle, STORAGE_ERROR_WAIT, new_leaders};
 use crate::coordinators::share::deliveries::{self, Deliveries};
-use crate::coordinators::share::delivery::{Delivered, Delivery, Failure, Portion};
+use crate::coordinators::share::delivery::{Delivered, Delivery, Portion};
 use crate::meters::Counted;
 use crate::network::{Done, Started};
 use crate::security::access::Access;
@@ -120,7 +120,7 @@ fn join_session(
 /// A partition of the session, and its part of the response.
 struct Target {
     id: PartitionId,
-    delivery: Result<Arc<Delivery>, Failure>,
+    delivery: Result<Arc<Delivery>, ApiError>,
     is_new: bool,
     /// Whether the partition was loaded and had free locks. As in Kafka, the response omits the other partitions.
     was_open: bool,
@@ -132,7 +132,7 @@ struct Target {
 
 impl Target {
     fn new(broker: &Arc<Broker>, access: &Access, member: &Member, (id, is_new): (PartitionId, bool)) -> Target {
-        let found = find(broker, access, checks::share_fetch::TOPIC, id).map_err(Failure::from);
+        let found = find(broker, access, checks::share_fetch::TOPIC, id).map_err(ApiError::from);
         let delivery = found.map(|partition| Deliveries::get_or_start(broker, &member.group_id, &partition));
         if is_new && let Ok(delivery) = &delivery {
             delivery.verify();
@@ -144,12 +144,12 @@ impl Target {
         use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
         matches!(
             &self.delivery,
-            Err(Failure { code: TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition, .. })
+            Err(ApiError { code: TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition, .. })
         )
     }
 
     fn has_storage_error(&self) -> bool {
-        matches!(&self.delivery, Err(Failure { code: ErrorCode::KafkaStorageError, .. }))
+        matches!(&self.delivery, Err(ApiError { code: ErrorCode::KafkaStorageError, .. }))
     }
 
     /// Locks records until the response is full or the partition has no more.
@@ -199,7 +199,7 @@ impl Target {
         let result = self.delivery.and_then(|delivery| delivery.failure().map_or(Ok(delivery), Err));
         let delivery = match result {
             Ok(delivery) => self.was_open.then_some(delivery)?,
-            Err(Failure { code, message }) => {
+            Err(ApiError { code, message }) => {
                 return Some((
                     Outcome::Failed,
                     PartitionData { error_code: code.code(), error_message: message, ..empty(self.id) },
@@ -410,7 +410,7 @@ impl ShareFetch {
         }
     }
 
-    fn respond(mut self, acknowledged: Vec<(PartitionId, Result<(), Failure>)>) -> Done {
+    fn respond(mut self, acknowledged: Vec<(PartitionId, Result<(), ApiError>)>) -> Done {
         let subject = self.deliveries().next().map(|delivery| Arc::clone(&delivery.partition().log.id().topic));
         let mut partitions = self.reported();
         for (id, result) in acknowledged {

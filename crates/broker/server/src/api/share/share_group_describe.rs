@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use authorizer::{ResourceType, checks};
-use coordinator::{Rejection, ShareReply, ShareRequest};
-use protocol::ErrorCode;
+use coordinator::{ShareReply, ShareRequest};
 use protocol::messages::share_group_describe_response::DescribedGroup;
 use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::groups::consumer_group_describe::DENIED_TOPICS;
@@ -50,17 +50,17 @@ fn describe(
                 ),
                 ..group
             },
-            Err(Rejection { error, message }) => {
-                DescribedGroup { group_id, error_code: error.code(), error_message: message, ..Default::default() }
+            Err(ApiError { code, message }) => {
+                DescribedGroup { group_id, error_code: code.code(), error_message: message, ..Default::default() }
             }
         }
     }
 }
 
 /// Returns the description if the client may describe all assigned topics.
-fn permitted(access: &Access, reply: ShareReply) -> Result<DescribedGroup, Rejection> {
+fn permitted(access: &Access, reply: ShareReply) -> Result<DescribedGroup, ApiError> {
     let ShareReply::Description(group) = reply else { return Err(ErrorCode::UnknownServerError.into()) };
     let mut topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
     let checked = topics.try_for_each(|topic| access.check(checks::share_group_describe::TOPIC, &topic.topic_name));
-    checked.map(|()| group).map_err(|error| Rejection::new(error, DENIED_TOPICS))
+    checked.map(|()| group).map_err(|error| ApiError::new(error, DENIED_TOPICS))
 }

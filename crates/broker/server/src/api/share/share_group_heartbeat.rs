@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use authorizer::checks;
-use coordinator::{Rejection, ShareReply, ShareRequest, validate_share_heartbeat};
-use protocol::ErrorCode;
+use coordinator::{ShareReply, ShareRequest, validate_share_heartbeat};
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::guards::Guard;
@@ -48,20 +48,20 @@ impl Handle for ShareGroupHeartbeatRequest {
     }
 }
 
-fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), Rejection> {
+fn check(request: &ShareGroupHeartbeatRequest, broker: &Broker, call: &Call) -> Result<(), ApiError> {
     // Clients replace the message of this error with their own text, so only the log can name the remedy.
     groups::check_share_groups(broker).inspect_err(|rejection| {
         if broker.meters.rejected_protocols.admit(broker.node.host.clock.monotonic()).is_some() {
             let client = call.peer.address;
             let group = &request.group_id;
-            let reason = rejection.message.as_deref().unwrap_or_default();
+            let reason = rejection.message_or_default();
             tracing::warn!(%client, group, "the broker rejected a share consumer, because {reason}");
         }
     })?;
     validate_share_heartbeat(request)
 }
 
-fn refused(rejection: impl Into<Rejection>) -> ShareGroupHeartbeatResponse {
-    let Rejection { error, message } = rejection.into();
-    ShareGroupHeartbeatResponse { error_code: error.code(), error_message: message, ..Default::default() }
+fn refused(rejection: impl Into<ApiError>) -> ShareGroupHeartbeatResponse {
+    let ApiError { code, message } = rejection.into();
+    ShareGroupHeartbeatResponse { error_code: code.code(), error_message: message, ..Default::default() }
 }

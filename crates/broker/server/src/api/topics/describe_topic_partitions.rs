@@ -155,7 +155,7 @@ impl<'a> Page<'a> {
 
     fn unknown(&self, name: &str) -> DescribeTopicPartitionsResponseTopic {
         let valid = controller::validate_topic_name(name);
-        let error = valid.map_or_else(|refusal| refusal.error, |()| ErrorCode::UnknownTopicOrPartition);
+        let error = valid.map_or_else(|refusal| refusal.code, |()| ErrorCode::UnknownTopicOrPartition);
         self.described(name, Uuid::ZERO, error)
     }
 }

@@ -1,10 +1,10 @@
 //! ElectLeaders (KIP-183, KIP-460): the controller decides.
 
-use controller::{Decision, Refusal};
-use protocol::ErrorCode;
+use controller::Decision;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 use crate::api::Call;
@@ -20,7 +20,7 @@ impl Forwardable for ElectLeadersRequest {
         if self.timeout_ms <= 0 {
             return Ok(refused(ErrorCode::RequestTimedOut, ErrorCode::RequestTimedOut.message().to_owned()));
         }
-        let rejection = |refusal: Refusal| Decision::unchanged(refused(refusal.error, refusal.message));
+        let rejection = |refusal: ApiError| Decision::unchanged(refused(refusal.code, refusal.into_message()));
         broker.node.change(|context, _| controller::elect_leaders(context, self).unwrap_or_else(rejection)).await
     }
 

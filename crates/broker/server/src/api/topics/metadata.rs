@@ -197,7 +197,7 @@ impl View<'_> {
     fn error_of_missing(&self, name: &str) -> ErrorCode {
         let creation = self.creates_topics.then(|| {
             self.access.check(checks::metadata::CREATION, name)?;
-            controller::check_topic_case(name, self.cluster.image, &[]).map_err(|refusal| refusal.error)
+            controller::check_topic_case(name, self.cluster.image, &[]).map_err(|refusal| refusal.code)
         });
         creation.and_then(Result::err).unwrap_or_else(|| unknown_name(name))
     }
@@ -258,6 +258,6 @@ impl View<'_> {
 fn unknown_name(name: &str) -> ErrorCode {
     match controller::validate_topic_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
-        Err(refusal) => refusal.error,
+        Err(refusal) => refusal.code,
     }
 }

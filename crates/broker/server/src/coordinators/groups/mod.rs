@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
-use coordinator::{GroupCoordinatorState, Growth, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
+use coordinator::{GroupCoordinatorState, Growth, Record, Reply, Request, Resized, Settings, ShareRequest};
 use diagnostics::GroupIdCollision;
 use futures::FutureExt;
 use metadata::{Delta, Image};
@@ -37,7 +37,7 @@ use protocol::compression::Compression;
 use protocol::messages::ListGroupsResponse;
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use protocol::records::{EndTxn, end_txn_marker};
-use protocol::{EncodeError, ErrorCode};
+use protocol::{ApiError, EncodeError, ErrorCode};
 
 pub(crate) use notices::start;
 pub(crate) use resolver::{RegexResolver, resolve};
@@ -182,13 +182,13 @@ pub(crate) fn check_consumer_protocol(broker: &Broker) -> Result<(), &'static st
 }
 
 /// Checks that the cluster has share groups (KIP-932).
-pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), Rejection> {
+pub(crate) fn check_share_groups(broker: &Broker) -> Result<(), ApiError> {
     if broker.node.published().image.features.level("share.version") >= 1 {
         return Ok(());
     }
     let message =
         "share groups are disabled: run `yeoul features --bootstrap-server BROKER upgrade --feature share.version=1`";
-    Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
+    Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
 }
 
 /// Checks that Kafka Streams may use the protocol of KIP-1071. The error says how to enable it.

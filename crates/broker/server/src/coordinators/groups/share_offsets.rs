@@ -37,7 +37,7 @@ pub(crate) async fn describe_all(broker: &Arc<Broker>, group_id: &str) -> Descri
     let partitions = match share_state::request(broker, ShareRequest::ListPartitions(group_id.to_owned())).await {
         Ok(ShareReply::Partitions(partitions)) => Vec::from_iter(partitions),
         Ok(_) => return failed_group(group_id, ErrorCode::UnknownServerError),
-        Err(rejection) => return failed_group(group_id, rejection.error),
+        Err(rejection) => return failed_group(group_id, rejection.code),
     };
     let published = broker.node.published();
     let topics = partitions.chunk_by(|first, second| first.0 == second.0).filter_map(|chunk| {

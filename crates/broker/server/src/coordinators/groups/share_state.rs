@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::share_state::{SharePartitionKey, StateError};
-use coordinator::{Rejection, Reply, Request, ShareReply, ShareRequest, StateAction, StateChange};
-use protocol::{ErrorCode, Uuid};
+use coordinator::share_state::SharePartitionKey;
+use coordinator::{Reply, Request, ShareReply, ShareRequest, StateAction, StateChange};
+use protocol::{ApiError, ErrorCode, Uuid};
 use quota::Holder;
 
 use crate::Broker;
@@ -14,13 +14,13 @@ use crate::coordinators::shell::error_code_of;
 use crate::node::long_work::join_many;
 
 /// The errors of a change, by topic id and partition number.
-pub(crate) type Failures = BTreeMap<(Uuid, i32), StateError>;
+pub(crate) type Failures = BTreeMap<(Uuid, i32), ApiError>;
 
 /// Sends a request to the coordinator of a share group now. The future returns the reply.
 pub(crate) fn request(
     broker: &Broker,
     request: ShareRequest,
-) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
+) -> impl Future<Output = Result<ShareReply, ApiError>> + Send + use<> {
     request_for(broker, None, request)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn request_for(
     broker: &Broker,
     sender: Option<&Holder>,
     request: ShareRequest,
-) -> impl Future<Output = Result<ShareReply, Rejection>> + Send + use<> {
+) -> impl Future<Output = Result<ShareReply, ApiError>> + Send + use<> {
     let reply = broker.coordinators.groups.request_for(sender, Request::Share(request));
     async move {
         match reply.await {
@@ -44,7 +44,7 @@ pub(crate) async fn change(
     broker: &Arc<Broker>,
     sender: Option<&Holder>,
     change_request: ShareRequest,
-) -> Result<(StateChange, Failures), Rejection> {
+) -> Result<(StateChange, Failures), ApiError> {
     let ShareReply::Change(change) = request_for(broker, sender, change_request).await? else {
         return Err(ErrorCode::UnknownServerError.into());
     };
@@ -57,13 +57,13 @@ pub(crate) async fn change(
 pub(crate) fn start(
     broker: &Arc<Broker>,
     change: StateChange,
-) -> impl Future<Output = Result<Failures, Rejection>> + Send + use<> {
+) -> impl Future<Output = Result<Failures, ApiError>> + Send + use<> {
     let task = tokio::spawn(execute(Arc::clone(broker), change));
     // The task fails only if the runtime stops.
     async { task.await.unwrap_or_else(|_| Err(ErrorCode::CoordinatorNotAvailable.into())) }
 }
 
-async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, Rejection> {
+async fn execute(broker: Arc<Broker>, change: StateChange) -> Result<Failures, ApiError> {
     // The group coordinator learns of new partitions before the rest of the broker.
     broker
         .node
@@ -89,7 +89,7 @@ async fn change_partition(
     change: &StateChange,
     (topic_id, partition): (Uuid, i32),
     start_offset: i64,
-) -> Option<((Uuid, i32), StateError)> {
+) -> Option<((Uuid, i32), ApiError)> {
     let key = SharePartitionKey { group_id: Arc::clone(&change.group_id), topic_id, partition };
     let result = match change.action {
         StateAction::Initialize(state_epoch) => persister::initialize(broker, &key, state_epoch, start_offset).await,
@@ -98,7 +98,7 @@ async fn change_partition(
     result.err().map(|error| ((topic_id, partition), error))
 }
 
-fn warn(change: &StateChange, error: &StateError) {
+fn warn(change: &StateChange, error: &ApiError) {
     let group = &*change.group_id;
     let error = error.code.name();
     let hint = "check that the topic __share_group_state exists and has leaders; \

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinator::share_state::{
-    Operation, Outcome, Prune, Record, Reply, Request, ShareCoordinatorState, SharePartitionKey, StateError,
+    Operation, Outcome, Prune, Record, Reply, Request, ShareCoordinatorState, SharePartitionKey,
 };
 use futures::FutureExt;
 use metadata::Image;
-use protocol::{EncodeError, ErrorCode, Uuid};
+use protocol::{ApiError, EncodeError, ErrorCode, Uuid};
 
 use crate::Broker;
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
@@ -24,13 +24,13 @@ impl ShareStates {
         &self,
         key: SharePartitionKey,
         operation: Operation,
-    ) -> impl Future<Output = Result<Outcome, StateError>> + Send + use<> {
+    ) -> impl Future<Output = Result<Outcome, ApiError>> + Send + use<> {
         let partition = self.partition_of(&key.to_string()).unwrap_or(-1);
         let action = action(&operation);
         self.request_in_partition(partition, Request::Partition(key, operation)).map(move |reply| match reply {
             Ok(Reply::Decided(result)) => result,
             Ok(Reply::Failed(code)) | Err(code) => {
-                Err(StateError { code, message: format!("Unable to {action}: {}", code.message()) })
+                Err(ApiError::new(code, format!("Unable to {action}: {}", code.message())))
             }
         })
     }

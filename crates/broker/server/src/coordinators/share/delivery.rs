@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::share_state::SharePartitionKey;
 use host::threads::Mutex;
-use protocol::{ErrorCode, PartitionId};
+use protocol::{ApiError, ErrorCode, PartitionId};
 use quota::Holder;
 use share_partition::{Acknowledgements, Acquisition, Demand, Settings, SharePartition};
 use storage::{ReadLimit, Watch};
@@ -24,22 +24,9 @@ use crate::security::client_state::Lease;
 /// The number of offsets that a group with key order can have in flight, even if its client has no memory left.
 const KEYS_MIN: usize = 16;
 
-/// The error of a partition in a response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Option<String>,
-}
-
-impl From<ErrorCode> for Failure {
-    fn from(code: ErrorCode) -> Failure {
-        Failure { code, message: None }
-    }
-}
-
 /// Receives the result of the write that contains some acknowledgements. Closed if the delivery has ended before.
-pub(crate) type Stored = oneshot::Receiver<Result<(), Failure>>;
-pub(super) type Waiter = oneshot::Sender<Result<(), Failure>>;
+pub(crate) type Stored = oneshot::Receiver<Result<(), ApiError>>;
+pub(super) type Waiter = oneshot::Sender<Result<(), ApiError>>;
 
 /// A partition for a share group.
 pub(crate) struct Delivery {
@@ -63,7 +50,7 @@ pub(super) struct State {
     /// Whether the topic may have grown with key order, and the group has yet to complete the older records of this
     /// partition's keys.
     pub(super) is_withheld: bool,
-    pub(super) ended: Option<Failure>,
+    pub(super) ended: Option<ApiError>,
     /// Why the last write of dead letters has failed.
     pub(super) letter_error: Option<WriteError>,
     /// The requests that wait for the next write.
@@ -141,7 +128,7 @@ impl Delivery {
         state.must_read && state.ended.is_none()
     }
 
-    pub(crate) fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<ApiError> {
         self.state.lock().ended.clone()
     }
 
@@ -178,7 +165,7 @@ impl Delivery {
     }
 
     /// Fails all requests from now on.
-    pub(super) fn end(&self, failure: Failure) {
+    pub(super) fn end(&self, failure: ApiError) {
         let mut state = self.state.lock();
         for waiter in state.waiters.drain(..) {
             drop(waiter.send(Err(failure.clone())));
@@ -198,13 +185,12 @@ impl Delivery {
         acknowledgements: &Acknowledgements,
         settings: &Settings,
         uptime_ms: i64,
-    ) -> Result<([u64; 5], Option<Stored>), Failure> {
+    ) -> Result<([u64; 5], Option<Stored>), ApiError> {
         let state = &mut *self.state.lock();
         let records = state.records.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         self.work.notify_one();
-        let acknowledged = records.acknowledge(member_id, acknowledgements, settings, uptime_ms);
         let counts @ [changed @ .., _renewed] =
-            acknowledged.map_err(|error| Failure { code: error.code, message: Some(error.message.to_owned()) })?;
+            records.acknowledge(member_id, acknowledgements, settings, uptime_ms)?;
         let stored = changed.iter().any(|count| *count > 0).then(|| {
             let (waiter, stored) = oneshot::channel();
             state.waiters.push(waiter);

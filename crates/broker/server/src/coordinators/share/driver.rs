@@ -4,12 +4,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_state::{SharePartitionKey, StateError, StateUpdate, StoredState};
+use coordinator::share_state::{SharePartitionKey, StateUpdate, StoredState};
 use futures::future::OptionFuture;
 use futures::{StreamExt, stream};
 use metadata::Image;
 use metadata::growth::{Growth, Parent};
-use protocol::ErrorCode;
+use protocol::{ApiError, ErrorCode};
 use share_partition::{DeadRecords, OffsetReset, Settings, SharePartition, StateBatch, StateWrite};
 use storage::OffsetSpec;
 use tokio::sync::Notify;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::dead_letters::{Writer, note_drops};
 use super::deliveries::{Deliveries, settings};
-use super::delivery::{Delivery, Failure, Waiter};
+use super::delivery::{Delivery, Waiter};
 use super::{persister, recovery};
 use crate::Broker;
 use crate::coordinators::groups::check_share_groups;
@@ -77,7 +77,7 @@ impl Driver {
     }
 
     /// Reads and writes take turns, so that the share coordinator sees them in order.
-    async fn store(&self) -> Result<(), Failure> {
+    async fn store(&self) -> Result<(), ApiError> {
         let mut initialization = (-1, None);
         loop {
             if self.delivery.is_loading() {
@@ -125,7 +125,7 @@ impl Driver {
 
     /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted
     /// the group.
-    async fn load(&self, initialization: &mut Initialization) -> Result<(), Failure> {
+    async fn load(&self, initialization: &mut Initialization) -> Result<(), ApiError> {
         let begun = Instant::now();
         let is_loaded = self.delivery.inspect(|_| ()).is_some();
         match self.read_and_recover().await {
@@ -153,7 +153,7 @@ impl Driver {
     }
 
     /// Returns the stored state. Initializes it again if it is lost, or if the log has lost some of its records.
-    async fn read_and_recover(&self) -> Result<StoredState, Failure> {
+    async fn read_and_recover(&self) -> Result<StoredState, ApiError> {
         let broker = &self.broker;
         let delivery = &*self.delivery;
         let read = || persister::read(broker, &delivery.key, delivery.partition().leader_epoch);
@@ -163,9 +163,9 @@ impl Driver {
                     return Ok(stored);
                 };
                 // Below the minimum, an eligible replica can still return with the records.
-                delivery.partition().check(replica::Replica::check_produce).map_err(|_| Failure {
-                    code: ErrorCode::CoordinatorNotAvailable,
-                    message: Some("the leader lacks records of the group, and waits for its followers".to_owned()),
+                delivery.partition().check(replica::Replica::check_produce).map_err(|_| {
+                    let message = "the leader lacks records of the group, and waits for its followers";
+                    ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
                 })?;
                 let unfinished = self.restore(stored.start_offset, &stored.batches).await?.start_offset();
                 recovery::move_back(broker, delivery, stored.state_epoch, unfinished.min(lost)).await
@@ -178,8 +178,8 @@ impl Driver {
             }
             Err(error) => Err(error),
         };
-        recovered.map_err(failure)?;
-        read().await.map_err(failure)
+        recovered.map_err(member_error)?;
+        read().await.map_err(member_error)
     }
 
     fn replace(&self, records: SharePartition) {
@@ -241,13 +241,13 @@ impl Driver {
         initialization: Initialization,
         write: StateWrite,
         waiters: Vec<Waiter>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let update = update(&write, initialization, self.delivery.partition().leader_epoch);
         let result = persister::write(&self.broker, &self.delivery.key, update).await;
         if result.as_ref().is_err_and(|error| error.code == NO_STATE) {
             self.delivery.verify();
         }
-        let result = result.map_err(failure);
+        let result = result.map_err(member_error);
         let fenced = result.clone().err().filter(|failure| is_final(failure.code));
         match (&fenced, &result) {
             // Before the responses, so that the next request loads the state again.
@@ -281,7 +281,7 @@ impl Driver {
         }
     }
 
-    fn warn(&self, action: &str, failure: &Failure) {
+    fn warn(&self, action: &str, failure: &ApiError) {
         let partition = self.delivery.partition();
         let id = partition.log.id();
         tracing::warn!(
@@ -382,7 +382,7 @@ fn update(write: &StateWrite, (state_epoch, initialized_ms): Initialization, lea
 }
 
 /// Translates an error of the share coordinator for a member, as Kafka does.
-fn failure(error: StateError) -> Failure {
+fn member_error(error: ApiError) -> ApiError {
     use ErrorCode::*;
     let code = match error.code {
         NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress => CoordinatorNotAvailable,
@@ -390,7 +390,7 @@ fn failure(error: StateError) -> Failure {
         GroupIdNotFound | UnknownTopicOrPartition => error.code,
         _ => UnknownServerError,
     };
-    Failure { code, message: Some(error.message) }
+    ApiError::new(code, error.into_message())
 }
 
 fn is_final(code: ErrorCode) -> bool {

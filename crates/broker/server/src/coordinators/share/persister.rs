@@ -11,14 +11,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_state::{
-    Operation, Outcome, SharePartitionKey, StateError, StateSummary, StateUpdate, StoredState,
-};
-use protocol::ErrorCode;
+use coordinator::share_state::{Operation, Outcome, SharePartitionKey, StateSummary, StateUpdate, StoredState};
 use protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
+use protocol::{ApiError, ErrorCode};
 use tokio::time::timeout;
 
 use super::state_channel;
@@ -40,7 +38,7 @@ pub(crate) async fn initialize(
     key: &SharePartitionKey,
     state_epoch: i32,
     start_offset: i64,
-) -> Result<(), StateError> {
+) -> Result<(), ApiError> {
     let operation = Operation::Initialize { state_epoch, start_offset };
     execute::<InitializeShareGroupStateRequest>(broker, key, operation).await.map(drop)
 }
@@ -50,7 +48,7 @@ pub(crate) async fn read(
     broker: &Arc<Broker>,
     key: &SharePartitionKey,
     leader_epoch: i32,
-) -> Result<StoredState, StateError> {
+) -> Result<StoredState, ApiError> {
     match execute::<ReadShareGroupStateRequest>(broker, key, Operation::Read { leader_epoch, include_origin: true })
         .await?
     {
@@ -60,21 +58,17 @@ pub(crate) async fn read(
 }
 
 /// Merges an update into the state. Returns when all in-sync replicas of the coordinator have it.
-pub(crate) async fn write(
-    broker: &Arc<Broker>,
-    key: &SharePartitionKey,
-    update: StateUpdate,
-) -> Result<(), StateError> {
+pub(crate) async fn write(broker: &Arc<Broker>, key: &SharePartitionKey, update: StateUpdate) -> Result<(), ApiError> {
     execute::<WriteShareGroupStateRequest>(broker, key, Operation::Write(update)).await.map(drop)
 }
 
 /// Removes the state if it exists.
-pub(crate) async fn delete(broker: &Arc<Broker>, key: &SharePartitionKey) -> Result<(), StateError> {
+pub(crate) async fn delete(broker: &Arc<Broker>, key: &SharePartitionKey) -> Result<(), ApiError> {
     execute::<DeleteShareGroupStateRequest>(broker, key, Operation::Delete).await.map(drop)
 }
 
 /// Returns the progress, or [`StateSummary::UNINITIALIZED`].
-pub(crate) async fn summarize(broker: &Arc<Broker>, key: &SharePartitionKey) -> Result<StateSummary, StateError> {
+pub(crate) async fn summarize(broker: &Arc<Broker>, key: &SharePartitionKey) -> Result<StateSummary, ApiError> {
     match execute::<ReadShareGroupStateSummaryRequest>(broker, key, Operation::Summarize).await? {
         Outcome::Summary(summary) => Ok(summary),
         _ => Err(ErrorCode::UnknownServerError.into()),
@@ -87,7 +81,7 @@ async fn execute<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey,
 }
 
 /// Returns the error after the last attempt.
-fn unavailable(broker: &Broker) -> StateError {
+fn unavailable(broker: &Broker) -> ApiError {
     let code = ErrorCode::CoordinatorNotAvailable;
     if broker.node.published().image.topics.by_name(SHARE_GROUP_STATE).is_some() {
         return code.into();
@@ -96,7 +90,7 @@ fn unavailable(broker: &Broker) -> StateError {
     let message = format!(
         "The broker cannot create the topic {SHARE_GROUP_STATE}. Start more brokers. A single node needs {settings}."
     );
-    StateError { code, message }
+    ApiError::new(code, message)
 }
 
 /// Returns `None` if this broker stops.

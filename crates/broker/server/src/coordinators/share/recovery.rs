@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use coordinator::share_state::{SharePartitionKey, StateError, StoredState};
+use coordinator::share_state::{SharePartitionKey, StoredState};
 use coordinator::{ShareReply, ShareRequest};
+use protocol::ApiError;
 use protocol::messages::ShareGroupDescribeRequest;
 use protocol::messages::share_group_describe_response::DescribedGroup;
 
@@ -33,7 +34,7 @@ pub(super) async fn move_back(
     delivery: &Delivery,
     state_epoch: i32,
     start_offset: i64,
-) -> Result<(), StateError> {
+) -> Result<(), ApiError> {
     persister::initialize(broker, &delivery.key, state_epoch, start_offset).await?;
     let group = &*delivery.key.group_id;
     let partition = delivery.partition();
@@ -48,11 +49,7 @@ pub(super) async fn move_back(
 }
 
 /// Replaces a lost state. The epoch 0 cannot overwrite a later initialization by the group.
-pub(super) async fn start_again(
-    broker: &Arc<Broker>,
-    delivery: &Delivery,
-    start_offset: i64,
-) -> Result<(), StateError> {
+pub(super) async fn start_again(broker: &Arc<Broker>, delivery: &Delivery, start_offset: i64) -> Result<(), ApiError> {
     persister::initialize(broker, &delivery.key, 0, start_offset).await?;
     let group = &*delivery.key.group_id;
     let partition = delivery.partition();

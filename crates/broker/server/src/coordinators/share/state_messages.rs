@@ -3,7 +3,7 @@
 //! The messages have the same shape: a group, its topics, and their partitions. Only the fields of a partition differ.
 
 use coordinator::convert_state_batches;
-use coordinator::share_state::{Operation, Outcome, StateBatch, StateError, StateSummary, StateUpdate, StoredState};
+use coordinator::share_state::{Operation, Outcome, StateBatch, StateSummary, StateUpdate, StoredState};
 use protocol::messages::{
     self as m, delete_share_group_state_request as delete, delete_share_group_state_response as deleted,
     initialize_share_group_state_request as initialize, initialize_share_group_state_response as initialized,
@@ -11,12 +11,12 @@ use protocol::messages::{
     read_share_group_state_summary_request as summarize, read_share_group_state_summary_response as summary,
     write_share_group_state_request as write, write_share_group_state_response as written,
 };
-use protocol::{Request, Uuid};
+use protocol::{ApiError, Request, Uuid};
 
 /// An item for each partition index, by topic id.
 pub(crate) type ByTopic<T> = Vec<(Uuid, Vec<(i32, T)>)>;
 /// The result of an operation.
-pub(crate) type StateResult = Result<Outcome, StateError>;
+pub(crate) type StateResult = Result<Outcome, ApiError>;
 
 /// A request of one of the five APIs.
 pub(crate) trait StateRequest: Request<Response: Send + Sync> + Send + Sync + 'static {
@@ -78,10 +78,10 @@ macro_rules! state_requests {
             }
 
             fn response(results: ByTopic<StateResult>) -> Self::Response {
-                let entry = |(partition, result)| {
+                let entry = |(partition, result): (i32, StateResult)| {
                     let (entry, error_code, error_message) = match result {
                         Ok(outcome) => (ResponseEntry::new(outcome), 0, None),
-                        Err(StateError { code, message }) => (Default::default(), code.code(), Some(message)),
+                        Err(error) => (Default::default(), error.code.code(), Some(error.into_message())),
                     };
                     let mut entry: $answered::PartitionResult = entry;
                     (entry.partition, entry.error_code, entry.error_message) = (partition, error_code, error_message);
@@ -98,7 +98,7 @@ macro_rules! state_requests {
                 let result = |entry: $answered::PartitionResult| {
                     (entry.partition, match entry.error_code {
                         0 => Ok(entry.outcome()),
-                        code => Err(StateError { code: code.into(), message: entry.error_message.unwrap_or_default() }),
+                        code => Err(ApiError::new(code.into(), entry.error_message.unwrap_or_default())),
                     })
                 };
                 let topics = response.results.into_iter();

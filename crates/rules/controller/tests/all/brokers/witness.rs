@@ -223,7 +223,7 @@ fn like(other: i32, id: i32) -> BrokerRegistrationRequest {
 fn refusal(shell: &mut Shell, request: &BrokerRegistrationRequest) -> String {
     shell.active.broker_died(request.broker_id);
     let (_, refusal) = shell.run(|active, context, arrival| active.register_broker(context, request, 1, arrival));
-    refusal.map(|refusal| refusal.message).unwrap_or_default()
+    refusal.and_then(|refusal| refusal.message).unwrap_or_default()
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn a_second_witness_and_a_node_that_has_changed_its_kind_are_refused() {
 fn a_witness_outside_the_static_voters_is_refused() {
     let (_, refusal) =
         cluster(&[], &[]).run(|active, context, arrival| active.register_broker(context, &like(W, 9), 0, arrival));
-    assert!(refusal.unwrap().message.contains("not in controller.quorum.voters"));
+    assert!(refusal.unwrap().into_message().contains("not in controller.quorum.voters"));
 }
 
 #[test]

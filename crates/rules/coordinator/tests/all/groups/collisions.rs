@@ -605,7 +605,7 @@ fn a_reservation_rejects_each_kind_of_join_and_commit_without_a_record() {
         [scene.start(audit.clone()), scene.beat("a", audit.clone()), scene.commit(audit.caller(), 0)],
         [DENIED; 3]
     );
-    assert!(matches!(scene.join_share_group(&audit), Reply::Share(Err(it)) if it.error.code() == DENIED));
+    assert!(matches!(scene.join_share_group(&audit), Reply::Share(Err(it)) if it.code.code() == DENIED));
     let request = Box::new(streams_groups::requests::joining("a", "a", streams_groups::requests::word_count()));
     let reply = scene.group.call(Request::StreamsGroupHeartbeat { version: 1, caller: audit.caller(), request });
     assert!(matches!(reply, Reply::StreamsGroupHeartbeat(it, _) if it.error_code == DENIED));

@@ -85,7 +85,7 @@ async fn lacking_offsets(
         let found = response.topics.into_iter().flat_map(|it| it.partitions).next();
         match found.map_or((ErrorCode::UnknownServerError, -1), |it| (it.error_code.into(), it.offset)) {
             (ErrorCode::None, offset) => Ok(offset),
-            (code, _) => Err(ClientError::Refused { code, message: None }),
+            (code, _) => Err(ClientError::refused(code)),
         }
     };
     let local_start = offset(broker, EARLIEST_LOCAL).await?;

@@ -11,7 +11,7 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, RestoreTierRequest, RestoreTierResponse, TierGroupOffset,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::{Store, StoreError};
@@ -104,7 +104,7 @@ pub(crate) async fn send(cluster: &Cluster, request: &RestoreTierRequest) -> Res
 }
 
 pub(super) fn check(code: i16, message: Option<String>) -> Result<(), ClientError> {
-    if code == 0 { Ok(()) } else { Err(ClientError::Refused { code: code.into(), message }) }
+    if code == 0 { Ok(()) } else { Err(ClientError::Refused(ApiError { code: code.into(), message })) }
 }
 
 /// Repeats a call while its error is temporary.

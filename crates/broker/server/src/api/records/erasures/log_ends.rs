@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use controller::{Refusal, offsets_to_check};
-use protocol::ErrorCode;
+use controller::offsets_to_check;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{EraseRecordsRequest, ListOffsetsRequest};
+use protocol::{ApiError, ErrorCode};
 
 use crate::Broker;
 
@@ -14,19 +14,19 @@ const LATEST: i64 = -1;
 
 /// Checks that the offsets exist. A final refusal needs current metadata, because the topic or the leader epoch can be
 /// new, and a deposed leader has an old high watermark.
-pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), Refusal> {
+pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), ApiError> {
     let Err(refusal) = compare(broker, request).await else { return Ok(()) };
-    if refusal.error == ErrorCode::LeaderNotAvailable {
+    if refusal.code == ErrorCode::LeaderNotAvailable {
         return Err(refusal);
     }
     if Box::pin(broker.node.catch_up()).await.is_err() {
-        return Err(Refusal { error: ErrorCode::NotController, message: client::OUTDATED_BROKER.to_owned() });
+        return Err(ApiError::new(ErrorCode::NotController, client::OUTDATED_BROKER));
     }
     compare(broker, request).await
 }
 
 /// Compares the offsets with the high watermarks of their leaders.
-async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), Refusal> {
+async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), ApiError> {
     let published = broker.node.published();
     let topic = &request.topic_name;
     let offsets = offsets_to_check(&published.image, request)?;
@@ -45,16 +45,14 @@ async fn compare(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), R
     }
     offsets.into_iter().try_for_each(|(number, offset)| match ends.get(&number) {
         Some(end) if offset < *end => Ok(()),
-        Some(end) => Err(Refusal {
-            error: ErrorCode::OffsetOutOfRange,
-            message: format!(
-                "Offset {offset} of {topic}-{number} is out of range: the partition ends before offset {end}."
-            ),
-        }),
-        None => Err(Refusal {
-            error: ErrorCode::LeaderNotAvailable,
-            message: format!("No leader of {topic}-{number} has confirmed that offset {offset} exists. Try again."),
-        }),
+        Some(end) => Err(ApiError::new(
+            ErrorCode::OffsetOutOfRange,
+            format!("Offset {offset} of {topic}-{number} is out of range: the partition ends before offset {end}."),
+        )),
+        None => Err(ApiError::new(
+            ErrorCode::LeaderNotAvailable,
+            format!("No leader of {topic}-{number} has confirmed that offset {offset} exists. Try again."),
+        )),
     })
 }
 

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coordinator::{
-    Caller, Notice, Rejection, Reply, Request, ShareReply, ShareRequest, StateChange, validate_share_heartbeat,
-};
+use coordinator::{Caller, Notice, Reply, Request, ShareReply, ShareRequest, StateChange, validate_share_heartbeat};
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -13,7 +11,7 @@ use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 };
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiError, ErrorCode, Uuid};
 
 use crate::support::TestCoordinator;
 
@@ -62,20 +60,20 @@ pub fn offsets_of(change: &StateChange) -> impl Iterator<Item = ((Uuid, i32), i6
 }
 
 impl TestCoordinator {
-    pub fn share(&mut self, request: ShareRequest) -> Result<ShareReply, Rejection> {
+    pub fn share(&mut self, request: ShareRequest) -> Result<ShareReply, ApiError> {
         let Reply::Share(reply) = self.call(Request::Share(request)) else { panic!("another reply") };
         reply
     }
 
     pub fn share_beat(&mut self, request: ShareRequest) -> Result<ShareGroupHeartbeatResponse, ErrorCode> {
-        let ShareReply::Heartbeat(response) = self.share(request).map_err(|rejection| rejection.error)? else {
+        let ShareReply::Heartbeat(response) = self.share(request).map_err(|rejection| rejection.code)? else {
             panic!("another reply")
         };
         Ok(response)
     }
 
     pub fn share_change(&mut self, request: ShareRequest) -> Result<StateChange, ErrorCode> {
-        let ShareReply::Change(change) = self.share(request).map_err(|rejection| rejection.error)? else {
+        let ShareReply::Change(change) = self.share(request).map_err(|rejection| rejection.code)? else {
             panic!("another reply")
         };
         Ok(change)
